@@ -7,10 +7,11 @@ one :class:`Background`; its ``stopService`` returns ``background.stop()``.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from functools import wraps
+from typing import Any, ParamSpec, TypeVar
 
 from twisted.application.service import Service
-from twisted.internet.defer import CancelledError, Deferred, DeferredList
+from twisted.internet.defer import CancelledError, Deferred, DeferredList, fail
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -19,11 +20,22 @@ from twisted.python.failure import Failure
 from ood.errors import UnavailableError
 
 T = TypeVar("T")
+P = ParamSpec("P")
 
 InThread = Callable[..., "Deferred[Any]"]
 """``in_thread(function, *arguments)``: calls it outside of the reactor's thread, as
 :func:`~twisted.internet.threads.deferToThread` does.
 """
+
+
+def deferred(function: Callable[P, Coroutine[Deferred[Any], Any, T]]) -> Callable[P, Deferred[T]]:
+    """Make a coroutine function start at once and return a Deferred, as interfaces require."""
+
+    @wraps(function)
+    def start(*args: P.args, **kwargs: P.kwargs) -> Deferred[T]:
+        return Deferred.fromCoroutine(function(*args, **kwargs))
+
+    return start
 
 
 async def to_the_end(work: Coroutine[Deferred[Any], Any, T], *, final: bool = False) -> T:
@@ -110,15 +122,15 @@ class Background:
         return len(self._running)
 
     def run(self, name: str, coroutine: Coroutine[Deferred[Any], Any, object]) -> None:
-        deferred: Deferred[Any] = Deferred.fromCoroutine(coroutine)
-        self._running.add(deferred)
+        work: Deferred[Any] = Deferred.fromCoroutine(coroutine)
+        self._running.add(work)
 
         def ended(result: object) -> None:
-            self._running.discard(deferred)
+            self._running.discard(work)
             if isinstance(result, Failure) and not isinstance(result.value, CancelledError):
                 self.log.failure("{name} failed", failure=result, name=name)
 
-        _ = deferred.addBoth(ended)
+        _ = work.addBoth(ended)
 
     def stop(self) -> Deferred[None]:
         """Cancel all coroutines; fire when they have ended."""
@@ -133,10 +145,10 @@ def _cancel(running: Iterable[Deferred[Any]]) -> Deferred[None]:
         waiter.callback(None)
         return result
 
-    for deferred in list(running):
+    for work in list(running):
         ended.append(Deferred())
-        _ = deferred.addBoth(pass_on, ended[-1])
-        deferred.cancel()
+        _ = work.addBoth(pass_on, ended[-1])
+        work.cancel()
     return DeferredList(ended).addCallback(lambda _: None)
 
 
@@ -170,16 +182,12 @@ class TaskService(Service):
     def tracked(self, begin: Callable[[], Coroutine[Any, Any, T]]) -> Deferred[T]:
         """Run a coroutine, which is cancelled if the service stops."""
         if not self.running:
-            return Deferred.fromCoroutine(_stopping())
-        deferred = Deferred.fromCoroutine(begin())
-        self._tasks.add(deferred)
+            return fail(UnavailableError("ood is stopping", "try again when it is running"))
+        work = Deferred.fromCoroutine(begin())
+        self._tasks.add(work)
 
         def ended(result: T) -> T:
-            self._tasks.discard(deferred)
+            self._tasks.discard(work)
             return result
 
-        return deferred.addBoth(ended)
-
-
-async def _stopping() -> Any:
-    raise UnavailableError("ood is stopping", "try again when it is running")
+        return work.addBoth(ended)

@@ -5,10 +5,6 @@ They contain the keys, never their values: an environment variable may be a secr
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Any
-
 import msgspec
 
 from ood.events import EventBus
@@ -16,22 +12,6 @@ from ood.model.document import App, Document, names_by_key
 
 STARTED = {True: "was started", False: "was stopped"}
 IN_MAINTENANCE = {True: "is in maintenance", False: "is no longer in maintenance"}
-
-
-@dataclass(frozen=True)
-class Change:
-    """A change between two documents.
-
-    :ivar text: one sentence for people.
-    :ivar app: the app's name; empty if it concerns none.
-    :ivar what: ``added``, ``changed`` or ``removed``.
-    :ivar keys: the changed keys.
-    """
-
-    text: str
-    app: str
-    what: str
-    keys: tuple[str, ...] = ()
 
 
 def changed_keys(before: msgspec.Struct, now: msgspec.Struct) -> tuple[str, ...]:
@@ -42,30 +22,12 @@ def changed_keys(before: msgspec.Struct, now: msgspec.Struct) -> tuple[str, ...]
     return tuple(key for key, name in names.items() if getattr(before, name) != getattr(now, name))
 
 
-def _of_app(name: str, before: App | None, now: App | None) -> Iterator[Change]:
-    if before is None:
-        yield Change(f"{name} was added", name, "added")
-    elif now is None:
-        yield Change(f"{name} was removed", name, "removed")
-    elif keys := changed_keys(before, now):
-        yield Change(f"{name} {_what_happened(now, keys)}", name, "changed", keys)
-
-
 def _what_happened(app: App, keys: tuple[str, ...]) -> str:
     if keys == ("running",):
         return STARTED[app.running]
     if keys == ("maintenance",):
         return IN_MAINTENANCE[app.maintenance is not None]
     return f"has changed settings: {', '.join(keys)}"
-
-
-def changes(before: Document, now: Document) -> Iterator[Change]:
-    for name in sorted(before.apps.keys() | now.apps.keys()):
-        yield from _of_app(name, before.apps.get(name), now.apps.get(name))
-    if keys := changed_keys(before.settings, now.settings):
-        yield Change(f"settings were changed: {', '.join(keys)}", "", "changed", keys)
-    if before.services != now.services:
-        yield Change("the balancer's services were changed", "", "changed", ("services",))
 
 
 class ConfigChangePublisher:
@@ -81,6 +43,19 @@ class ConfigChangePublisher:
     def __call__(self, document: Document) -> None:
         """Publish the changes since the last document."""
         before, self._document = self._document, document
-        for change in changes(before, document):
-            data: dict[str, Any] = {"what": change.what, "keys": list(change.keys)}
-            self._events.publish("configured", change.text, change.app, **data)
+        for name in sorted(before.apps.keys() | document.apps.keys()):
+            old, new = before.apps.get(name), document.apps.get(name)
+            if old is None or new is None:
+                what = "added" if old is None else "removed"
+                self._publish(f"{name} was {what}", name, what=what)
+            elif keys := changed_keys(old, new):
+                self._publish(f"{name} {_what_happened(new, keys)}", name, keys)
+        if keys := changed_keys(before.settings, document.settings):
+            self._publish(f"settings were changed: {', '.join(keys)}", "", keys)
+        if before.services != document.services:
+            self._publish("the balancer's services were changed", "", ("services",))
+
+    def _publish(
+        self, text: str, app: str, keys: tuple[str, ...] = (), what: str = "changed"
+    ) -> None:
+        self._events.publish("configured", text, app, what=what, keys=list(keys))

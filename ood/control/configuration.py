@@ -13,15 +13,13 @@ import msgspec
 from ood.control.checks import check_files, check_same, check_user, newly_made
 from ood.control.deployments import Deployments
 from ood.control.machines import Machines
-from ood.control.nodejs_versions import NodejsVersions
 from ood.control.origins import chosen
-from ood.control.parts import Parts
-from ood.control.users import NEW, AppUsers
+from ood.control.parts import Parts, changed
+from ood.control.users import NEW, choose_user
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
 from ood.model.display import every_key, settings_in_force
 from ood.model.document import App, Document, free_port, to_plain
-from ood.model.nodeversions import NodeChoice
 from ood.model.schema import (
     APP_KEYS,
     AT_START,
@@ -45,15 +43,11 @@ OWNS_FILES = frozenset({"user", "group"})
 class Configuration:
     """Implements ``ood config``."""
 
-    def __init__(
-        self, parts: Parts, machines: Machines, nodes: NodejsVersions, deployments: Deployments
-    ) -> None:
+    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
         self._parts = parts
         self._store, self._overrides = parts.store, parts.overrides
         self._machines = machines
-        self._nodes = nodes
         self._deployments = deployments
-        self._users = AppUsers(parts.data)
 
     def show(self, name: str | None) -> dict[str, Any]:
         """Return the settings, or an app's keys, including defaults."""
@@ -75,7 +69,7 @@ class Configuration:
         def planned(document: Document) -> App:
             return newly_made(check_app(name, {"port": self.free_port(document), **values}))
 
-        user = await self._users.chosen(name, planned(self._store.document))
+        user = await choose_user(self._parts.data, name, planned(self._store.document))
 
         def change(document: Document) -> Document:
             if name in document.apps:
@@ -90,8 +84,8 @@ class Configuration:
                 app = self._machines.pinned(app)  # other machines don't have its files
             return self.checked(document.with_app(name, app))
 
-        node = await self._nodes.chosen(name, change(self._store.document).apps[name])
-        await self._store.update(lambda document: _with_node(change(document), name, node))
+        node = await self._machines.choose_node(name, change(self._store.document).apps[name])
+        await self._store.update(lambda document: changed(change(document), name, node_choice=node))
         return {**self.show(name), "changed": True}
 
     async def change(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
@@ -106,7 +100,7 @@ class Configuration:
             app = changed_app(name, present, changes)
             first_user = app.is_program and not present.is_program and app.user is None
             if "user" in changes or first_user:
-                changes = {**changes, "user": await self._users.chosen(name, app)}
+                changes = {**changes, "user": await choose_user(self._parts.data, name, app)}
 
         def change(document: Document) -> Document:
             if name is None:
@@ -118,9 +112,9 @@ class Configuration:
         if name is None or not CHOOSES_NODE & set(changes):
             after = await self._store.update(change)
         else:
-            node = await self._nodes.chosen(name, change(before).apps[name])
+            node = await self._machines.choose_node(name, change(before).apps[name])
             after = await self._store.update(
-                lambda document: _with_node(change(document), name, node)
+                lambda document: changed(change(document), name, node_choice=node)
             )
         if name is not None and OWNS_FILES & set(changes):
             with suppress(OodError):  # the settings are saved; the app's status shows the rest
@@ -174,8 +168,3 @@ def _overridden(document: Document, overrides: Mapping[str, int]) -> Document:
     """Return a document with the ports in the service's options."""
     settings = changed_settings(document.settings, overrides)
     return msgspec.structs.replace(document, settings=settings)
-
-
-def _with_node(document: Document, name: str, node: NodeChoice | None) -> Document:
-    app = msgspec.structs.replace(document.apps[name], node_choice=node)
-    return document.with_app(name, app)

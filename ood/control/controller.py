@@ -16,33 +16,34 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from ood.common.background import deferred
 from ood.control.checks import check_has_workers, check_several, check_unneeded
 from ood.control.configuration import NEEDS_FILES, Configuration
 from ood.control.datacopies import DataCopies
-from ood.control.deployments import DeploymentProgress, Deployments
+from ood.control.deployments import DeploymentProgress, Deployments, Told
 from ood.control.firstrelease import InitialDeployments
 from ood.control.machines import Machines, RemoteRequest
 from ood.control.nodejs_versions import NodejsVersions
-from ood.control.parts import Parts
+from ood.control.parts import Parts, changed
 from ood.control.pushes import push_hook
 from ood.control.siteparts import SiteParts
 from ood.control.statuses import AppStatuses
-from ood.errors import ConflictError
+from ood.errors import ConflictError, OodError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE
 from ood.model.death import DeathList
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import KeptCopy, Order, Release, Step
+from ood.model.release import KeptCopy, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.schema import scaled
-from ood.model.status import ACCESS_STREAM, AppStatus, LogLine
+from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
 
 
 @implementer(IController)
 class Controller:
-    """Executes the commands of CLI and web page.
+    """Executes the commands of CLI and web page; :class:`IController` describes them.
 
     :ivar machines: the machines that run apps.
     """
@@ -57,57 +58,210 @@ class Controller:
         self._deployments = Deployments(parts, self.machines, self._copies)
         self._site = SiteParts(parts.store, self._deployments, self._copies)
         self._nodes = NodejsVersions(parts, self.machines, self._deployments)
-        self._statuses = AppStatuses(parts, self.machines, self._nodes)
-        self._configuration = Configuration(parts, self.machines, self._nodes, self._deployments)
+        self._statuses = AppStatuses(parts, self.machines)
+        self._configuration = Configuration(parts, self.machines, self._deployments)
         self._initial = InitialDeployments(
             parts, self.machines, self._deployments, self._configuration
         )
 
+    def _app(self, name: str) -> App:
+        return self._store.document.app(name)
+
+    async def _change(self, name: str, *, must_last: bool = True, **values: Any) -> None:
+        await self._store.update(partial(changed, name=name, **values), must_last=must_last)
+
+    # -- workers
+
+    @deferred
+    async def start(self, name: str) -> AppStatus:
+        return await self._with_parts(name, "start", self._start)
+
+    async def _start(self, name: str) -> None:
+        again = self._app(name).running  # an explicit start is a reason to retry failed workers
+        online = again and self._apps.find(name).status().state == "online"
+        await self.settle_node(name)
+        await self._change(name, running=True)
+        await self.machines.settled(name, again=again, now=True)
+        app, first_start = self._app(name), self._parts.first_start
+        if not online and app.type == NODE and first_start is not None:
+            await first_start.watch(name, self._apps.find(name), app.min_uptime / 1000)
+
+    @deferred
+    async def stop(self, name: str) -> AppStatus:
+        return await self._with_parts(name, "stop", self._stop, site_first=True)
+
+    async def _stop(self, name: str) -> None:
+        # An app that fills the disk must be stoppable.
+        await self._change(name, must_last=False, running=False)
+        await self.machines.settled(name)
+
+    @deferred
+    async def restart(self, name: str) -> AppStatus:
+        return await self._with_parts(name, "restart", self._restart)
+
+    async def _restart(self, name: str) -> None:
+        app = self._app(name)
+        if not app.running or (app.is_program and not app.has_workers):
+            await self._start(name)
+            return
+        node = await self.machines.choose_node(name, app)  # its files may require another one now
+        await self.machines.switch_node(name, node, restart=True)
+
+    async def _with_parts(
+        self,
+        name: str,
+        verb: str,
+        here: Callable[[str], Awaitable[None]],
+        *,
+        site_first: bool = False,
+    ) -> AppStatus:
+        """Execute a command for a site and its parts; return the site's state.
+
+        :raises OodError: the first failure, after all were tried.
+        """
+        parts = self._store.document.parts(name)
+        states: dict[str, AppStatus] = {}
+        errors: list[OodError] = []
+        for one in (name, *parts) if site_first else (*parts, name):
+            try:
+                states[one] = await self._carry_out(one, verb, partial(here, one))
+            except OodError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+        return states[name]
+
+    @deferred
+    async def _carry_out(
+        self,
+        name: str,
+        verb: str,
+        here: Callable[[], Awaitable[tuple[Advice, ...] | None]],
+        **body: Any,
+    ) -> AppStatus:
+        """Execute a command on a machine that runs the app; return the app's state.
+
+        :param here: executes it on this one; may return advice that replaces the usual.
+        """
+
+        async def executed() -> AppStatus:
+            advice = await here()
+            status = self._with_missed(self._statuses.of(name))
+            return msgspec.structs.replace(status, advice=advice or status.advice)
+
+        ask = RemoteRequest("POST", f"/apps/{name}/{verb}", body)
+        return await self.machines.carry_out(name, executed, ask, AppStatus)
+
+    def _with_missed(self, status: AppStatus) -> AppStatus:
+        """Add the machines that a command didn't reach."""
+        missed = self.machines.missed(status.name)
+        return msgspec.structs.replace(status, trouble=(*status.trouble, *missed))
+
+    def scale(self, name: str, instances: str) -> Deferred[AppStatus]:
+        def change(document: Document) -> Document:
+            app = document.app(name)
+            check_has_workers(name, app)
+            return changed(document, name, instances=scaled(app, instances))
+
+        async def here() -> tuple[Advice, ...]:
+            before, after = self._app(name), change(self._store.document).apps[name]
+            advice = check_several(name, before, self._parts.releases.placed(name, after))
+            await self._store.update(change)
+            if self._app(name).running:
+                await self.machines.settled(name)
+            return advice
+
+        return self._carry_out(name, "scale", here, instances=instances)
+
+    def notify(self, name: str, signal: str) -> Deferred[AppStatus]:
+        async def here() -> None:
+            check_has_workers(name, self._app(name))
+            await self.machines.notify(name, signal)
+
+        return self._carry_out(name, "signal", here, signal=signal)
+
+    def found_exclusive(self, name: str) -> None:
+        """Store that an app's workers can't overlap, unless a user has decided about it."""
+
+        def change(document: Document) -> Document:
+            app = document.apps.get(name)
+            undecided = app is not None and app.overlap is None
+            return changed(document, name, overlap=False) if undecided else document
+
+        _ = self._store.update(change).addErrback(
+            lambda failure: self.log.failure("{name} will be detected again", failure, name=name)
+        )
+
+    # -- apps and their releases
+
     def init(self, name: str, values: Mapping[str, Any]) -> Deferred[dict[str, Any]]:
-        """Add an app; a missing ``port`` is assigned. Fires with its configuration."""
         return Deferred.fromCoroutine(self._configuration.add(name, values))
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], told: Callable[[Step], None]
+        self, name: str, order: Order, values: Mapping[str, Any], told: Told
     ) -> Deferred[AppStatus]:
-        """Create an app with a first release from a source."""
-        return self._recorded(name, order, told, partial(self._init_from, name, order, values))
+        async def work(told: Told) -> AppStatus:
+            await self._initial.init(
+                name, order, values, DeploymentProgress(told, self._parts.clock)
+            )
+            return self._statuses.of(name)
+
+        return self._recorded(name, order, told, work)
+
+    def deploy(self, name: str, order: Order, told: Told) -> Deferred[AppStatus]:
+        async def here() -> AppStatus:
+            return self._statuses.of(name)
+
+        async def work(told: Told) -> AppStatus:
+            await self._site.deploy(name, order, told)
+            ask = RemoteRequest("GET", f"/apps/{name}")
+            return self._with_missed(await self.machines.carry_out(name, here, ask, AppStatus))
+
+        return self._recorded(name, order, told, work)
 
     def _recorded(
         self,
         name: str,
         order: Order,
-        told: Callable[[Step], None],
-        work: Callable[[Callable[[Step], None]], Coroutine[Deferred[Any], Any, AppStatus]],
+        told: Told,
+        work: Callable[[Told], Coroutine[Any, Any, AppStatus]],
     ) -> Deferred[AppStatus]:
         if self._parts.builds is None:
             return Deferred.fromCoroutine(work(told))
         return self._parts.builds.record(name, order, told, work)
 
-    async def _init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], told: Callable[[Step], None]
-    ) -> AppStatus:
-        await self._initial.init(name, order, values, DeploymentProgress(told, self._parts.clock))
-        return self._statuses.of(name)
+    def rollback(
+        self, name: str, release: str | None, copy: str | None = None
+    ) -> Deferred[AppStatus]:
+        here = partial(self._site.rollback, name, release, copy)
+        body = {"release": release} if copy is None else {"copy": copy}
+        return self._carry_out(name, "rollback", here, **body)
 
-    def delete(self, name: str, *, purge: bool = False) -> Deferred[None]:
-        """Stop and delete an app; delete its releases, databases, data and logs only with
-        ``purge``.
-        """
-        return Deferred.fromCoroutine(self._delete_site(name, purge=purge))
+    @deferred
+    async def copies(self, name: str) -> list[KeptCopy]:
+        async def here() -> dict[str, list[KeptCopy]]:
+            return {"copies": self._copies.listed(name)}
 
-    async def _delete_site(self, name: str, *, purge: bool) -> None:
-        parts = self._store.document.parts(name)
-        await self._delete(name, purge=purge)
-        for part in parts:
-            await self._delete(part, purge=purge)
+        ask = RemoteRequest("GET", f"/apps/{name}/copies")
+        answer = await self.machines.carry_out(name, here, ask, dict[str, list[KeptCopy]])
+        return answer["copies"]
+
+    def releases(self, name: str) -> list[Release]:
+        return self._deployments.listed(name)
+
+    def push_hook(self, name: str) -> PushHook:
+        return push_hook(self._parts.push_key, name, self._app(name), self._statuses.of(name).urls)
+
+    @deferred
+    async def delete(self, name: str, *, purge: bool = False) -> None:
+        for one in (name, *self._store.document.parts(name)):
+            await self._delete(one, purge=purge)
 
     async def _delete(self, name: str, *, purge: bool) -> None:
         async with self._deployments.alone(name):
             check_unneeded(self._store.document, name)
             if self._app(name).running:
-                await self._want(name, running=False)
-                await self.machines.settled(name)
+                await self._stop(name)
             user = self._app(name).user
             await self._store.update(lambda document: document.without_app(name))
             if purge:
@@ -129,181 +283,47 @@ class Controller:
         if parts.builds is not None:
             parts.builds.purge(name)
 
-    def start(self, name: str) -> Deferred[AppStatus]:
-        """Start the app; fires when all its workers are online."""
-        return Deferred.fromCoroutine(self._site.each(name, self._start))
-
-    def _start(self, name: str) -> Deferred[AppStatus]:
-        return self._carried_out(name, "start", partial(self._run, name, running=True))
-
-    def stop(self, name: str) -> Deferred[AppStatus]:
-        """Stop the app; fires when its processes have exited."""
-        return Deferred.fromCoroutine(self._site.each(name, self._stop, site_first=True))
-
-    def _stop(self, name: str) -> Deferred[AppStatus]:
-        return self._carried_out(name, "stop", partial(self._run, name, running=False))
-
-    async def _run(self, name: str, *, running: bool) -> AppStatus:
-        again = running and self._app(name).running
-        online = again and self._apps.find(name).status().state == "online"
-        if running:
-            await self._nodes.settle(name)
-        await self._want(name, running=running)
-        # An explicit start is a reason to try failed workers again.
-        await self.machines.settled(name, again=again, now=running)
-        app, first_start = self._app(name), self._parts.first_start
-        if running and not online and app.type == NODE and first_start is not None:
-            await first_start.watch(name, self._apps.find(name), app.min_uptime / 1000)
-        return self._statuses.of(name)
-
-    async def _want(self, name: str, *, running: bool) -> None:
-        # An app that fills the disk must be stoppable.
-        await self._change(name, must_last=running, running=running)
-
-    async def _change(self, name: str, *, must_last: bool = True, **values: Any) -> None:
-        """Store new values for keys of an app."""
-
-        def change(document: Document) -> Document:
-            return document.with_app(name, msgspec.structs.replace(document.app(name), **values))
-
-        await self._store.update(change, must_last=must_last)
-
-    def _carried_out(
-        self, name: str, verb: str, here: Callable[[], Awaitable[AppStatus]], **body: Any
-    ) -> Deferred[AppStatus]:
-        """Execute a command ``here``, or on a machine that runs the app."""
-        ask = RemoteRequest("POST", f"/apps/{name}/{verb}", body)
-        return Deferred.fromCoroutine(
-            self.machines.carry_out(name, lambda: self._reached(name, here()), ask, AppStatus)
-        )
-
-    async def _reached(self, name: str, work: Awaitable[AppStatus]) -> AppStatus:
-        """Return the result of ``work``, with the machines that it didn't reach."""
-        status = await work
-        missed = self.machines.missed(name)
-        return msgspec.structs.replace(status, trouble=(*status.trouble, *missed))
-
-    def restart(self, name: str) -> Deferred[AppStatus]:
-        """Replace the app's workers without interruption; start it if it is stopped."""
-        return Deferred.fromCoroutine(self._site.each(name, self._restart))
-
-    def _restart(self, name: str) -> Deferred[AppStatus]:
-        return self._carried_out(name, "restart", partial(self._restart_here, name))
-
-    async def _restart_here(self, name: str) -> AppStatus:
-        app = self._app(name)
-        if not app.running or (app.is_program and not app.has_workers):
-            return await self._run(name, running=True)
-        await self._nodes.restart(name)
-        return self._statuses.of(name)
+    # -- versions of Node
 
     def node_versions(self) -> list[NodeUse]:
-        """Return the installed versions of Node, with the apps that use them."""
         return self._nodes.listed()
 
-    def settle_node(self, name: str) -> Deferred[None]:
-        """Select the Node of an app, as its start does."""
-        return Deferred.fromCoroutine(self._nodes.settle(name))
+    def update_node(self, name: str | None) -> Deferred[list[NodeUpdate]]:
+        return Deferred.fromCoroutine(self._nodes.update(name))
+
+    @deferred
+    async def settle_node(self, name: str) -> None:
+        """Choose and store the Node of an app whose workers are about to start."""
+        node = await self.machines.choose_node(name, self._app(name))
+        await self.machines.switch_node(name, node, restart=False)
 
     def prune_nodes(self) -> Deferred[None]:
         """Remove unused versions of Node from this machine."""
         return Deferred.fromCoroutine(self._nodes.prune())
 
-    def update_node(self, name: str | None) -> Deferred[list[NodeUpdate]]:
-        """Update an app, or all, to the newest version of its major."""
-        return Deferred.fromCoroutine(self._nodes.update(name))
+    # -- settings
 
-    def deploy(self, name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
-        """Create and activate a release; fires when its workers are online."""
-        return self._recorded(name, order, told, partial(self._deploy, name, order))
+    def configuration(self, name: str | None) -> dict[str, Any]:
+        return self._configuration.show(name)
 
-    async def _deploy(self, name: str, order: Order, told: Callable[[Step], None]) -> AppStatus:
-        await self._site.deploy(name, order, told)
+    @deferred
+    async def configure(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
+        here = partial(self._configuration.change, name, changes)
+        if name is None or not NEEDS_FILES & set(changes):
+            return await here()
+        ask = RemoteRequest("PATCH", f"/apps/{name}", changes)
+        return await self.machines.carry_out(name, here, ask, dict[str, Any])
 
-        async def here() -> AppStatus:
-            return self._statuses.of(name)
+    def reload(self) -> Deferred[dict[str, Any]]:
+        return Deferred.fromCoroutine(self._configuration.reload())
 
-        ask = RemoteRequest("GET", f"/apps/{name}")
-        return await self._reached(name, self.machines.carry_out(name, here, ask, AppStatus))
-
-    def rollback(
-        self, name: str, release: str | None, copy: str | None = None
-    ) -> Deferred[AppStatus]:
-        """Activate an earlier release: the previous one, or the named one.
-
-        :param copy: return to this copy instead, with its release and data.
-        """
-
-        def here() -> Coroutine[Deferred[Any], Any, AppStatus]:
-            return self._shown(name, self._site.rollback(name, release, copy))
-
-        body = {"release": release} if copy is None else {"copy": copy}
-        return self._carried_out(name, "rollback", here, **body)
-
-    def copies(self, name: str) -> Deferred[list[KeptCopy]]:
-        """Return the copies of an app from before updates and rollbacks, newest first."""
-
-        async def here() -> dict[str, list[KeptCopy]]:
-            return {"copies": self._copies.listed(name)}
-
-        ask = RemoteRequest("GET", f"/apps/{name}/copies")
-        kind = dict[str, list[KeptCopy]]
-        answer = Deferred.fromCoroutine(self.machines.carry_out(name, here, ask, kind))
-        return answer.addCallback(lambda found: found["copies"])
-
-    async def _shown(self, name: str, work: Awaitable[object]) -> AppStatus:
-        """Return the app's state after ``work``."""
-        await work
+    @deferred
+    async def maintenance(self, name: str, wanted: Maintenance | None) -> AppStatus:
+        await self._change(name, maintenance=wanted)
         return self._statuses.of(name)
 
-    def push_hook(self, name: str) -> PushHook:
-        """Return the configuration for a forge's push webhook."""
-        return push_hook(self._parts.push_key, name, self._app(name), self._statuses.of(name).urls)
-
-    def releases(self, name: str) -> list[Release]:
-        """Return an app's releases, newest first."""
-        return self._deployments.listed(name)
-
-    def maintenance(self, name: str, wanted: Maintenance | None) -> Deferred[AppStatus]:
-        """Start, change or (None) end an app's maintenance."""
-        return Deferred.fromCoroutine(self._shown(name, self._change(name, maintenance=wanted)))
-
-    def scale(self, name: str, instances: str) -> Deferred[AppStatus]:
-        """Set the number of workers: ``N``, ``+N``, ``-N`` or ``max``."""
-        here = partial(self._scale, name, instances)
-        return self._carried_out(name, "scale", here, instances=instances)
-
-    async def _scale(self, name: str, instances: str) -> AppStatus:
-        def change(document: Document) -> Document:
-            app = document.app(name)
-            check_has_workers(name, app)
-            wanted = scaled(app, instances)
-            return document.with_app(name, msgspec.structs.replace(app, instances=wanted))
-
-        before = self._app(name)
-        after = change(self._store.document).apps[name]
-        advice = check_several(name, before, self._parts.releases.placed(name, after))
-        await self._store.update(change)
-        if self._app(name).running:
-            await self.machines.settled(name)
-        status = self._statuses.of(name)
-        return msgspec.structs.replace(status, advice=advice or status.advice)
-
-    def notify(self, name: str, signal: str) -> Deferred[AppStatus]:
-        """Send a signal, such as ``SIGUSR2``, to the app's program in each worker."""
-
-        async def here() -> AppStatus:
-            check_has_workers(name, self._app(name))
-            await self.machines.notify(name, signal)
-            return self._statuses.of(name)
-
-        return self._carried_out(name, "signal", here, signal=signal)
-
-    def clear_cache(self, name: str, path: str) -> Deferred[AppStatus]:
-        """Forget the app's stored responses, or those to a path and all below it."""
-        return Deferred.fromCoroutine(self._clear_cache(name, path))
-
-    async def _clear_cache(self, name: str, path: str) -> AppStatus:
+    @deferred
+    async def clear_cache(self, name: str, path: str) -> AppStatus:
         if not self._app(name).cache:
             raise ConflictError(
                 f"{name} has no cache", f"to have one: ood config -a {quote(name)} -s cache true"
@@ -313,81 +333,44 @@ class Controller:
         await self.machines.clear_cache(name, path)
         return self._statuses.of(name)
 
-    def configuration(self, name: str | None) -> dict[str, Any]:
-        """Return the settings, or an app's configuration, including defaults."""
-        return self._configuration.show(name)
-
-    def configure(self, name: str | None, changes: Mapping[str, Any]) -> Deferred[dict[str, Any]]:
-        """Change keys of the settings or of an app; None restores a default."""
-        here = partial(self._configuration.change, name, changes)
-        if name is None or not NEEDS_FILES & set(changes):
-            return Deferred.fromCoroutine(here())
-        ask = RemoteRequest("PATCH", f"/apps/{name}", changes)
-        return Deferred.fromCoroutine(self.machines.carry_out(name, here, ask, dict[str, Any]))
-
-    def found_exclusive(self, name: str) -> None:
-        """Store that an app's workers can't overlap, unless a user has decided about it."""
-
-        def change(document: Document) -> Document:
-            app = document.apps.get(name)
-            if app is None or app.overlap is not None:
-                return document
-            return document.with_app(name, msgspec.structs.replace(app, overlap=False))
-
-        _ = self._store.update(change).addErrback(
-            lambda failure: self.log.failure("{name} will be detected again", failure, name=name)
-        )
-
-    def reload(self) -> Deferred[dict[str, Any]]:
-        """Apply edits of the document's file."""
-        return Deferred.fromCoroutine(self._configuration.reload())
+    # -- the service
 
     def renew(self) -> Deferred[None]:
-        """Replace the service by the installed version of ood."""
         if self._deployments.busy:
             return fail(ConflictError("an app is being deployed", "try again when that is done"))
         return self._parts.renew()
 
     def obstacle(self) -> str:
-        """Return why no visitor can be served now; normally empty."""
         return self._parts.obstacle()
 
     def test_notifications(self) -> Deferred[list[Notified]]:
-        """Send a test message to every target of the setting ``notify``."""
         notifier = self._parts.notifier
         return succeed([]) if notifier is None else notifier.test()
 
+    # -- states and logs
+
     def status(self, name: str | None) -> list[AppStatus]:
-        """Return the present state of one app or of all."""
-        if name is not None:
-            self._app(name)
-            return [self._statuses.of(name)]
-        return list(self._statuses.all())
+        if name is None:
+            return list(self._statuses.all())
+        self._app(name)
+        return [self._statuses.of(name)]
 
     def statuses(self) -> Iterator[AppStatus]:
-        """Yield the state of all apps, each read when it is needed."""
         return self._statuses.all()
 
     def deaths(self, name: str) -> DeathList:
-        """Return the last deaths of an app's workers, and what they have in common."""
         self._app(name)
         return self._apps.find(name).deaths()
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
-        """Fire with an app's last log lines; those reported to followers later come after them."""
-        self._app(name)
-        return self._log_of(stream).tail(name, lines, stream)
+        return self._log_of(name, stream).tail(name, lines, stream)
 
     def follow(
         self, name: str, callback: Callable[[LogLine], None], stream: str | None = None
     ) -> Callable[[], None]:
-        """Call ``callback`` with every new line of an app's log, or of its access log."""
-        self._app(name)
-        return self._log_of(stream).follow(name, callback)
+        return self._log_of(name, stream).follow(name, callback)
 
-    def _log_of(self, stream: str | None) -> ILogs:
+    def _log_of(self, name: str, stream: str | None) -> ILogs:
+        self._app(name)
         access = self._parts.access if stream == ACCESS_STREAM else None
         return access or self._parts.logs
-
-    def _app(self, name: str) -> App:
-        return self._store.document.app(name)

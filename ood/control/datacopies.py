@@ -19,10 +19,11 @@ OWN_DIRECTORY = "cwd"
 class UpdateCopy:
     """The copy from before one update.
 
+    :param copies: None if no copy is wanted.
     :param note: called with messages for the user.
     """
 
-    def __init__(self, copies: DataCopies, app: str, note: Callable[[str], None]) -> None:
+    def __init__(self, copies: ISiteCopies | None, app: str, note: Callable[[str], None]) -> None:
         self._copies = copies
         self._app = app
         self._note = note
@@ -30,9 +31,18 @@ class UpdateCopy:
         self._migrated = False
 
     async def keep(self) -> None:
-        """Create the copy, unless it exists already."""
-        if self._made is None:
-            self._made = await self._copies.keep(self._app, self._note)
+        """Create the copy, once. A full disk must not prevent an update, so failures are notes."""
+        if self._copies is None or self._made is not None:
+            return
+        try:
+            copy = await self._copies.keep(self._app)
+        except OodError as error:
+            self._made = ""
+            self._note(f"no copy of its data from before the update is kept: {error.message}")
+            return
+        self._made = copy.name
+        if copy.outside:
+            self._note(f"links lead to {', '.join(copy.outside)}; of that, no copy is kept")
 
     async def before_migration(self) -> None:
         """Create the copy before the data changes."""
@@ -46,7 +56,7 @@ class UpdateCopy:
                 "the release command may have changed its data; to return to what was there "
                 f"before: ood rollback {quote(self._app)} --data"
             )
-        elif self._made:
+        elif self._made and self._copies is not None:
             await self._copies.forget(self._app, self._made)
 
 
@@ -57,27 +67,9 @@ class DataCopies:
         self._store = store
         self._copies = copies
 
-    async def keep(self, name: str, note: Callable[[str], None]) -> str:
-        """Create a copy before an update, if there is enough space; return its name.
-
-        :param note: called with the reason if there is none: a full disk must not prevent an
-            update.
-        """
-        if self._copies is None or not self._store.document.app(name).is_program:
-            return ""
-        try:
-            copy = await self._copies.keep(name)
-        except OodError as error:
-            note(f"no copy of its data from before the update is kept: {error.message}")
-            return ""
-        if copy.outside:
-            note(f"links lead to {', '.join(copy.outside)}; of that, no copy is kept")
-        return copy.name
-
-    async def forget(self, name: str, copy: str) -> None:
-        """Remove the copy from before an update that failed."""
-        if self._copies is not None and copy:
-            await self._copies.forget(name, copy)
+    def for_update(self, name: str, note: Callable[[str], None]) -> UpdateCopy:
+        is_program = self._store.document.app(name).is_program
+        return UpdateCopy(self._copies if is_program else None, name, note)
 
     def listed(self, name: str) -> list[KeptCopy]:
         """Return a site's copies, newest first; the one to return to by default is marked."""

@@ -19,7 +19,7 @@ from ood.control.checks import check_files, check_has_files, check_index
 from ood.control.datacopies import OWN_DIRECTORY, DataCopies, UpdateCopy
 from ood.control.machines import Machines
 from ood.control.origins import by_hand, notes, on_release, remembered, with_written
-from ood.control.parts import Parts
+from ood.control.parts import Parts, changed
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -29,8 +29,7 @@ from ood.errors import (
     without_logins,
 )
 from ood.events import Event
-from ood.model.document import App, Document
-from ood.model.nodeversions import NodeChoice
+from ood.model.document import App
 from ood.model.release import (
     KEEPING,
     REMOVING,
@@ -90,7 +89,7 @@ class Deployments:
 
     def __init__(self, parts: Parts, machines: Machines, copies: DataCopies) -> None:
         self._store, self._releases = parts.store, parts.releases
-        self._nodes, self._data = parts.nodes, parts.data
+        self._data = parts.data
         self._clock, self._events = parts.clock, parts.events
         self._machines = machines
         self._copies = copies
@@ -117,7 +116,7 @@ class Deployments:
             with self._told(name, "deploy", "deployment"):
                 await self._settle_user(name)
                 app = by_hand(self._app(name))
-                copy = UpdateCopy(self._copies, name, progress.note)
+                copy = self._copies.for_update(name, progress.note)
                 try:
                     release = await self._releases.build(
                         name, app, order, progress.step, copy.before_migration
@@ -137,12 +136,7 @@ class Deployments:
         if os.geteuid() != 0 or app.is_program or app.user is not None:
             return
         user = await self._data.make_user(name)
-
-        def change(document: Document) -> Document:
-            app = msgspec.structs.replace(document.app(name), user=user)
-            return document.with_app(name, app)
-
-        await self._store.update(change)
+        await self._store.update(lambda document: changed(document, name, user=user))
 
     async def rollback(self, name: str, release: str | None, copy: str | None) -> None:
         """Activate an earlier release.
@@ -279,7 +273,9 @@ class Deployments:
         found = dict.fromkeys((*wrote.shared, *elsewhere))
         new = tuple(path for path in found if path not in before.shared)
         if new:  # stored first, so that a failure can't lose them
-            await self._store.update(lambda document: _with_shared(document, name, new))
+            await self._store.update(
+                lambda document: document.with_app(name, with_written(document.app(name), new))
+            )
             note(f"{name} has written {', '.join(new)}; from now on kept in its data directory")
         app, _ = on_release(name, self._app(name), release, order)
         if app.is_program and here:
@@ -298,7 +294,9 @@ class Deployments:
         check_files(placed)
         if new:
             check_index(self._releases.placed(name, app), placed)
-        node = await self._node_of(placed, release)
+        # It runs on the Node that it was built with, or a compatible one.
+        built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
+        node = await self._machines.choose_node(name, built)
         if app.running:
             await self._machines.restart(name, msgspec.structs.replace(candidate, node_choice=node))
         try:
@@ -314,13 +312,6 @@ class Deployments:
                     await self._machines.restart(name, app)
             raise
         await self._machines.agree(name)
-
-    async def _node_of(self, candidate: App, release: Release | None) -> NodeChoice | None:
-        """Provide the Node with which ``release`` was created, or a compatible one."""
-        if not candidate.is_program:
-            return None
-        made = None if release is None else release.node
-        return await self._nodes.choose(msgspec.structs.replace(candidate, node_choice=made))
 
     def _order_made_by(self, name: str, app: App, release: Release | None) -> Order | None:
         """Return the order of an earlier release, if it lacks settings that the app has now."""
@@ -394,9 +385,3 @@ def _choice(name: str, names: list[str]) -> str:
     if not names:
         return f"make one with: ood deploy {quote(name)}"
     return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"
-
-
-def _with_shared(document: Document, name: str, paths: tuple[str, ...]) -> Document:
-    """Add paths that an app's releases share."""
-    app = document.app(name)
-    return document.with_app(name, with_written(app, paths))

@@ -12,11 +12,12 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 from zope.interface import implementer
 
-from ood.control.parts import Parts
+from ood.control.parts import Parts, changed
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IApp, IApps
 from ood.model.document import App, Document
 from ood.model.names import unknown_app
+from ood.model.nodeversions import NodeChoice
 
 T = TypeVar("T")
 
@@ -90,13 +91,15 @@ class Cluster(Protocol):
 
 
 class Machines:
-    """:ivar cluster: None: there is only this machine.
+    """Starts, restarts and signals an app's workers, wherever they run.
+
+    :ivar cluster: None if there is only this machine.
     :ivar fault: why this machine can't take part in its cluster; normally empty.
     """
 
     def __init__(self, parts: Parts) -> None:
         self._store, self._apps = parts.store, parts.apps
-        self._releases, self._data = parts.releases, parts.data
+        self._releases, self._data, self._nodes = parts.releases, parts.data, parts.nodes
         self.cluster: Cluster | None = None
         self.fault = ""
 
@@ -124,6 +127,16 @@ class Machines:
             await self.restart_here(name, candidate)
         else:
             await self.cluster.restart(name, candidate)
+
+    async def switch_node(self, name: str, node: NodeChoice | None, *, restart: bool) -> None:
+        """Store an app's choice of Node; with ``restart``, only once new workers run on it."""
+        app = self._store.document.app(name)
+        is_new = node != app.node_choice
+        if restart:
+            candidate = msgspec.structs.replace(app, node_choice=node) if is_new else None
+            await self.restart(name, candidate)
+        if is_new:
+            await self._store.update(lambda document: changed(document, name, node_choice=node))
 
     async def notify(self, name: str, signal: str) -> None:
         """Send a signal to the app's program in each worker.
@@ -179,6 +192,15 @@ class Machines:
         return () if self.cluster is None else self.cluster.missed(name)
 
     # -- on this machine
+
+    async def choose_node(self, name: str, app: App) -> NodeChoice | None:
+        """Choose the Node that ``app`` requires, and install it if necessary.
+
+        :raises OodError: it isn't available.
+        """
+        if not app.is_program:
+            return None
+        return await self._nodes.choose(self._releases.placed(name, app))
 
     async def settled_here(self, name: str, *, again: bool, now: bool) -> None:
         """As :meth:`settled`, for the workers of this machine."""

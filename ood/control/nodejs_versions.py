@@ -1,58 +1,22 @@
-"""Selects and updates the apps' versions of Node."""
+"""Lists, updates and removes versions of Node."""
 
 from __future__ import annotations
 
 from functools import partial
 
-import msgspec
-
 from ood.control.deployments import Deployments
 from ood.control.machines import Machines, RemoteRequest
 from ood.control.parts import Parts
-from ood.model.document import App, Document
-from ood.model.nodeversions import SYSTEM, NodeChoice, NodeUpdate, NodeUse
+from ood.model.nodeversions import SYSTEM, NodeUpdate, NodeUse
 
 
 class NodejsVersions:
-    """Maintains the document's choices of Node."""
+    """Implements ``ood node``."""
 
     def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
         self._store, self._releases, self._versions = parts.store, parts.releases, parts.nodes
         self._machines = machines
         self._deployments = deployments
-
-    async def chosen(self, name: str, app: App) -> NodeChoice | None:
-        """Provide the Node for ``app``; return the choice.
-
-        :raises OodError: it isn't available.
-        """
-        if not app.is_program:
-            return None
-        return await self._versions.choose(self._releases.placed(name, app))
-
-    async def settle(self, name: str) -> None:
-        """Select the Node for an app whose workers are about to start."""
-        await self._keep(name, await self.chosen(name, self._store.document.app(name)))
-
-    async def restart(self, name: str) -> None:
-        """Replace the workers of a running app, with a new Node if it requires one now."""
-        await self._roll(name, await self.chosen(name, self._store.document.app(name)))
-
-    async def _roll(self, name: str, choice: NodeChoice | None) -> None:
-        app = self._store.document.app(name)
-        if choice == app.node_choice:
-            await self._machines.restart(name)
-            return
-        await self._machines.restart(name, msgspec.structs.replace(app, node_choice=choice))
-        await self._keep(name, choice)
-
-    async def _keep(self, name: str, choice: NodeChoice | None) -> None:
-        def change(document: Document) -> Document:
-            app = document.app(name)
-            return document.with_app(name, msgspec.structs.replace(app, node_choice=choice))
-
-        if choice != self._store.document.app(name).node_choice:
-            await self._store.update(change)
 
     async def update(self, only: str | None) -> list[NodeUpdate]:
         """Update apps to the newest version of their major.
@@ -74,24 +38,12 @@ class NodejsVersions:
         before = self._store.document.app(name).node_version()
         if before != SYSTEM:
             async with self._deployments.alone(name):
-                await self._update(name)
+                app = self._store.document.app(name)
+                node = await self._versions.newest(self._releases.placed(name, app))
+                if node != app.node_choice:
+                    await self._machines.switch_node(name, node, restart=app.running)
         after = self._store.document.app(name).node_version()
         return {"updates": [NodeUpdate(app=name, before=before, after=after)]}
-
-    async def _update(self, name: str) -> None:
-        app = self._store.document.app(name)
-        choice = await self._versions.newest(self._releases.placed(name, app))
-        if choice == app.node_choice:
-            return
-        if app.running:
-            await self._roll(name, choice)
-        else:
-            await self._keep(name, choice)
-
-    def trouble(self, name: str) -> list[str]:
-        """Return which required version an app lacks."""
-        choice = self._store.document.app(name).node_choice
-        return [f"it runs on {choice}"] if choice is not None and choice.lacking else []
 
     def listed(self) -> list[NodeUse]:
         """Return the installed versions, the machine's own first, and the apps that use them."""

@@ -1,8 +1,12 @@
+"""The parts that commands use."""
+
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from typing import Any
 
+import msgspec
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
@@ -20,6 +24,7 @@ from ood.interfaces import (
     IStore,
 )
 from ood.interfaces.data import IDatabases, ISiteCopies
+from ood.model.document import Document
 from ood.model.status import AppCertificate
 
 
@@ -65,3 +70,8 @@ class Parts:
     push_key: bytes = b""
     renew: Callable[[], Deferred[None]] = lambda: succeed(None)
     sites: ISiteCopies | None = None
+
+
+def changed(document: Document, name: str, **values: Any) -> Document:
+    """Return ``document`` with new values for attributes of an app."""
+    return document.with_app(name, msgspec.structs.replace(document.app(name), **values))

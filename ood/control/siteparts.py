@@ -1,8 +1,8 @@
-"""Sites of several apps: what is done to a site is done to its parts, too."""
+"""Deployments and rollbacks of sites that consist of several apps from one source."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 
 from ood.common.background import to_the_end
@@ -11,35 +11,13 @@ from ood.control.deployments import Deployments, Told, of_part
 from ood.errors import OodError
 from ood.interfaces import IStore
 from ood.model.release import Order
-from ood.model.status import AppStatus
 
 
 class SiteParts:
-    """Carries out commands on a site and its parts."""
-
     def __init__(self, store: IStore, deployments: Deployments, copies: DataCopies) -> None:
         self._store = store
         self._deployments = deployments
         self._copies = copies
-
-    async def each(
-        self, name: str, act: Callable[[str], Awaitable[AppStatus]], *, site_first: bool = False
-    ) -> AppStatus:
-        """Do the same with a site and its parts; return the site's state.
-
-        :raises OodError: it failed for one; it was tried with all.
-        """
-        parts = self._store.document.parts(name)
-        states: dict[str, AppStatus] = {}
-        errors: list[OodError] = []
-        for one in (name, *parts) if site_first else (*parts, name):
-            try:
-                states[one] = await act(one)
-            except OodError as error:
-                errors.append(error)
-        if errors:
-            raise errors[0]
-        return states[name]
 
     def _of_same_source(self, name: str) -> list[str]:
         document = self._store.document

@@ -10,7 +10,6 @@ from shlex import quote
 import msgspec
 
 from ood.control.machines import Machines
-from ood.control.nodejs_versions import NodejsVersions
 from ood.control.parts import Parts
 from ood.model.display import HTTPS_PORT
 from ood.model.document import App
@@ -39,11 +38,10 @@ _NAME = re.compile(rf"(?:^npm:|/)({'|'.join(TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", r
 class AppStatuses:
     """Completes an app's state."""
 
-    def __init__(self, parts: Parts, machines: Machines, nodes: NodejsVersions) -> None:
+    def __init__(self, parts: Parts, machines: Machines) -> None:
         self._parts = parts
         self._store = parts.store
         self._machines = machines
-        self._nodes = nodes
 
     def all(self) -> Iterator[AppStatus]:
         """Yield the state of all apps, each read when it is needed."""
@@ -54,7 +52,7 @@ class AppStatuses:
     def of(self, name: str) -> AppStatus:
         status = self._parts.apps.find(name).status()
         app = self._store.document.app(name)
-        certificate = self._parts.certificate(name)
+        certificate, node = self._parts.certificate(name), app.node_choice
         unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
         return msgspec.structs.replace(
             status,
@@ -63,7 +61,7 @@ class AppStatuses:
                 *status.trouble,
                 *self._machines.trouble(name),
                 *self._parts.trouble(name),
-                *self._nodes.trouble(name),
+                *([f"it runs on {node}"] if node is not None and node.lacking else []),
             ),
             certificate=certificate,
             maintenance=app.maintenance is not None,

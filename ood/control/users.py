@@ -20,33 +20,27 @@ NEW = "new"
 """Value of the setting ``user`` that creates a user for the app."""
 
 
-class AppUsers:
-    """Selects users, and creates missing ones."""
+async def choose_user(data: IAppData, name: str, app: App) -> str | None:
+    """Return the user of an app: by default the owner of its directory, but never root.
 
-    def __init__(self, data: IAppData) -> None:
-        self._data = data
-
-    async def chosen(self, name: str, app: App) -> str | None:
-        """Return the user of an app: by default the owner of its directory, but never root.
-
-        :raises InvalidError: only root can create users, or the new one couldn't access the app.
-        """
-        if app.user is not None and (app.user != NEW or user_exists(NEW)):
-            return app.user
-        if os.geteuid() != 0:
-            if app.user is None:
-                return None
-            problem = "is new, and only root can create users"
-            raise InvalidError([Fault("user", problem, "nothing, for ood's own user")])
+    :raises InvalidError: only root can create users, or the new one couldn't access the app.
+    """
+    if app.user is not None and (app.user != NEW or user_exists(NEW)):
+        return app.user
+    if os.geteuid() != 0:
         if app.user is None:
-            owner = directory_owner(app.cwd) if app.is_program else None
-            if owner is not None or not app.is_program:
-                return owner
-        if app.release is None:
-            if not userfiles.is_directory(app.cwd):
-                return None  # the caller refuses that
-            _check_open(name, Path(app.cwd))
-        return await self._data.make_user(name)
+            return None
+        problem = "is new, and only root can create users"
+        raise InvalidError([Fault("user", problem, "nothing, for ood's own user")])
+    if app.user is None:
+        owner = directory_owner(app.cwd) if app.is_program else None
+        if owner is not None or not app.is_program:
+            return owner
+    if app.release is None:
+        if not userfiles.is_directory(app.cwd):
+            return None  # the caller refuses that
+        _check_open(name, Path(app.cwd))
+    return await data.make_user(name)
 
 
 def _check_open(name: str, directory: Path) -> None:

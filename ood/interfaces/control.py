@@ -121,7 +121,7 @@ class IController(Interface):
         """Stop the app; fires when its processes have exited."""
 
     def restart(name: str) -> Deferred[AppStatus]:
-        """Replace the app's workers without interruption."""
+        """Replace the app's workers without interruption; start it if it is stopped."""
 
     def deploy(name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
         """Create and activate a release; fires when its workers answer.
