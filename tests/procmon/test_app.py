@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import socket
+from typing import Any
+
+from twisted.internet.error import ProcessTerminated
+from twisted.python.failure import Failure
 
 from ood.common.waiting import AVAILABLE_SECONDS
 from ood.errors import UnavailableError, WorkerError
 from ood.procmon.core.restart import DELAY_MAX_SECONDS
+from ood.procmon.workers.ending import LAST_WORDS_SECONDS
 from ood.procmon.workers.slot import DEPENDENCIES_SECONDS, FAILED_STARTS, LOOK_AGAIN_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
@@ -52,6 +57,20 @@ class LifeTests(ContainerTestCase):
         node.exit()
         self.clock.advance(1)
         self.successResultOf(settled)
+
+    def test_exits_at_once(self) -> None:
+        """A process may have exited before ``spawnProcess`` returns, which reports that at once."""
+        spawn = self.machine.spawnProcess
+
+        def spawn_and_exit(*args: Any, **options: Any) -> None:
+            spawn(*args, **options)
+            self.machine.nodes[-1].protocol.processExited(Failure(ProcessTerminated(3)))
+
+        self.patch(self.machine, "spawnProcess", spawn_and_exit)
+        self.converge()
+        settled = self.container.settled()
+        self.clock.pump([0, LAST_WORDS_SECONDS])
+        self.assertIn("exited with status 3", self.failureResultOf(settled).value.message)
 
     def test_late(self) -> None:
         """Who does not listen in time is ended, and started again after a pause."""

@@ -107,7 +107,7 @@ class Program:
         self.started = context.clock.seconds()
         self.port: int | None = None
         self.root = RootProcess(self._wrote, self._changed, context.clock)
-        self._adopting = False
+        self._beginning = True
         self.ipc: IpcChannel | None = None
 
     @cached_property
@@ -119,8 +119,8 @@ class Program:
         self.output.write(stream, data)
 
     def _changed(self) -> None:
-        """Notify the owner, but not during the adoption of a process that has already exited."""
-        if self._adopting:
+        """Notify the owner; later if the process has exited during its start or adoption."""
+        if self._beginning:
             self._context.clock.callLater(0, self._owner.process_changed)
         else:
             self._owner.process_changed()
@@ -151,6 +151,7 @@ class Program:
             for sock in channel:
                 sock.close()
             raise
+        self._beginning = False
         if group is not None:
             group.take(self.pid)
         self.tree = ProcessTree(context.clock, self.pid, token=self.token, group=group)
@@ -229,9 +230,8 @@ class Program:
             for process in self.tree.alive():
                 group.take(process.pid)
         self.output.catch_up(saved.unread, saved.omitted)
-        self._adopting = True
         AdoptedProcess(context.processes, self.root, saved.pid, saved.outputs, saved.began)
-        self._adopting = False
+        self._beginning = False
         if saved.ipc is not None:
             self._open_channel(socket.socket(fileno=saved.ipc))
         if saved.own_port is not None:
