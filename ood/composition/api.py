@@ -121,8 +121,8 @@ async def measure(
 ) -> list[Metric | Histogram]:
     return [
         *app_metrics(await in_slices(clock, controller.statuses())),
-        *proxy_metrics(edges.counters),
-        *tls_metrics(edges.tls_counters),
+        *proxy_metrics(edges.totals()),
+        *tls_metrics(edges.totals()),
         *traffic_metrics(traffic),
         *certificates.metrics(),
         *backup_metrics(backups.status()),

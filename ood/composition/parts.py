@@ -142,7 +142,7 @@ class Parts:
 
     @cached_property
     def traffic(self) -> Traffic:
-        return Traffic(self.clock, self.access)
+        return Traffic(self.clock, self.access.of)
 
     @cached_property
     def history(self) -> HistoryKeeper:

@@ -9,7 +9,7 @@ from datetime import datetime
 from ood.interfaces import Histogram, Metric
 from ood.model.backups import TROUBLES, BackupStatus
 from ood.model.status import AppStatus, CacheStatus, JobStatus, UpstreamStatus, WorkerStatus
-from ood.proxy.counters import ProxyCounters, TlsCounters
+from ood.proxy.messages import Totals
 from ood.traffic.histogram import BOUNDS_MS
 from ood.traffic.traffic import HANDED, RequestCounts, Traffic
 
@@ -107,7 +107,7 @@ def _one_each(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
     return list(chosen.values())
 
 
-def proxy_metrics(counters: ProxyCounters) -> list[Metric]:
+def proxy_metrics(counters: Totals) -> list[Metric]:
     totals = {
         "connections": ("Client connections accepted.", counters.connections),
         "handed_off": ("Connections given to workers.", counters.handed_off),
@@ -134,7 +134,7 @@ def proxy_metrics(counters: ProxyCounters) -> list[Metric]:
     return metrics
 
 
-def tls_metrics(counters: TlsCounters) -> list[Metric]:
+def tls_metrics(counters: Totals) -> list[Metric]:
     metrics = [
         Metric("ood_tls_handshakes", "Complete handshakes.", count, {"version": word}, total=True)
         for word, count in sorted(counters.handshakes.items())
@@ -192,8 +192,15 @@ def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
                 metrics.append(Metric(IN_FLIGHT, IN_FLIGHT_DOC, tally.in_flight, labels))
             metrics += _tally_metrics(tally, labels)
     metrics += [
-        Metric("ood_access_log_lost", "Lines of access logs lost.", lost, {"app": app}, total=True)
-        for app, lost in traffic.lost().items()
+        Metric(
+            "ood_access_log_lost",
+            "Lines of access logs lost.",
+            one.log.lost,
+            {"app": one.app},
+            total=True,
+        )
+        for one in traffic.every()
+        if one.log is not None and one.log.lost
     ]
     return metrics
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import reduce
+from typing import Any
+
+import msgspec
 
 from ood.proxy import messages as m
-from ood.proxy.counters import ProxyCounters, TlsCounters
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import RequestCounts, Traffic
 
@@ -58,44 +61,14 @@ class EdgeCounts:
             self.traffic.of(app).in_flight -= self._in_flight.pop((number, app))
         last = self._totals.pop(edge, None)
         if last is not None:
-            self._ended = _sum(self._ended, last)
+            self._ended = _sum(self._ended, msgspec.structs.replace(last, in_flight=0))
 
-    def http(self) -> ProxyCounters:
-        """Return the counts since the start."""
-        total, counters = self._total(), ProxyCounters()
-        counters.connections = total.connections
-        counters.handed_off = total.handed_off
-        counters.proxied = total.proxied
-        counters.tunnels = total.tunnels
-        counters.in_flight = sum(one.in_flight for one in self._totals.values())
-        counters.statuses.update(total.statuses)
-        return counters
-
-    def tls(self) -> TlsCounters:
-        """Return the HTTPS port's counts since the start."""
-        total, counters = self._total(), TlsCounters()
-        counters.handshakes = Counter(total.handshakes)
-        counters.refused = Counter(total.refused)
-        counters.sealed = total.sealed
-        counters.passed_through = total.passed_through
-        return counters
-
-    def _total(self) -> m.Totals:
-        total = self._ended
-        for one in self._totals.values():
-            total = _sum(total, one)
-        return total
+    def totals(self) -> m.Totals:
+        """Return the counts since the start of the service."""
+        return reduce(_sum, self._totals.values(), self._ended)
 
 
 def _sum(one: m.Totals, other: m.Totals) -> m.Totals:
-    return m.Totals(
-        connections=one.connections + other.connections,
-        handed_off=one.handed_off + other.handed_off,
-        proxied=one.proxied + other.proxied,
-        tunnels=one.tunnels + other.tunnels,
-        statuses=Counter(one.statuses) + Counter(other.statuses),
-        handshakes=Counter(one.handshakes) + Counter(other.handshakes),
-        refused=Counter(one.refused) + Counter(other.refused),
-        sealed=one.sealed + other.sealed,
-        passed_through=one.passed_through + other.passed_through,
-    )
+    pairs = zip(msgspec.structs.astuple(one), msgspec.structs.astuple(other), strict=True)
+    sums: list[Any] = [a + b if isinstance(a, int) else Counter(a) + Counter(b) for a, b in pairs]
+    return m.Totals(*sums)

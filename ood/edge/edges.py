@@ -35,7 +35,6 @@ from ood.proxy import limits
 from ood.proxy import messages as m
 from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.core.machine import ClusterState
-from ood.proxy.counters import ProxyCounters, TlsCounters
 from ood.proxy.httpspolicy import HttpsPolicy
 from ood.proxy.state import MACHINES, SIGNED, EdgeState, SiteFiles, Update
 
@@ -93,6 +92,7 @@ class Edges(Service):
     :param launch: starts an edge.
     :param http: listening sockets for HTTP; like those for HTTPS, they are closed at the end.
     :param begin: initial message to every edge, except its number.
+    :ivar totals: returns the counts of all edges since the start.
     :ivar caches: the apps' responses that edges have stored.
     :ivar kept: connections that workers return while there is no edge, by descriptor; with the app
         that sent misrouted requests, or nothing for a client's idle connection.
@@ -123,6 +123,7 @@ class Edges(Service):
         self._count: int | None = None
         self._retired = False
         self.kept = kept
+        self.totals = parts.counts.totals
         self._background = Background()
         self._edges = EdgeProcesses(reactor, clock, launch, begin, self)
         self._probes = EdgeProbes(clock, self._background, self._edges.staying, self._edges.replace)
@@ -241,16 +242,6 @@ class Edges(Service):
     def obstacle(self) -> str:
         """Return why no visitor can be served now; empty if all can."""
         return self._edges.obstacle()
-
-    @property
-    def counters(self) -> ProxyCounters:
-        """Counts since the start."""
-        return self._parts.counts.http()
-
-    @property
-    def tls_counters(self) -> TlsCounters:
-        """Counts of the HTTPS port since the start."""
-        return self._parts.counts.tls()
 
     # -- other machines
 

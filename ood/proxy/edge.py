@@ -20,7 +20,7 @@ from ood.net.returned import returned_socket
 from ood.proxy import messages as m
 from ood.proxy.cache.neighbours import CacheNeighbours
 from ood.proxy.certificates import EdgeCertificates
-from ood.proxy.counts import Reporter, TouchedTraffic
+from ood.proxy.counts import Reporter, totals_of
 from ood.proxy.external.apps import ExternalApps
 from ood.proxy.external.loadbalancer import SharedHealth
 from ood.proxy.peers import Peers
@@ -65,7 +65,7 @@ class Edge:
             reactor, clock, sock, decoder=m.TO_EDGE, received=self._received, lost=self._lost
         )
         self.tell = tell = self._link.send
-        self._traffic = TouchedTraffic(clock)
+        self._reporter = Reporter(clock, tell, self._totals, self._tell_more)
         self._shared = SharedHealth(
             checks=False,
             tell=lambda app, address, health: tell(m.ServerHealth(app, address, health)),
@@ -90,7 +90,7 @@ class Edge:
             begin.ports,
             certificates=self._certificates,
             open_files=begin.open_files,
-            traffic=self._traffic,
+            traffic=self._reporter.traffic,
             secret=begin.secret,
             tell=lambda app, text: tell(m.Remark(app, text)),
             opener=opener,
@@ -100,7 +100,6 @@ class Edge:
         self._cache_uses: dict[str, m.CacheUse] = {}
         self._proxy.set_pushes(self._pushes)
         self._peers.trusts = self._proxy.trusts
-        self._reporter = Reporter(clock, self._proxy, self._traffic, tell, self._tell_more)
         self._followers: tuple[tuple[set[str], Callable[[Update], None]], ...] = (
             ({"cluster"}, self._join),
             ({"certificates", "names", "signer"}, lambda _: self._certificates.changed()),
@@ -121,6 +120,9 @@ class Edge:
 
     def _servers(self) -> Mapping[str, IBackends]:
         return self._external.apps
+
+    def _totals(self) -> m.Totals:
+        return totals_of(self._proxy.counters, self._proxy.tls_counters)
 
     def _tell_more(self) -> None:
         """Report how processes and caches are used, and the state of external servers."""
@@ -219,7 +221,7 @@ class Edge:
         """Apply the present sites."""
         state = self._state
         document = Document(settings=state.settings or Settings(), apps={**state.sites})
-        self._traffic.converge(document)
+        self._reporter.traffic.converge(document)
         self._caches.resize(document.settings.cache_size)
         self._workers.keep({name for name, app in document.apps.items() if app.is_program})
         self._external.converge(document)

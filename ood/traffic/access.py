@@ -124,10 +124,6 @@ class AccessLogs:
             self._logs[app] = AccessLog(app, file, self._wants)
         return self._logs[app]
 
-    def lost(self) -> dict[str, int]:
-        """Return the number of lost lines of each app that lost any."""
-        return {app: log.lost for app, log in self._logs.items() if log.lost}
-
     # -- writing
 
     def _wants(self, log: AccessLog) -> None:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
 import msgspec
-from mypy_extensions import mypyc_attr
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
@@ -175,20 +174,12 @@ class AccessSink(Protocol):
         """Add a request; never waits, never fails."""
 
 
-class AccessSinks(Protocol):
-    """The access logs of all apps."""
-
-    def of(self, app: str) -> AccessSink: ...
-
-    def lost(self) -> dict[str, int]:
-        """Return the number of lost lines of each app that lost any."""
-
-
 class AppTraffic:
     """Statistics of one app.
 
     :ivar app: its name; empty for requests to no app.
     :ivar form: the format of its access log; ``off`` without one.
+    :ivar log: its access log; None if it never had one.
     :ivar in_flight: unanswered proxied requests.
     :ivar tallies: responses by ``via``.
     :ivar workers: proxied responses by worker, where no guard counts.
@@ -200,10 +191,10 @@ class AppTraffic:
         self.in_flight = 0
         self.tallies: dict[str, RequestCounts] = {}
         self.workers: dict[int, RequestCounts] = {}
-        self._log: AccessSink | None = None
+        self.log: AccessSink | None = None
 
     def configure(self, form: str, log: AccessSink | None) -> None:
-        self.form, self._log = form, log
+        self.form, self.log = form, log
 
     def tally(self, way: str) -> RequestCounts:
         """Return the counts for a value of ``via``."""
@@ -221,13 +212,13 @@ class AppTraffic:
 
     def write(self, record: RequestRecord) -> None:
         """Add a request to the access log, if there is one."""
-        if self._log is not None and self.form != OFF:
-            self._log.write(record, self.form)
+        if self.log is not None and self.form != OFF:
+            self.log.write(record, self.form)
 
     def lose(self, lines: int) -> None:
         """Count requests that a worker couldn't report."""
-        if self._log is not None:
-            self._log.lost += lines
+        if self.log is not None:
+            self.log.lost += lines
 
     def lately(self, now: float) -> Lately:
         """Return its recent statistics, over all values of ``via``."""
@@ -364,20 +355,24 @@ class OpenRequest:
         )
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class Traffic:
     """Statistics of all apps.
 
-    :param access: the access logs, if any.
+    :param access: returns an app's access log.
+    :ivar touched: apps whose counts may have changed; whoever reports those removes them.
     """
 
-    def __init__(self, clock: IReactorTime, access: AccessSinks | None = None) -> None:
+    def __init__(
+        self, clock: IReactorTime, access: Callable[[str], AccessSink] | None = None
+    ) -> None:
+        self.touched: set[str] = set()
         self._access = access
         self._apps: dict[str, AppTraffic] = {}
         self.now = clock.seconds
 
     def of(self, app: str) -> AppTraffic:
         """Return the statistics of ``app``, which may be new."""
+        self.touched.add(app)
         entry = self._apps.get(app)
         if entry is None:
             entry = self._apps[app] = AppTraffic(app)
@@ -387,18 +382,16 @@ class Traffic:
         """Return the statistics of all apps, by name."""
         return [self._apps[name] for name in sorted(self._apps)]
 
-    def lost(self) -> dict[str, int]:
-        """Return the number of lost lines of access logs, by app."""
-        return {} if self._access is None else self._access.lost()
-
     def converge(self, document: Document) -> None:
         """Apply the access logs in ``document``; forget removed apps."""
         for name in [name for name in self._apps if name and name not in document.apps]:
             del self._apps[name]
+            self.touched.discard(name)
         for name in document.apps:
             form = access_format(name, document)
-            log = None if form == OFF or self._access is None else self._access.of(name)
-            self.of(name).configure(OFF if log is None else form, log)
+            entry = self.of(name)
+            if self._access is not None:
+                entry.configure(form, entry.log if form == OFF else self._access(name))
 
 
 def access_format(name: str, document: Document) -> str:

@@ -18,7 +18,7 @@ from ood.api.site import Api
 from ood.control.metrics import app_metrics, proxy_metrics, traffic_metrics
 from ood.interfaces import Histogram, Metric
 from ood.model.status import AppStatus, JobRun, JobStatus, UpstreamStatus, WorkerStatus
-from ood.proxy.counters import ProxyCounters
+from ood.proxy.messages import Totals
 from ood.traffic.traffic import Traffic
 from tests.api.support import TOKEN, ApiCase
 
@@ -102,9 +102,7 @@ class MetricsTests(SynchronousTestCase):
 
     def test_proxy(self) -> None:
         """Each status is a series."""
-        counters = ProxyCounters()
-        counters.handed_off = 5
-        counters.statuses.update({200: 2, 404: 1})
+        counters = Totals(handed_off=5, statuses={200: 2, 404: 1})
         found = self.parsed(proxy_metrics(counters))
         self.assertEqual(found["ood_http_handed_off_total", ""], 5)
         self.assertEqual(found["ood_http_proxied_responses_total", "404"], 1)

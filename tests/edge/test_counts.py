@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import tempfile
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 from hypothesis import given
@@ -16,7 +16,7 @@ from ood.edge.counts import EdgeCounts
 from ood.model.document import App, Document
 from ood.proxy import messages as m
 from ood.proxy.counters import ProxyCounters, TlsCounters
-from ood.proxy.counts import TELL_SECONDS, Reporter, TouchedTraffic
+from ood.proxy.counts import TELL_SECONDS, Reporter, totals_of
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import Traffic
 
@@ -31,21 +31,14 @@ EVENTS = st.lists(
 )
 
 
-class Proxy:
-    """What is asked of a proxy."""
-
-    def __init__(self) -> None:
-        self.counters = ProxyCounters()
-        self.tls_counters = TlsCounters()
-
-
 class Counting:
     """An edge that counts, and the service's side of it."""
 
     def __init__(self, number: int, clock: Clock, counts: EdgeCounts) -> None:
-        self.proxy: Any = Proxy()
-        self.traffic = TouchedTraffic(clock)
-        self.reporter = Reporter(clock, self.proxy, self.traffic, self.tell, lambda: None)
+        self.counters = ProxyCounters()
+        totals = partial(totals_of, self.counters, TlsCounters())
+        self.reporter = Reporter(clock, self.tell, totals, lambda: None)
+        self.traffic = self.reporter.traffic
         self._number = number
         self._counts = counts
         self.reporter.start()
@@ -70,7 +63,7 @@ class CountsTests(SynchronousTestCase):
             for one in (edge.traffic, expected):
                 one.of(app).tally(way).count(clock.seconds(), status, 0.02, 10)
                 one.of(app).worker(turn % 3).count(clock.seconds(), status, 0.02, 10)
-            edge.proxy.counters.proxied += 1
+            edge.counters.proxied += 1
             edge.traffic.of(app).in_flight += 1
             if pause:
                 clock.advance(TELL_SECONDS)
@@ -79,7 +72,7 @@ class CountsTests(SynchronousTestCase):
         for number, edge in enumerate(edges, 1):
             edge.reporter.stop()
             counts.gone(number)
-        self.assertEqual(counts.http().proxied, len(events))
+        self.assertEqual(counts.totals().proxied, len(events))
         for one in expected.every():
             found = traffic.of(one.app)
             self.assertEqual(found.in_flight, 0)

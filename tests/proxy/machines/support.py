@@ -37,9 +37,6 @@ class Lines:
         self.records: list[RequestRecord] = []
         self.lost = 0
 
-    def of(self, _app: str) -> Lines:
-        return self
-
     def write(self, record: RequestRecord, _form: str) -> None:
         self.records.append(record)
 
@@ -64,7 +61,7 @@ class Machine:
             self.add_worker()
         self.log = Lines()
         clock = reactor_clock()
-        self.traffic = Traffic(clock, self.log)
+        self.traffic = Traffic(clock, lambda _: self.log)
         http = bind(LOOPBACK, 0, what="test")
         self.port: int = http.getsockname()[1]
         self.proxy = ProxyAlone(
