@@ -10,7 +10,7 @@ import msgspec
 
 from ood.proxy import messages as m
 from ood.traffic.access import AccessLogs
-from ood.traffic.traffic import RequestCounts, Traffic
+from ood.traffic.traffic import AppTraffic, RequestCounts, Traffic
 
 
 class EdgeCounts:
@@ -25,15 +25,16 @@ class EdgeCounts:
         self._access = access
         self._ended = m.Totals()
         self._totals: dict[int, m.Totals] = {}
-        self._in_flight: dict[tuple[int, str], int] = {}
+        self._in_flight: dict[tuple[int, AppTraffic], int] = {}  # not by name: it may be reused
 
     def take(self, edge: int, counted: m.Counted) -> None:
         """Add the difference since an edge's last report."""
         self._totals[edge] = counted.totals
         for app in counted.apps:
             entry = self.traffic.of(app.app)
-            entry.in_flight += app.in_flight - self._in_flight.get((edge, app.app), 0)
-            self._in_flight[edge, app.app] = app.in_flight
+            entry.in_flight += app.in_flight - self._in_flight.pop((edge, entry), 0)
+            if app.in_flight:
+                self._in_flight[edge, entry] = app.in_flight
             for way, counts in app.ways.items():
                 self._add(entry.tally(way), counts)
             for instance, counts in app.workers.items():
@@ -57,8 +58,8 @@ class EdgeCounts:
 
     def gone(self, edge: int) -> None:
         """Remove an edge that has exited, with its open requests."""
-        for number, app in [key for key in self._in_flight if key[0] == edge]:
-            self.traffic.of(app).in_flight -= self._in_flight.pop((number, app))
+        for number, entry in [key for key in self._in_flight if key[0] == edge]:
+            entry.in_flight -= self._in_flight.pop((number, entry))
         last = self._totals.pop(edge, None)
         if last is not None:
             self._ended = _sum(self._ended, msgspec.structs.replace(last, in_flight=0))

@@ -98,3 +98,15 @@ class CountsTests(SynchronousTestCase):
             clock.advance(TELL_SECONDS)
             self.assertEqual(traffic.of("shop").tallies["pipe"].classes[2], requests)
         edge.reporter.stop()
+
+    def test_requests_in_flight_of_a_deleted_app(self) -> None:
+        """They are not subtracted from those of a new app with the same name."""
+        clock = Clock()
+        access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
+        traffic = Traffic(clock)
+        counts = EdgeCounts(traffic, access)
+        for in_flight in (5, 1):
+            traffic.converge(Document())
+            traffic.converge(Document(apps={"shop": App(port=3000)}))
+            counts.take(1, m.Counted(m.Totals(), (m.AppCounts("shop", in_flight, {}, {}),)))
+            self.assertEqual(traffic.of("shop").in_flight, in_flight)
