@@ -24,6 +24,7 @@ class Backend:
     :ivar visited: time of the last request of such a client, set by the proxy.
     :ivar number: unique number of the worker.
     :ivar weight: its share of the requests.
+    :ivar turn: its credit in weighted round robin.
     :ivar head_bytes: maximum size of a request's head, by default Node's limit.
     :ivar http2: whether it only speaks HTTP/2, without TLS; None if unknown.
     :ivar loop_mark: mark for CDN-Loop in requests to it; empty for none.
@@ -48,6 +49,7 @@ class Backend:
     loop_mark: bytes = b""
     host: bytes = b""
     needs_length: bool = False
+    turn: int = 0
 
     @property
     def place(self) -> bytes:

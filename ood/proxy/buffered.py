@@ -13,20 +13,11 @@ from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BodyRate
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.downstream import Downstream
+from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.exchange import Exchange
 
 
-def exchange_of(
-    context: ProxyContext, downstream: Downstream, routed: RoutedRequest
-) -> BufferedRequest | Exchange:
-    """Return the handler that has an app answer a request, not started yet."""
-    if routed.request.length and _needs_buffering(context, routed):
-        return BufferedRequest(context, downstream, routed)
-    return Exchange(context, downstream, routed)
-
-
-def _needs_buffering(context: ProxyContext, routed: RoutedRequest) -> bool:
+def needs_buffering(context: ProxyContext, routed: RoutedRequest) -> bool:
     """Whether the app needs the request's whole body first, to get its length."""
     length = routed.request.length
     if routed.buffered:
@@ -36,11 +27,8 @@ def _needs_buffering(context: ProxyContext, routed: RoutedRequest) -> bool:
     return any(one.needs_length for one in context.apps.backends(routed.app).workers())
 
 
-class BufferedRequest:
-    """Receives a request's body, and starts the exchange then.
-
-    It is a :class:`~ood.proxy.downstream.Handler` that the exchange replaces.
-    """
+class BufferedRequest(Handler):
+    """Receives a request's body; then an exchange takes its place."""
 
     def __init__(
         self, context: ProxyContext, downstream: Downstream, routed: RoutedRequest
@@ -81,22 +69,11 @@ class BufferedRequest:
         self._context.buffers.holds(self, 0)
         self._downstream.page(page)
 
-    def client_flushed(self) -> None: ...
-
-    def client_drained(self) -> None: ...
-
     def client_failed(self) -> None:
         self._context.buffers.holds(self, 0)
 
     def expired(self) -> None:
         self.body_failed(localreply.malformed(408, "its body did not arrive in time"))
-
-    def drain(self) -> None:
-        """Continue; the answer then says that the connection ends."""
-
-    def cancel(self) -> None:
-        self.client_failed()
-        self._downstream.abort()
 
     def reset(self) -> None:
         """Refuse the request, because all buffers together are too large."""

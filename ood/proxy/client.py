@@ -15,9 +15,11 @@ from ood.proxy.core.framing import UNTIL_CLOSE, Body, encode_chunk, new_body
 from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
+from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.dates import present
 from ood.proxy.downstream import Handler
-from ood.proxy.handle import SentRequest, carry_on, handle
+from ood.proxy.exchange import Exchange
+from ood.proxy.handle import handle
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.static.files import File
 from ood.proxy.upstream import UpstreamConnection
@@ -88,12 +90,17 @@ class ClientConnection(ClientStream):
             self._fail()
             raise
 
-    def carry_on(self, sent: SentRequest) -> None:
-        """Serve a connection whose first request, still unread here, was sent to its app."""
-        self._take(sent.request.end)
+    def carry_on(
+        self, request: Request, upstream: UpstreamConnection, counted: OpenRequest
+    ) -> None:
+        """Serve a connection whose first request, still unread here, was sent on ``upstream``."""
+        self._take(request.end)
         self.input = b""
-        self._open(sent.request)
-        carry_on(self._context, self, sent, self._peer)
+        self._open(request)
+        self.counted = counted
+        routed = RoutedRequest(counted.app, request, self._peer)
+        self.handler = exchange = Exchange(self._context, self, routed)
+        exchange.carry_on(upstream)
 
     def leave(self, data: bytes) -> None:
         """Send the rest of a response to the only request, which was read, and close."""

@@ -59,6 +59,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
+from mypy_extensions import mypyc_attr
+
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
@@ -70,8 +72,16 @@ if TYPE_CHECKING:
     from ood.proxy.upstream import UpstreamConnection
 
 
-class Handler(Protocol):
-    def start(self) -> None: ...
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Handler:
+    """Serves a request. By default it ignores events, and aborts when something goes wrong."""
+
+    __slots__ = ("_downstream",)
+
+    _downstream: Downstream
+
+    def start(self) -> None:
+        """Begin; the request may be over when this returns."""
 
     def body(self, payload: bytes) -> None:
         """Take a part of the request's body, without framing and never empty."""
@@ -82,8 +92,9 @@ class Handler(Protocol):
         :param trailers: the fields after it as they came, each with its line end.
         """
 
-    def body_failed(self, page: LocalReply) -> None:
+    def body_failed(self, page: LocalReply) -> None:  # noqa: ARG002
         """The body's framing is broken: answer with ``page`` or abort, now."""
+        self.cancel()
 
     def client_flushed(self) -> None:
         """The client has received some data, so it is alive."""
@@ -92,16 +103,19 @@ class Handler(Protocol):
         """The downstream is no longer full."""
 
     def client_failed(self) -> None:
-        """The client is gone and the request over; call nothing more."""
+        """The client is gone and the request over: release everything, and call nothing more."""
 
     def expired(self) -> None:
         """The deadline has passed: move it, or end the request."""
+        self.cancel()
 
     def drain(self) -> None:
         """The service is stopping: end endless responses now."""
 
     def cancel(self) -> None:
-        """Stop, and :meth:`Downstream.abort`: nobody waits for the answer."""
+        """Abort, so that the client notices that its answer is incomplete."""
+        self.client_failed()
+        self._downstream.abort()
 
 
 class Downstream(Protocol):

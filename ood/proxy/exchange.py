@@ -18,14 +18,14 @@ from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.passedon import BODY_WANTED, declined, is_declined, passed_on_head
 from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, changed
-from ood.proxy.downstream import Downstream
+from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.relay import RequestRelay, ResponseRelay
 from ood.proxy.tunnel import open_tunnel
 from ood.proxy.upstream import UpstreamConnection
 from ood.traffic.traffic import MACHINE
 
 
-class Exchange:
+class Exchange(Handler):
     """Finds who answers a request, sends it, and passes a short response on.
 
     A longer one is left to a :class:`~ood.proxy.relay.ResponseRelay`.
@@ -41,7 +41,6 @@ class Exchange:
         "_body_asked",
         "_context",
         "_counted",
-        "_downstream",
         "_held",
         "_repeated",
         "_request",
@@ -250,10 +249,6 @@ class Exchange:
         self._drop_upstream()
         self._fail(page)
 
-    def client_flushed(self) -> None: ...
-
-    def client_drained(self) -> None: ...
-
     def client_failed(self) -> None:
         self._drop_upstream()
         self._end()
@@ -276,14 +271,6 @@ class Exchange:
         else:
             self._drop_upstream()
             self._fail(localreply.malformed(408, "its body did not arrive in time"))
-
-    def drain(self) -> None:
-        """Continue; the answer then says that the connection ends."""
-
-    def cancel(self) -> None:
-        self._drop_upstream()
-        self._end()
-        self._downstream.abort()
 
     # The upstream's events.
 

@@ -15,8 +15,8 @@ from ood.proxy.context import ProxyContext
 from ood.proxy.core import forward
 from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.heads import Request, Response
-from ood.proxy.handle import SentRequest
 from ood.proxy.listener import UnreadConnection
+from ood.proxy.upstream import UpstreamConnection
 from ood.traffic.traffic import OpenRequest
 
 
@@ -61,7 +61,7 @@ def serve_fast(
         return False
     counted = OpenRequest(context.traffic, app, request, peer.address, "1.1")
     counted.way, counted.worker = upstream.way, upstream.instance
-    FastPath(context, incoming, SentRequest(app, request, upstream, counted))
+    FastPath(context, incoming, request, upstream, counted)
     return True
 
 
@@ -97,29 +97,35 @@ def _send_last(context: ProxyContext, incoming: UnreadConnection, end: int, data
 class FastPath:
     """Such a request after it was sent to its app.
 
-    :param sent: the request, and its connection.
     :ivar deadline: when it counts as slow.
     """
 
-    __slots__ = ("_context", "_incoming", "_sent", "deadline")
+    __slots__ = ("_context", "_counted", "_incoming", "_request", "_upstream", "deadline")
 
     def __init__(
-        self, context: ProxyContext, incoming: UnreadConnection, sent: SentRequest
+        self,
+        context: ProxyContext,
+        incoming: UnreadConnection,
+        request: Request,
+        upstream: UpstreamConnection,
+        counted: OpenRequest,
     ) -> None:
         self._context = context
         self._incoming = incoming
-        self._sent = sent
+        self._request = request
+        self._upstream = upstream
+        self._counted = counted
         context.counters.in_flight += 1
         context.counters.proxied += 1
         self.deadline = context.live.now + limits.WATCH_SECONDS
         context.live.add(self)
-        sent.upstream.user = self
+        upstream.user = self
 
     # The upstream's events.
 
     def upstream_received(self, data: bytes) -> None:
         """Pass the answer on if it is complete."""
-        to_head = self._sent.request.method == b"HEAD"
+        to_head = self._request.method == b"HEAD"
         try:
             response = self._context.heads.response(data, to_head=to_head)
         except MalformedError:
@@ -133,7 +139,7 @@ class FastPath:
             self._answer(response, data[response.end :])
         else:
             self._expand()
-            self._sent.upstream.received(data)
+            self._upstream.received(data)
 
     def upstream_connected(self) -> None:
         """Never called: the connection existed before."""
@@ -143,11 +149,11 @@ class FastPath:
 
     def upstream_ended(self) -> None:
         self._expand()
-        self._sent.upstream.ended()
+        self._upstream.ended()
 
     def upstream_failed(self) -> None:
         self._expand()
-        self._sent.upstream.failed()
+        self._upstream.failed()
 
     # Time.
 
@@ -163,20 +169,19 @@ class FastPath:
     # Its end.
 
     def _answer(self, response: Response, body: bytes) -> None:
-        context, sent = self._context, self._sent
-        upstream = sent.upstream
+        context, upstream, counted = self._context, self._upstream, self._counted
         if context.retries.deadly:
-            context.retries.answered(sent.app, sent.request)
+            context.retries.answered(counted.app, self._request)
         if response.keep_alive and not upstream.backlog:
             upstream.release(response.idle_timeout)
         else:
             upstream.drop()
         fields = context.heads.shown(response)
         head = forward.response_head(response, chunked=False, close=True, fields=fields)
-        _send_last(context, self._incoming, sent.request.end, head + body)
+        _send_last(context, self._incoming, self._request.end, head + body)
         context.counters.statuses[response.status] += 1
-        sent.counted.status, sent.counted.size = response.status, len(body)
-        sent.counted.end()
+        counted.status, counted.size = response.status, len(body)
+        counted.end()
         self._leave()
 
     def _leave(self) -> None:
@@ -187,6 +192,6 @@ class FastPath:
         """Continue with the objects that can do everything; return the connection."""
         client = ClientConnection(self._context, self._incoming)
         self._context.counters.proxied -= 1  # it is counted once more
-        client.carry_on(self._sent)
+        client.carry_on(self._request, self._upstream, self._counted)
         self._leave()
         return client

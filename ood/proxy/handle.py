@@ -8,7 +8,7 @@ import msgspec
 
 from ood.health import is_check
 from ood.proxy import limits
-from ood.proxy.buffered import exchange_of
+from ood.proxy.buffered import BufferedRequest, needs_buffering
 from ood.proxy.cache.lookup import serve_cached
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
@@ -18,43 +18,15 @@ from ood.proxy.core.grammar import HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.core.rules.site import Hold, Verdict
 from ood.proxy.core.secure import PUSHES, VALIDATIONS
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.exchange import Exchange
 from ood.proxy.listener import EntryPoint
 from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler
-from ood.proxy.static.frontend import behind_frontend
-from ood.proxy.static.handler import StaticHandler
-from ood.proxy.upstream import UpstreamConnection
+from ood.proxy.siterules import Hold
+from ood.proxy.static.handler import StaticHandler, from_frontend, from_site
 from ood.traffic.traffic import OpenRequest
-
-
-class RequestInRules(msgspec.Struct, frozen=True):
-    """A request on its way through the rules.
-
-    :ivar app: the app that its Host, or its port, names.
-    :ivar waited: the reasons for which it has waited (maintenance, the check of a password); it
-        waits once for each.
-    """
-
-    app: str
-    request: Request
-    peer: Peer
-    waited: frozenset[str | bytes] = frozenset()
-
-
-class SentRequest(msgspec.Struct, frozen=True):
-    """A request that an app has got, unchanged.
-
-    :ivar upstream: the connection on which the answer comes.
-    """
-
-    app: str
-    request: Request
-    upstream: UpstreamConnection
-    counted: OpenRequest
 
 
 def handle(
@@ -89,7 +61,7 @@ def handle(
     elif app in context.direct:
         _serve(context, downstream, RoutedRequest(app, request, peer), request, app)
     else:
-        _ask(context, downstream, RequestInRules(app, request, peer))
+        _apply_rules(context, downstream, app, request, frozenset())
 
 
 def _looped(context: ProxyContext, app: str | None, request: Request) -> LocalReply | None:
@@ -102,29 +74,39 @@ def _looped(context: ProxyContext, app: str | None, request: Request) -> LocalRe
     return None
 
 
-def carry_on(context: ProxyContext, downstream: Downstream, sent: SentRequest, peer: Peer) -> None:
-    """Give ``downstream`` the answer to a request that was sent already."""
-    downstream.peer, downstream.counted = peer, sent.counted
-    exchange = Exchange(context, downstream, RoutedRequest(sent.app, sent.request, peer))
-    downstream.handler = exchange
-    exchange.carry_on(sent.upstream)
+def _apply_rules(
+    context: ProxyContext,
+    downstream: Downstream,
+    app: str,
+    request: Request,
+    waited: frozenset[str | bytes],
+) -> None:
+    """Serve a request, refuse it, or pause it and apply the rules again later.
 
-
-def _ask(context: ProxyContext, downstream: Downstream, asked: RequestInRules) -> None:
-    """Apply the rules."""
-    again = bool(asked.waited)
-    verdict = context.sites.decide(asked.app, asked.request, asked.peer, again=again)
+    :param waited: the maintenances and password checks for which it has waited; once for each.
+    """
+    sites, peer = context.sites, downstream.peer
+    verdict = sites.decide(app, request, peer, again=bool(waited))
     if isinstance(verdict, LocalReply):
         downstream.page(verdict)
         return
     if isinstance(verdict, RoutedRequest):
-        _serve(context, downstream, verdict, asked.request, asked.app)
+        _serve(context, downstream, verdict, request, app)
         return
-    handler = _waiting(context, downstream, asked, verdict)
-    if handler is None:
+    what = verdict.app if isinstance(verdict, Hold) else verdict.check.key
+    if what in waited:
+        ready, seconds = None, 0.0
+    elif isinstance(verdict, Hold):
+        ready, seconds = sites.held(verdict.app), verdict.seconds
+    else:
+        ready, seconds = sites.checked(verdict.check, peer.address), limits.PASSWORD_SECONDS
+    if ready is None:
         downstream.page(verdict.page)
         return
-    downstream.handler = handler
+    go_on = partial(_apply_rules, context, downstream, app, request, waited | {what})
+    downstream.handler = handler = PausedRequest(
+        downstream, ready, seconds=seconds, late=verdict.page, go_on=go_on
+    )
     handler.start()
 
 
@@ -154,7 +136,7 @@ def _serve(
     counted = downstream.counted
     assert counted is not None
     counted.fields, counted.user = routed.request.fields, routed.user
-    if routed.app in context.cached_sites.unsaid and not routed.passed_on:
+    if routed.app in context.cached_sites.unsaid:
         serve_cached(context, downstream, routed, asked, handler_of)
         return
     downstream.handler = handler = handler_of(context, downstream, routed, asked)
@@ -169,35 +151,21 @@ def handler_of(
     :param asked: the request as the client sent it.  ``requestHeaders`` are for the app and don't
         change what ood itself does.
     """
-    if routed.app in context.compressing:
+    if routed.app in context.compressing and not routed.passed_on:  # else the first machine does
         changes = (*routed.changes, Compression(asked))
         asked, request = own_tags(asked), own_tags(routed.request)
         routed = msgspec.structs.replace(routed, changes=changes, request=request)
     if routed.app in context.statics:
         request = routed.request.changed(fields=asked.fields)
         routed = msgspec.structs.replace(routed, request=request)
-        return StaticHandler(context, downstream, routed, context.statics[routed.app])
+        return StaticHandler(
+            context, downstream, routed, from_site(routed, context.statics[routed.app])
+        )
     if routed.app in context.frontends:
-        return behind_frontend(context, downstream, routed, context.frontends[routed.app])
-    return exchange_of(context, downstream, routed)
-
-
-def _waiting(
-    context: ProxyContext, downstream: Downstream, asked: RequestInRules, verdict: Verdict
-) -> Handler | None:
-    """Return the handler that waits before the rules are asked again; None if it must not wait."""
-    if isinstance(verdict, RoutedRequest | LocalReply):
-        return None
-    what = verdict.app if isinstance(verdict, Hold) else verdict.check.key
-    if what in asked.waited:
-        return None
-    if isinstance(verdict, Hold):
-        ready, seconds = context.sites.held(verdict.app), verdict.seconds
-    else:
-        ready = context.sites.checked(verdict.check, asked.peer.address)
-        seconds = limits.PASSWORD_SECONDS
-    if ready is None:
-        return None
-    later = msgspec.structs.replace(asked, waited=asked.waited | {what})
-    go_on = partial(_ask, context, downstream, later)
-    return PausedRequest(downstream, ready, seconds=seconds, late=verdict.page, go_on=go_on)
+        found = from_frontend(routed, context.frontends[routed.app])
+        if not isinstance(found, RoutedRequest):
+            return StaticHandler(context, downstream, routed, found)
+        routed = found
+    if routed.request.length and needs_buffering(context, routed):
+        return BufferedRequest(context, downstream, routed)
+    return Exchange(context, downstream, routed)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Protocol
 
 import msgspec
 
@@ -24,14 +23,7 @@ from ood.proxy.core.secure import (
     is_local,
     validation_token,
 )
-
-
-class EntryPointLike(Protocol):
-    @property
-    def app(self) -> str | None: ...
-
-    @property
-    def scheme(self) -> bytes: ...
+from ood.proxy.listener import EntryPoint
 
 
 class HttpsPolicy:
@@ -92,7 +84,7 @@ class HttpsPolicy:
 
     # For the dispatcher.
 
-    def passes(self, app: str, target: bytes, entry: EntryPointLike) -> bool:
+    def passes(self, app: str, target: bytes, entry: EntryPoint) -> bool:
         """Whether the HTTPS settings allow to hand off a connection to ``app``."""
         if entry.app is not None:
             return True
@@ -108,7 +100,7 @@ class HttpsPolicy:
     # For requests.
 
     def answer(
-        self, app: str | None, request: Request, peer: Peer, entry: EntryPointLike
+        self, app: str | None, request: Request, peer: Peer, entry: EntryPoint
     ) -> LocalReply | None:
         """Return the answer to a request that goes to no app."""
         if entry.scheme == b"https" and app is not None and self._apps[app].tls == "passthrough":

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred
 
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.downstream import Downstream
+from ood.proxy.downstream import Downstream, Handler
 
 
-class PausedRequest:
+class PausedRequest(Handler):
     """Waits for the end of maintenance, the check of a password, or another visitor's page.
 
-    It is a :class:`~ood.proxy.downstream.Handler` that another one then replaces.
+    Another handler then takes its place. The request's body is held back meanwhile.
 
     :param ready: fires at the end of the wait.
     :param seconds: timeout.
@@ -38,7 +38,6 @@ class PausedRequest:
         self._active = True
 
     def start(self) -> None:
-        """Wait; the request's body stays where it is."""
         self._downstream.touch(self._seconds)
         self._downstream.watch()
         _ = self._ready.addBoth(self._done)
@@ -48,31 +47,12 @@ class PausedRequest:
             self._active = False
             self._go_on()
 
-    def _give_up(self) -> None:
+    def client_failed(self) -> None:
         self._active = False
         self._ready.cancel()
 
-    def body(self, payload: bytes) -> None:
-        """Never called: the body is held back."""
-        raise AssertionError(payload)
-
-    def body_ended(self, trailers: bytes) -> None:
-        """Never called: the body is held back."""
-        raise AssertionError(trailers)
-
-    def body_failed(self, page: LocalReply) -> None:
-        self._give_up()
-        self._downstream.page(page)
-
-    def client_flushed(self) -> None: ...
-
-    def client_drained(self) -> None: ...
-
-    def client_failed(self) -> None:
-        self._give_up()
-
     def expired(self) -> None:
-        self._give_up()
+        self.client_failed()
         if self._late is None:
             self._go_on()
         else:
@@ -83,7 +63,3 @@ class PausedRequest:
         the next.
         """
         self.expired()
-
-    def cancel(self) -> None:
-        self._give_up()
-        self._downstream.abort()

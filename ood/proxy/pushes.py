@@ -17,7 +17,7 @@ from ood.proxy import limits
 from ood.proxy import messages as m
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.downstream import Downstream
+from ood.proxy.downstream import Downstream, Handler
 
 UNANSWERED_MAX = 64
 """Messages that the service has not answered yet; forges send few, and try again."""
@@ -57,7 +57,7 @@ class EdgePushes:
         return waiting
 
 
-class PushHandler:
+class PushHandler(Handler):
     def __init__(
         self, hooks: IPushHooks, downstream: Downstream, app: str, request: Request
     ) -> None:
@@ -77,7 +77,6 @@ class PushHandler:
         self._downstream.resume_body()
 
     def body(self, payload: bytes) -> None:
-        """Keep it, up to a limit."""
         self._body += payload
         if len(self._body) > BODY_BYTES_MAX:
             self._downstream.page(LocalReply(413, "This message is too long for a push."))
@@ -94,22 +93,9 @@ class PushHandler:
     def body_failed(self, page: LocalReply) -> None:
         self._downstream.page(page)
 
-    def client_flushed(self) -> None:
-        """Nothing to do: nothing was written."""
-
-    def client_drained(self) -> None:
-        """Nothing to do: nothing was written."""
-
     def client_failed(self) -> None:
         self._over = True
 
     def expired(self) -> None:
         self._over = True
         self._downstream.page(LocalReply(408, "Your request took too long to arrive."))
-
-    def drain(self) -> None:
-        """Continue: the message is under way."""
-
-    def cancel(self) -> None:
-        self._over = True
-        self._downstream.abort()

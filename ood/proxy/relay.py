@@ -15,7 +15,7 @@ from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BodyRate
 from ood.proxy.core.routed import BodyFilter, RoutedRequest, filtered
-from ood.proxy.downstream import Downstream
+from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.upstream import UpstreamConnection
 
 
@@ -67,7 +67,7 @@ class RequestRelay:
             self._downstream.resume_body()
 
 
-class ResponseRelay:
+class ResponseRelay(Handler):
     """Streams a response that may take more than one read.
 
     It takes the exchange's place as the downstream's handler and the upstream's user.
@@ -79,7 +79,6 @@ class ResponseRelay:
     __slots__ = (
         "_body",
         "_context",
-        "_downstream",
         "_filters",
         "_response",
         "_sending",
@@ -122,14 +121,6 @@ class ResponseRelay:
         if full:
             self._upstream.pause_reading()
 
-    def _relay(self, data: bytes) -> None:
-        try:
-            payload, rest = self._body.feed(data)
-        except MalformedError as error:
-            self._lose(error.why)
-        else:
-            self.pass_on(payload, rest)
-
     def pass_on(self, payload: bytes, rest: bytes, head: Response | None = None) -> None:
         """Send a part of the body.
 
@@ -165,13 +156,18 @@ class ResponseRelay:
         """Never called: it has begun to answer."""
 
     def upstream_received(self, data: bytes) -> None:
-        self._relay(data)
+        try:
+            payload, rest = self._body.feed(data)
+        except MalformedError as error:
+            self._lose(error.why)
+        else:
+            self.pass_on(payload, rest)
 
     def upstream_ended(self) -> None:
         """End a body that ends with its connection; any other one is cut off."""
         if isinstance(self._body, CloseBody):
             self._body.done = True
-            self._relay(b"")
+            self.pass_on(b"", b"")
         else:
             self._lose("it closed the connection in the middle of a response")
 
@@ -194,9 +190,6 @@ class ResponseRelay:
         self._sending.end(trailers)
         self._downstream.watch()
 
-    def body_failed(self, page: LocalReply) -> None:  # noqa: ARG002 - the answer has begun
-        self.cancel()
-
     def client_flushed(self) -> None:
         if self._downstream.full:
             self._downstream.touch(limits.BODY_IDLE_SECONDS)
@@ -208,14 +201,3 @@ class ResponseRelay:
     def client_failed(self) -> None:
         self._context.counters.in_flight -= 1
         self._upstream.drop()
-
-    def expired(self) -> None:
-        """Close: the client has taken nothing for long."""
-        self.cancel()
-
-    def drain(self) -> None:
-        """Continue; the answer says that the connection ends."""
-
-    def cancel(self) -> None:
-        self.client_failed()
-        self._downstream.abort()

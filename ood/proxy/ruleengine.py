@@ -24,7 +24,7 @@ from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.core.rules.basicauth import PasswordCache, PasswordCheck
 from ood.proxy.core.rules.forwarded import real_peer
 from ood.proxy.core.rules.networks import among, client_key
-from ood.proxy.core.rules.site import RuleContext, SiteRules, Verdict, decide
+from ood.proxy.siterules import RuleContext, SiteRules, Verdict, decide
 from ood.proxy.state import COMMON, NO_FILES, SiteFiles
 
 

@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ood.net.stream import WRITE_HIGH_BYTES
 from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.core.grammar import MalformedError, tokens
-
-if TYPE_CHECKING:
-    from ood.proxy.core.heads import Request, Response
-    from ood.proxy.core.localreply import LocalReply
-    from ood.proxy.downstream import Downstream
-    from ood.proxy.upstream import UpstreamConnection
+from ood.proxy.core.heads import Request, Response
+from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.upstream import UpstreamConnection
 
 
-class Tunnel:
+class Tunnel(Handler):
     """Joins a client and an upstream after the upstream's 101.
 
     There is no deadline while both sides are open: an idle WebSocket is a healthy one.
     """
 
-    __slots__ = ("_client_ended", "_downstream", "_upstream", "_upstream_ended")
+    __slots__ = ("_client_ended", "_upstream", "_upstream_ended")
 
     def __init__(self, downstream: Downstream, upstream: UpstreamConnection) -> None:
         self._downstream = downstream
@@ -51,10 +46,6 @@ class Tunnel:
         self._client_ended = True
         self._upstream.end_writing()
         self._half_closed()
-
-    def body_failed(self, page: LocalReply) -> None:  # noqa: ARG002 nothing can be answered any more
-        """End both sides: the client's protocol broke around the tunnel."""
-        self.cancel()
 
     def client_flushed(self) -> None:
         self._moved()
@@ -98,10 +89,6 @@ class Tunnel:
     def drain(self) -> None:
         """End the tunnel: a WebSocket would stay open, and clients reconnect."""
         self._close()
-
-    def cancel(self) -> None:
-        self.client_failed()
-        self._downstream.abort()
 
     def _moved(self) -> None:
         if self._client_ended or self._upstream_ended:

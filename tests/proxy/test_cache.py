@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ood.model.document import App, Document
 from ood.proxy import limits
-from ood.proxy.cache.sending import PIECE_BYTES
+from ood.proxy.cache.request import PIECE_BYTES
 from ood.proxy.core.caching.storing import OUTAGE_SECONDS
 from ood.proxy.http2.stream import UNSENT_HIGH_BYTES
 from tests.proxy.h2client import GET, Http2TestCase

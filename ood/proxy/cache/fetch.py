@@ -39,7 +39,7 @@ WITHDRAWN: Final = frozenset(("no-store", "private"))
 Refresh = Callable[[CachedRequest, Entry | None], None]
 
 
-class Fetch:
+class Fetch(Handler):
     """A request on its way to the app, and the response on its way to the client and the cache.
 
     It is the client's :class:`~ood.proxy.downstream.Handler`, and the
@@ -54,7 +54,6 @@ class Fetch:
 
     __slots__ = (
         "_asked_at",
-        "_client",
         "_due",
         "_entry",
         "_flight",
@@ -80,7 +79,7 @@ class Fetch:
         refresh: Refresh,
     ) -> None:
         self._request = request
-        self._client = client
+        self._downstream = client
         self._entry = entry
         self._flight = flight
         self._refresh = refresh
@@ -109,7 +108,7 @@ class Fetch:
                 head = head.changed(fields=reuse.with_conditions(head.fields, conditions))
                 routed = msgspec.structs.replace(routed, request=head)
                 asked = asked.changed(fields=reuse.with_conditions(asked.fields, conditions))
-        self._client.handler = self
+        self._downstream.handler = self
         self.handler = handler = request.forwarding(request.context, self, routed, asked)
         handler.start()
 
@@ -121,8 +120,8 @@ class Fetch:
 
     def _leave(self) -> Downstream:
         """Go on without the client, and return it."""
-        client = self._client
-        self._client = unattended = Unattended(self._request.context.live, self.peer)
+        client = self._downstream
+        self._downstream = unattended = Unattended(self._request.context.live, self.peer)
         unattended.handler = self
         return client
 
@@ -130,18 +129,18 @@ class Fetch:
 
     @property
     def version(self) -> str:
-        return self._client.version
+        return self._downstream.version
 
     @property
     def full(self) -> bool:
-        return self._client.full
+        return self._downstream.full
 
     @property
     def broken(self) -> bool:
-        return self._client.broken
+        return self._downstream.broken
 
     def interim(self, response: Response) -> None:
-        self._client.interim(response)
+        self._downstream.interim(response)
 
     def reply(
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
@@ -171,7 +170,7 @@ class Fetch:
             if end:
                 self._store()
         shown = response.changed(response.fields + b"Cache-Status: ood; %b\r\n" % status)
-        self._client.reply(shown, data, end=end, trailers=trailers)
+        self._downstream.reply(shown, data, end=end, trailers=trailers)
 
     def _confirmed(self, stored: Stored, response: Response, now: float) -> bool:
         """Answer with the stored response if a 304 is about it; return whether that is so."""
@@ -189,7 +188,7 @@ class Fetch:
             renewed = msgspec.structs.replace(renewed, usage=verdict, made=now - verdict.age)
             context.cache.add(renewed, self._asked_at)
         self._land()
-        request.answer(self._client, renewed, now, b"fwd=stale; fwd-status=304")
+        request.answer(self._downstream, renewed, now, b"fwd=stale; fwd-status=304")
         return True
 
     def _judged(self, response: Response, now: float) -> Usage | str:
@@ -275,16 +274,16 @@ class Fetch:
 
     def data(self, payload: bytes) -> None:
         self._keep(payload)
-        self._client.data(payload)
+        self._downstream.data(payload)
 
     def file(self, file: File, start: int, length: int) -> FilePart | None:
         """Send a file of the app's front end, which is never kept."""
-        return self._client.file(file, start, length)
+        return self._downstream.file(file, start, length)
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
         self._keep(payload)
         self._store()
-        self._client.end(payload, trailers)
+        self._downstream.end(payload, trailers)
 
     def page(self, page: LocalReply) -> None:
         """Show an old page rather than an error, if the app can't be reached."""
@@ -295,17 +294,17 @@ class Fetch:
             and page.status in UNREACHABLE
             and reuse.helps(entry.stored, now, answered=False)
         ):
-            request.answer(self._client, entry.stored, now, b"fwd=stale; detail=unreachable")
+            request.answer(self._downstream, entry.stored, now, b"fwd=stale; detail=unreachable")
         else:
-            self._client.page(page)
+            self._downstream.page(page)
 
     def abort(self) -> None:
         self._forget_parts()
         self._land()
-        self._client.abort()
+        self._downstream.abort()
 
     def bind(self, upstream: UpstreamConnection) -> bool:
-        return self._client.bind(upstream)
+        return self._downstream.bind(upstream)
 
     def bound(self, app: str) -> UpstreamConnection | None:  # noqa: ARG002
         """Return None: the cache is not asked for clients that are logged in so."""
@@ -323,23 +322,16 @@ class Fetch:
 
     def resume_body(self) -> None: ...
 
-    def body(self, payload: bytes) -> None:
-        raise AssertionError(payload)
-
-    def body_ended(self, trailers: bytes) -> None: ...
-
-    def body_failed(self, page: LocalReply) -> None: ...
-
     # Time, and the client's events.
 
     def watch(self) -> None:
-        self._client.watch()
+        self._downstream.watch()
 
     def touch(self, seconds: float) -> None:
         """Set the exchange's deadline; the client's patience may end before."""
         now = self._request.context.live.now
         self._due = now + seconds
-        self._client.touch(min(seconds, max(0.0, self._patience - now)))
+        self._downstream.touch(min(seconds, max(0.0, self._patience - now)))
 
     def expired(self) -> None:
         """Send the old response if the app takes long; the new one is stored when it arrives."""
@@ -347,7 +339,7 @@ class Fetch:
         if entry is not None and now >= self._patience:
             self._patience = math.inf
             client = self._leave()
-            self._client.touch(max(0.0, self._due - now))
+            self._downstream.touch(max(0.0, self._due - now))
             request.answer(client, entry.stored, now, b"hit; detail=slow")
         elif self.handler is not None:
             self.handler.expired()
@@ -365,7 +357,7 @@ class Fetch:
         flight, draining = self._flight, self._request.context.draining
         if flight is not None and flight.waiting and not draining:
             self._leave()
-            self._client.touch(max(0.0, self._due - self._request.context.live.now))
+            self._downstream.touch(max(0.0, self._due - self._request.context.live.now))
             self.client_drained()
             return
         self._forget_parts()

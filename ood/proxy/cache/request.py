@@ -1,16 +1,16 @@
-"""A request that the cache may answer."""
+"""A request that the cache may answer, and the sending of stored responses."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from ood.proxy.cache.sending import StoredBody
+from ood.proxy import limits
 from ood.proxy.cache.store import Asked, Entry
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.stored import Stored
-from ood.proxy.core.heads import Request
+from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
 from ood.traffic.traffic import CACHE
@@ -20,6 +20,10 @@ Forwarding = Callable[[ProxyContext, Downstream, RoutedRequest, Request], Handle
 
 HIT: Final = b"hit"
 """Cache-Status of a response for which the app was not asked (RFC 9211)."""
+
+
+PIECE_BYTES: Final = 65_536
+"""Size of writes to a connection, because data is copied for each client."""
 
 
 class CachedRequest:
@@ -81,3 +85,49 @@ class CachedRequest:
         if counted is not None:
             counted.way = CACHE
         StoredBody(client, stored.body, begin, end).send(head)
+
+
+class StoredBody(Handler):
+    """A part of a stored body on its way to a client."""
+
+    __slots__ = ("_body", "_end", "_position")
+
+    def __init__(self, client: Downstream, body: bytes, begin: int, end: int) -> None:
+        self._downstream = client
+        self._body = body
+        self._position = begin
+        self._end = end
+
+    def send(self, head: Response) -> None:
+        """Begin; the client may have made its next request when this returns."""
+        begin, end, body = self._position, self._end, self._body
+        if end - begin <= PIECE_BYTES:
+            whole = begin == 0 and end == len(body)
+            self._downstream.reply(head, body if whole else body[begin:end], end=True)
+            return
+        self._downstream.handler = self
+        self._downstream.watch()
+        self._position = begin + PIECE_BYTES
+        self._downstream.reply(head, body[begin : self._position])
+        self._go_on()
+
+    def _go_on(self) -> None:
+        client = self._downstream
+        while not client.full:
+            if client.broken:
+                self.cancel()
+                return
+            begin = self._position
+            self._position = min(begin + PIECE_BYTES, self._end)
+            piece = self._body[begin : self._position]
+            if self._position == self._end:
+                client.end(piece)
+                return
+            client.data(piece)
+        client.touch(limits.BODY_IDLE_SECONDS)
+
+    def client_flushed(self) -> None:
+        self._downstream.touch(limits.BODY_IDLE_SECONDS)
+
+    def client_drained(self) -> None:
+        self._go_on()

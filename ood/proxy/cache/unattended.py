@@ -24,7 +24,7 @@ class Unattended:
     :param counted: counts a request of ood itself; None if it was counted for its client.
     """
 
-    __slots__ = ("_live", "counted", "deadline", "handler", "peer")
+    __slots__ = ("_live", "broken", "counted", "deadline", "full", "handler", "peer", "version")
 
     def __init__(
         self, live: ConnectionRegistry, peer: Peer, counted: OpenRequest | None = None
@@ -34,19 +34,9 @@ class Unattended:
         self.counted = counted
         self.handler: Handler | None = None
         self.deadline = NEVER
+        self.version = "1.1"
+        self.full = self.broken = False
         live.add(self)
-
-    @property
-    def version(self) -> str:
-        return "1.1"
-
-    @property
-    def full(self) -> bool:
-        return False
-
-    @property
-    def broken(self) -> bool:
-        return False
 
     def _over(self) -> None:
         self.handler = None

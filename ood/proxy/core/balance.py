@@ -3,21 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
+from ood.interfaces.backend import Backend
 
-class Choosable(Protocol):
-    """:ivar weight: its share.
-    :ivar busy: its present requests.
-    :ivar turn: credit by weight, which :func:`round_robin` updates.
-    """
-
-    weight: int
-    busy: int
-    turn: int
-
-
-S = TypeVar("S", bound=Choosable)
+S = TypeVar("S", bound=Backend)
 
 
 def round_robin(servers: Sequence[S]) -> S:

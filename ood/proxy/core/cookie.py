@@ -12,7 +12,8 @@ import re
 from base64 import urlsafe_b64encode
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import Protocol, TypeVar
+
+from ood.interfaces.backend import Backend
 
 NAME = b"ood-worker"
 PART_BYTES = 9
@@ -23,24 +24,6 @@ _FETCHED_BY = re.compile(rb"\n(?i:sec-fetch-site):[ \t]*([a-z-]+)")
 _ORIGIN = re.compile(rb"\n(?i:origin):[ \t]*(?:[A-Za-z][A-Za-z0-9+.-]*://)?([^ \t\r]+)")
 NAMES_MAX = 1024
 """Maximum number of cached patterns, one for each app that others route to."""
-
-
-class StickyTarget(Protocol):
-    """:ivar app: the app's name.
-    :ivar accepting: whether it takes new clients.
-    :ivar number: unique.
-    """
-
-    app: str
-    accepting: bool
-    number: int
-
-    @property
-    def place(self) -> bytes:
-        """Its place within the app, which its successor inherits."""
-
-
-W = TypeVar("W", bound=StickyTarget)
 
 
 def routed_name(secret: bytes, app: str) -> bytes:
@@ -65,7 +48,7 @@ def _pattern(name: bytes) -> re.Pattern[bytes]:
     )
 
 
-def value(secret: bytes, worker: StickyTarget) -> bytes:
+def value(secret: bytes, worker: Backend) -> bytes:
     """Return the cookie's value for ``worker``."""
     place = _place(worker.app, worker.place)
     return _part(secret, place) + _part(secret, b"%b\0%d" % (place, worker.number))
@@ -89,7 +72,7 @@ def _part(secret: bytes, text: bytes) -> bytes:
     return urlsafe_b64encode(hmac.digest(secret, text, "sha256")[:PART_BYTES])
 
 
-def find(secret: bytes, workers: Sequence[W], wanted: bytes) -> W | None:
+def find(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Backend | None:
     """Return a cookie's worker, or the present one in its place."""
     successor = None
     for worker in workers:

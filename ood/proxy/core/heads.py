@@ -298,11 +298,11 @@ class Response:
     reason: bytes
     fields: bytes
     length: int
-    keep_alive: bool
-    idle_timeout: int | None
-    event_stream: bool
-    upgrade: bytes
-    end: int
+    keep_alive: bool = True
+    idle_timeout: int | None = None
+    event_stream: bool = False
+    upgrade: bytes = b""
+    end: int = 0
     binds: bool = False
     modern: bool = True
 

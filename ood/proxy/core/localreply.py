@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Mapping
 from html import escape
+from http import HTTPStatus
 from shlex import quote
 
 import msgspec
@@ -28,31 +29,11 @@ small{{color:#666}}</style>
 {more}<hr><small>{status} &middot; ood</small>
 </html>
 """
-TITLES = {
-    200: "OK",
-    202: "Accepted",
-    301: "Moved Permanently",
-    302: "Found",
-    307: "Temporary Redirect",
-    308: "Permanent Redirect",
-    400: "Bad Request",
-    401: "Unauthorized",
-    403: "Forbidden",
-    404: "Not Found",
-    405: "Method Not Allowed",
-    408: "Request Timeout",
-    410: "Gone",
-    411: "Length Required",
+TITLES = {one.value: one.phrase for one in HTTPStatus} | {
     413: "Content Too Large",
-    421: "Misdirected Request",
-    429: "Too Many Requests",
-    431: "Request Header Fields Too Large",
-    502: "Bad Gateway",
-    503: "Service Unavailable",
-    504: "Gateway Timeout",
-    505: "HTTP Version Not Supported",
-    508: "Loop Detected",
+    416: "Range Not Satisfiable",
 }
+"""Reason phrases as in RFC 9110; before 3.13, Python has older ones."""
 
 
 _UNAVAILABLE = "This site is temporarily unavailable. Please try again in a moment."

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from dataclasses import replace
 
 import msgspec
 
@@ -23,21 +24,6 @@ BODY_WANTED_HEAD = b"HTTP/1.1 102 Processing\r\n\r\n"
 
 _FIELD = re.compile(rb"\n(?i:x-ood-passed-on):[ \t]*([A-Za-z0-9_=-]+)[ \t]*\r\n")
 _DECLINED = b"X-Ood-Declined: 1\r\n"
-
-
-class PassedOn(msgspec.Struct, frozen=True):
-    """:ivar app: the app for the request.
-    :ivar site: the app whose rules were applied on the first machine.
-    :ivar below: the path that a route removed from the target.
-    :ivar grpc: see :class:`~ood.proxy.core.heads.Request`: it came over HTTP/2.
-    :ivar peer: the client.
-    """
-
-    app: str
-    site: str
-    below: bytes
-    grpc: bool
-    peer: Peer
 
 
 class _Told(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -78,8 +64,8 @@ def passed_on_head(routed: RoutedRequest) -> bytes:
     return forward.unchanged_head(routed.request, b"X-Ood-Passed-On: %b\r\n" % value)
 
 
-def read_passed_on(request: Request) -> PassedOn | None:
-    """Return another machine's data about a request; None if it is invalid."""
+def read_passed_on(request: Request) -> RoutedRequest | None:
+    """Return a request as another machine has routed it; None if its data is invalid."""
     found = _FIELD.findall(b"\n" + request.fields)
     try:
         told = msgspec.msgpack.decode(urlsafe_b64decode(found[-1]), type=_Told)
@@ -95,7 +81,9 @@ def read_passed_on(request: Request) -> PassedOn | None:
         )
     except (IndexError, ValueError):
         return None
-    return PassedOn(told.app, told.site, told.below, told.grpc, peer)
+    if told.grpc:  # it came over HTTP/2
+        request = replace(request, grpc=True)
+    return RoutedRequest(told.app, request, peer, site=told.site, below=told.below, passed_on=True)
 
 
 def declined(app: str) -> LocalReply:

@@ -25,6 +25,19 @@ class BodyFilter(Protocol):
 NO_FILTERS: Sequence[BodyFilter] = ()
 
 
+class ReplacedBody:
+    """A filter that drops a body, and sends ``data`` instead."""
+
+    def __init__(self, data: bytes = b"") -> None:
+        self._data = data
+
+    def feed(self, data: bytes) -> bytes:  # noqa: ARG002
+        return b""
+
+    def end(self) -> bytes:
+        return self._data
+
+
 class ResponseChange(Protocol):
     """Changes the final response to a request, not interim ones."""
 

@@ -35,7 +35,6 @@ class ExternalBackend(Backend):
     :ivar server: as configured.
     :ivar weight: its share of the requests.
     :ivar where: its address, or its name.
-    :ivar turn: see :func:`ood.proxy.core.balance.round_robin`.
     :ivar addresses: where to connect to; none while its name is not resolved.
     :ivar requests: requests that it began to answer.
     :ivar failures: requests that it lost, and failed connections.
@@ -57,7 +56,6 @@ class ExternalBackend(Backend):
         self.where = server.place()
         self.http2 = self.where.http2 or None
         self.configured(instance, server)
-        self.turn = 0
         self.addresses: tuple[Address, ...] = known(self.where)
         self.health = BackendHealth()
         self.requests = 0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ood.proxy.buffered import exchange_of
 from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
@@ -12,9 +11,8 @@ from ood.proxy.core.grammar import HEAD_BYTES_CEILING, HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
 from ood.proxy.core.passedon import BODY_WANTED_HEAD, declined, read_passed_on
 from ood.proxy.core.routed import RoutedRequest
+from ood.proxy.handle import handler_of
 from ood.proxy.listener import UnreadConnection
-from ood.proxy.static.frontend import behind_frontend
-from ood.proxy.static.handler import StaticHandler
 from ood.traffic.traffic import OpenRequest
 
 
@@ -43,21 +41,32 @@ class MachineConnection(ClientConnection):
         return self._context.heads.request(self.input, HEAD_BYTES_CEILING)
 
     def _start(self, request: Request) -> None:
-        told = read_passed_on(request)
-        if told is None:
+        if request.upgrade or self._last:  # what follows an upgrade may be the visitor's
+            request = replace(request, keep_alive=False)
+        routed = read_passed_on(request)
+        if routed is None:
             page = localreply.malformed(400, "it does not say whose request it is")
             self._answer(page, request, close=True)
             return
-        if request.upgrade or self._last:  # what follows an upgrade may be the visitor's
-            request = replace(request, keep_alive=False)
-        if told.grpc:
-            request = replace(request, grpc=True)
-        self._open(request)
+        self._open(routed.request)
         self._asked = not request.length
-        routed = RoutedRequest(
-            told.app, request, told.peer, site=told.site, below=told.below, passed_on=True
+        self._serve(routed)
+
+    def _serve(self, routed: RoutedRequest) -> None:
+        """Pass a request to a worker, or decline it; its rules were applied before."""
+        context, app, request = self._context, routed.app, routed.request
+        if app not in context.statics and not context.apps.backends(app).workers():
+            self.page(declined(app))
+            return
+        self.peer = peer = routed.peer
+        self.counted = OpenRequest(
+            context.traffic, app, request, peer.address, self.version, logged=False
         )
-        serve(self._context, self, routed)
+        if request.end > HEAD_BYTES_MAX and request.end > context.longest_head(app):
+            self.page(localreply.malformed(431, "the request's headers are too long"))
+            return
+        self.handler = handler = handler_of(context, self, routed, request)
+        handler.start()
 
     def resume_body(self) -> None:
         """Request the body the first time."""
@@ -65,29 +74,3 @@ class MachineConnection(ClientConnection):
             self._asked = True
             self.write(BODY_WANTED_HEAD)
         super().resume_body()
-
-
-def serve(context: ProxyContext, downstream: MachineConnection, routed: RoutedRequest) -> None:
-    """Pass a request to a worker, or decline it; its rules were applied before."""
-    app, request = routed.app, routed.request
-    site = context.statics.get(app)
-    if site is None and not context.apps.backends(app).workers():
-        downstream.page(declined(app))
-        return
-    downstream.peer = peer = routed.peer
-    downstream.counted = OpenRequest(
-        context.traffic, app, request, peer.address, downstream.version, logged=False
-    )
-    if request.end > HEAD_BYTES_MAX and request.end > context.longest_head(app):
-        downstream.page(localreply.malformed(431, "the request's headers are too long"))
-    elif site is not None:
-        downstream.handler = files = StaticHandler(context, downstream, routed, site)
-        files.start()
-    elif app in context.frontends:
-        downstream.handler = handler = behind_frontend(
-            context, downstream, routed, context.frontends[app]
-        )
-        handler.start()
-    else:
-        downstream.handler = exchange = exchange_of(context, downstream, routed)
-        exchange.start()

@@ -37,14 +37,12 @@ class MachineBackend(Backend):
     """A machine that serves an app, for the proxy.
 
     :ivar machine: the same for all apps.
-    :ivar turn: see :func:`ood.proxy.core.balance.round_robin`.
     :ivar until: it gets no request of the app before that, on the monotonic clock.
     """
 
     def __init__(self, machine: Machine, app: str) -> None:
         super().__init__(app, -1, http2=False)
         self.machine = machine
-        self.turn = 0
         self.until = 0.0
 
     @property

@@ -43,14 +43,6 @@ FRONT_PAGE = "index.html"
 _NAVIGATION = re.compile(rb"\n(?i:sec-fetch-mode):[ \t]*navigate[ \t]*\r")
 """How browsers mark a request for a page, not for a script or picture of one."""
 _REQUEST_HEADERS = re.compile(rb"\n(?i:access-control-request-headers):[ \t]*([^\r\n]+)")
-_REASONS = {
-    200: b"OK",
-    204: b"No Content",
-    206: b"Partial Content",
-    304: b"Not Modified",
-    412: b"Precondition Failed",
-    416: b"Range Not Satisfiable",
-}
 _MISSING = LocalReply(404, "This page does not exist.")
 _UNREADABLE = LocalReply(
     403,
@@ -91,9 +83,9 @@ class Answer(msgspec.Struct, frozen=True):
     """
 
     response: Response
-    file: File | None
-    start: int
-    length: int
+    file: File | None = None
+    start: int = 0
+    length: int = 0
 
 
 def statics(document: Document, opener: IOpener | None = None) -> dict[str, StaticSite]:
@@ -154,7 +146,7 @@ def _preflight(request: Request) -> Answer:
     fields = b"Access-Control-Allow-Methods: GET, HEAD\r\n"
     if wanted is not None:
         fields += b"Access-Control-Allow-Headers: %b\r\n" % wanted[1]
-    return _bodiless(204, fields)
+    return Answer(Response(204, b"No Content", fields, 0))
 
 
 class _Search(msgspec.Struct, frozen=True):
@@ -279,24 +271,8 @@ def _content_fields(piece: Piece, version: Version, kind: str, coding: str) -> l
 
 def _made(request: Request, file: File, piece: Piece, fields: bytes) -> Answer:
     length = 0 if request.method == b"HEAD" else piece.length
-    answer = _bodiless(piece.status, fields)
+    response = Response(piece.status, localreply.TITLES[piece.status].encode(), fields, length)
     if not length:
         file.close()
-        return answer
-    response = answer.response.changed(fields, length)
+        return Answer(response)
     return Answer(response, file, piece.start, length)
-
-
-def _bodiless(status: int, fields: bytes) -> Answer:
-    response = Response(
-        status=status,
-        reason=_REASONS[status],
-        fields=fields,
-        length=0,
-        keep_alive=True,
-        idle_timeout=None,
-        event_stream=False,
-        upgrade=b"",
-        end=0,
-    )
-    return Answer(response, None, 0, 0)

@@ -1,20 +1,22 @@
-"""Serves a file."""
+"""Serves the files of static apps, and of the front ends before other apps."""
 
 from __future__ import annotations
 
+import re
+from dataclasses import replace
 from shlex import quote
 
-import msgspec
+from msgspec import structs
 from twisted.internet.interfaces import IDelayedCall
 
-from ood.common.clock import wall_time
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
-from ood.proxy.core.heads import Response
+from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.routed import BodyFilter, RoutedRequest
-from ood.proxy.downstream import Downstream
+from ood.proxy.core.routed import BodyFilter, ReplacedBody, RoutedRequest, changed, filtered
+from ood.proxy.dates import epoch_seconds
+from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.static.answers import Answer, StaticSite, answer_to
 from ood.proxy.static.files import File
 
@@ -26,15 +28,70 @@ CHUNK_BYTES = 65_536
 """Read size: a smaller file is sent with its head, in one write."""
 
 
-class StaticHandler:
+PAGE_BYTES_MAX = 4 << 20
+"""Size of a page that is kept in memory while it is sent: usual ones have some kilobytes."""
+
+_WANTS_PAGE = re.compile(rb"\n(?i:accept):[^\r\n]*text/html")
+
+
+def from_site(routed: RoutedRequest, site: StaticSite) -> Answer | LocalReply:
+    """Return the answer of a static app."""
+    if not site.running:
+        hint = f"Start it: ood start {quote(routed.app)}"
+        return localreply.unavailable(f"{routed.app} is stopped", hint, 0)
+    if site.private_fallback and not routed.user:
+        site = structs.replace(site, fallback=None)
+    return answer_to(routed.request, site, epoch_seconds(), below=routed.below)
+
+
+def from_frontend(routed: RoutedRequest, site: StaticSite) -> Answer | RoutedRequest:
+    """Return the front end's file for a request, or else the request for the app behind it."""
+    request = routed.request
+    if request.method not in {b"GET", b"HEAD"} or request.upgrade or not site.running:
+        return routed
+    files = structs.replace(site, fallback=None)
+    found = answer_to(request, files, epoch_seconds(), below=routed.below)
+    if isinstance(found, Answer):
+        return found
+    if _WANTS_PAGE.search(b"\n" + request.fields) and (routed.user or not site.private_fallback):
+        return structs.replace(routed, changes=(_PageOfRouter(request, site), *routed.changes))
+    return routed
+
+
+class _PageOfRouter:
+    """Shows the front end where the app has no page: its router in the browser may have one."""
+
+    def __init__(self, request: Request, site: StaticSite) -> None:
+        self._request = request
+        self._site = site
+
+    def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
+        """Replace the app's "not found"."""
+        if response.status != 404:
+            return response, None
+        found = answer_to(self._request, self._site, epoch_seconds())
+        if isinstance(found, LocalReply):
+            return response, None
+        page = b""
+        if found.file is not None:
+            if found.length <= PAGE_BYTES_MAX:
+                page = found.file.read(found.start, found.length)
+            found.file.close()
+        if len(page) != found.length:
+            return response, None
+        shown = response.changed(found.response.fields, length=found.length)
+        status, reason = found.response.status, found.response.reason
+        return replace(shown, status=status, reason=reason), ReplacedBody(page)
+
+
+class StaticHandler(Handler):
     """Sends a file: a small one at once, a larger one as fast as the client reads.
 
-    :param found: the file, if it is already known.
+    :param found: the file, or the page that says why there is none.
     """
 
     __slots__ = (
         "_context",
-        "_downstream",
         "_file",
         "_filters",
         "_found",
@@ -42,7 +99,6 @@ class StaticHandler:
         "_left",
         "_position",
         "_routed",
-        "_site",
     )
 
     def __init__(
@@ -50,14 +106,12 @@ class StaticHandler:
         context: ProxyContext,
         downstream: Downstream,
         routed: RoutedRequest,
-        site: StaticSite,
-        found: Answer | None = None,
+        found: Answer | LocalReply,
     ) -> None:
         self._context = context
         self._later: IDelayedCall | None = None
         self._downstream = downstream
         self._routed = routed
-        self._site = site
         self._found = found
         self._file: File | None = None
         self._filters: list[BodyFilter] = []
@@ -68,24 +122,10 @@ class StaticHandler:
         context.counters.proxied += 1
 
     def start(self) -> None:
-        """Find the file, and send its beginning."""
-        if self._found is not None:
-            self._send(self._found)
-            return
-        if not self._site.running:
-            name = self._routed.app
-            hint = f"Start it: ood start {quote(name)}"
-            self._page(localreply.unavailable(f"{name} is stopped", hint, 0))
-            return
-        routed, now = self._routed, wall_time().timestamp()
-        site = self._site
-        if site.private_fallback and not routed.user:
-            site = msgspec.structs.replace(site, fallback=None)
-        answer = answer_to(routed.request, site, now, below=routed.below)
-        if isinstance(answer, LocalReply):
-            self._page(answer)
+        if isinstance(self._found, LocalReply):
+            self._page(self._found)
         else:
-            self._send(answer)
+            self._send(self._found)
 
     def _page(self, page: LocalReply) -> None:
         """Send an error page, the site's own if it has one."""
@@ -93,7 +133,7 @@ class StaticHandler:
         self._downstream.page(self._context.sites.dressed(page, site))
 
     def _send(self, answer: Answer) -> None:
-        response = self._changed(answer.response)
+        response, self._filters = changed(answer.response, self._routed.changes)
         file = answer.file
         if file is None:
             self._downstream.reply(response, b"", end=True)
@@ -107,26 +147,11 @@ class StaticHandler:
             )
         elif not self._left:
             self._let_go()
-            self._downstream.reply(response, self._filtered(data, end=True), end=True)
+            self._downstream.reply(response, filtered(self._filters, data, end=True), end=True)
         else:
             self._downstream.watch()
-            self._downstream.reply(response, self._filtered(data, end=False))
+            self._downstream.reply(response, filtered(self._filters, data, end=False))
             self._go_on()
-
-    def _changed(self, response: Response) -> Response:
-        for one in self._routed.changes:
-            response, body_filter = one.change(response)
-            if body_filter is not None:
-                self._filters.append(body_filter)
-        return response
-
-    def _filtered(self, data: bytes, *, end: bool) -> bytes:
-        for one in self._filters:
-            if data:
-                data = one.feed(data)
-            if end:
-                data += one.end()
-        return data
 
     def _read(self) -> bytes | None:
         """Return the next piece; None if the file was truncated."""
@@ -157,9 +182,9 @@ class StaticHandler:
                 return
             if not self._left:
                 self._let_go()
-                downstream.end(self._filtered(data, end=True))
+                downstream.end(filtered(self._filters, data, end=True))
                 return
-            shown = self._filtered(data, end=False)
+            shown = filtered(self._filters, data, end=False)
             if shown:
                 downstream.data(shown)
         if not self._left and not downstream.full:
@@ -189,33 +214,12 @@ class StaticHandler:
 
     # The client's events.
 
-    def body(self, payload: bytes) -> None:
-        """Never called: the request's body isn't read."""
-
-    def body_ended(self, trailers: bytes) -> None: ...
-
-    def body_failed(self, page: LocalReply) -> None: ...
-
     def client_flushed(self) -> None:
-        """Count that as progress."""
         self._downstream.touch(limits.BODY_IDLE_SECONDS)
 
     def client_drained(self) -> None:
-        """Send more."""
         if self._later is None:
             self._go_on()
 
     def client_failed(self) -> None:
         self._let_go()
-
-    def expired(self) -> None:
-        """Close: the client has read nothing for long."""
-        self.cancel()
-
-    def drain(self) -> None:
-        """Continue to the end of the file."""
-
-    def cancel(self) -> None:
-        """Abort so that the client notices the truncation."""
-        self._let_go()
-        self._downstream.abort()

@@ -23,7 +23,7 @@ from ood.proxy.core.heads import Request, parse_request, parse_response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest, changed
 from ood.proxy.core.rules.basicauth import PasswordCache
-from ood.proxy.core.rules.site import Hold, Pending, RuleContext, SiteRules, Verdict, decide
+from ood.proxy.siterules import Hold, Pending, RuleContext, SiteRules, Verdict, decide
 
 CLIENT = Peer("192.0.2.7", 5000, b"http", 80)
 DATE = b"Thu, 01 Jan 1970 00:00:00 GMT"
@@ -54,7 +54,10 @@ class SiteTestCase(SynchronousTestCase):
 
     def decide(self, *args: Any, peer: Peer = CLIENT, again: bool = False, **more: Any) -> Verdict:
         moment = RuleContext(self.now, self.verdicts, lambda count: "1" * 2 * count, again)
-        return decide(self.sites, "site", request(*args, **more), peer, moment)
+        asked = request(*args, **more)
+        return self.sites["site"].at_once(asked, peer) or decide(
+            self.sites, "site", asked, peer, moment
+        )
 
     def page(self, *args: Any, **more: Any) -> LocalReply:
         verdict = self.decide(*args, **more)

@@ -9,6 +9,7 @@ from enum import Enum
 from ood.proxy.core.caching import fields as read
 from ood.proxy.core.caching.stored import Stored, selected
 from ood.proxy.core.heads import Response
+from ood.proxy.core.localreply import TITLES
 from ood.proxy.core.static import conditional
 
 NOT_FROM_304 = frozenset((b"content-length", b"content-encoding", b"content-range", b"age"))
@@ -19,7 +20,6 @@ _CONDITIONS = re.compile(
 _OF_BODIES = re.compile(rb"\n(?i:content-(?:length|type|encoding|range|md5)):[^\n]*(?=\n)")
 _LENGTH = re.compile(rb"\n(?i:content-length):[^\n]*(?=\n)")
 _TAG = re.compile(rb'(?:W/)?("[^"]*")')
-_REASONS = {206: b"Partial Content", 304: b"Not Modified", 416: b"Range Not Satisfiable"}
 
 
 class State(Enum):
@@ -101,15 +101,10 @@ def answer(
         status,
         int(stored.usage.lifetime - (now - stored.made)),
     )
-    reason = _REASONS.get(piece.status, stored.reason)
+    reason = TITLES[piece.status].encode() if piece.status in (206, 304, 416) else stored.reason
     length = piece.length if get else 0
-    head = response(piece.status, reason, fields, length)
+    head = Response(piece.status, reason, fields, length)
     return head, piece.start, piece.start + length
-
-
-def response(status: int, reason: bytes, fields: bytes, length: int) -> Response:
-    """Return the head of a response that comes from no connection."""
-    return Response(status, reason, fields, length, True, None, False, b"", 0)
 
 
 def _is_conditional(asked: Mapping[bytes, bytes]) -> bool:

@@ -1,4 +1,1 @@
-"""A site's rules, compiled for each document and applied to each request.
-
-``site`` applies them in order; each other module implements one kind.
-"""
+"""Each kind of a site's rules; :mod:`ood.proxy.siterules` applies them in order."""

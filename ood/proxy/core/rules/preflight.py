@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 
 from ood.proxy.core.heads import Request, Response
-from ood.proxy.core.routed import BodyFilter
+from ood.proxy.core.routed import BodyFilter, ReplacedBody
 
 _GRANTS = frozenset(("access-control-allow-methods", "access-control-allow-headers"))
 _PREFLIGHT = re.compile(rb"\n((?i:origin|access-control-request-method)):")
@@ -39,7 +39,7 @@ class PreflightAnswer:
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         fields = _needed(response.fields) + b"Content-Length: 0\r\n"
-        return response.changed(fields, length=0), _Nothing()
+        return response.changed(fields, length=0), ReplacedBody()
 
 
 class GrantedPreflight:
@@ -53,7 +53,7 @@ class GrantedPreflight:
             return response, None
         granted = response.changed(_needed(response.fields), length=0)
         granted.status, granted.reason = 204, b"No Content"
-        return granted, _Nothing()
+        return granted, ReplacedBody()
 
 
 def _needed(fields: bytes) -> bytes:
@@ -63,11 +63,3 @@ def _needed(fields: bytes) -> bytes:
 def grants_preflights(headers: Iterable[str]) -> bool:
     """Whether a site's own headers specify what pages of other sites may send."""
     return not _GRANTS.isdisjoint(name.lower() for name in headers)
-
-
-class _Nothing:
-    def feed(self, data: bytes) -> bytes:  # noqa: ARG002
-        return b""
-
-    def end(self) -> bytes:
-        return b""

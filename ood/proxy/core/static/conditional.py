@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from calendar import timegm
 from collections.abc import Mapping
 from email.utils import formatdate
 
@@ -26,9 +27,7 @@ _MONTHS = {
     name: number
     for number, name in enumerate(b"Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(), 1)
 }
-_DAYS_BEFORE = (0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334)
 NEVER, ALWAYS = float("inf"), float("-inf")
-EPOCH_DAYS = 719_162
 
 
 class Version(msgspec.Struct, frozen=True):
@@ -173,8 +172,4 @@ def _date(value: bytes | None, otherwise: float) -> float:
     day, month, year = int(match[1]), _MONTHS.get(match[2], 0), int(match[3])
     if not month or not year or not 1 <= day <= 31:
         return otherwise
-    before = year - 1
-    days = before * 365 + before // 4 - before // 100 + before // 400 + _DAYS_BEFORE[month - 1]
-    leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
-    days += day - 1 + (leap and month > 2) - EPOCH_DAYS
-    return days * 86_400 + int(match[4]) * 3_600 + int(match[5]) * 60 + int(match[6])
+    return timegm((year, month, day, int(match[4]), int(match[5]), int(match[6])))

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from typing import Protocol
 
 import msgspec
 
-from ood.model.rules import GONE, Maintenance, PathRule, Redirect, Route, rate_of
+from ood.model.document import App
+from ood.model.rules import GONE, rate_of
 from ood.model.urlpath import UrlPath, is_below, read_target
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import NO_ADDRESS, UNCERTIFIED, Peer
@@ -85,11 +85,12 @@ class SiteRules:
     :ivar app: the app's settings.
     :ivar every_request: some rule must see every request of the app.
     :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
+    :ivar response_seconds: timeout for the beginning of the app's response.
     :ivar listed: redirects out of a file.
     :ivar error_pages: HTML of the site's own by status, or ``maintenance``.
     """
 
-    def __init__(self, name: str, app: SiteSettings, before: SiteRules | None = None) -> None:
+    def __init__(self, name: str, app: App, before: SiteRules | None = None) -> None:
         self.name = name
         self.app = app
         self.every_request = bool(app.proxied_because())
@@ -108,11 +109,11 @@ class SiteRules:
         self._redirects = Redirects(app.redirects) if app.redirects else None
         self._rewrites = Rewrites(app.rewrites) if app.rewrites else None
         self._routes = Routes(app.routes) if app.routes else None
-        self._changes = (HeaderChange(app.headers),) if app.headers else ()
-        self._by_extension = ByExtension(app.rules)
+        self.changes = (HeaderChange(app.headers),) if app.headers else ()
+        self.by_extension = ByExtension(app.rules)
         self.below = self._parts(before)
         self._by_path = ByPath(self.below.items(), self)
-        self._own_fields = app.headers
+        self.response_seconds = app.response_timeout / 1000 if app.response_timeout else math.inf
         fields = app.request_headers
         self._request_change = FieldChange(fields, kin=True) if fields else None
         self._paths = bool(
@@ -266,33 +267,20 @@ class SiteRules:
             self.name,
             request,
             peer,
-            self._changes,
+            self.changes,
             self.app.body_limit,
             self.response_seconds,
             self.app.request_buffering,
             self.name,
         )
 
-    @property
-    def response_seconds(self) -> float:
-        """Return the timeout for the beginning of the app's response."""
-        milliseconds = self.app.response_timeout
-        return milliseconds / 1000 if milliseconds else math.inf
-
-    @property
-    def changes(self) -> tuple[HeaderChange, ...]:
-        return self._changes
-
-    def changes_by_extension(self, path: UrlPath) -> tuple[ResponseChange, ...]:
-        return self._by_extension.find(path.exact)
-
     def dressed(self, page: LocalReply) -> LocalReply:
         """Apply the site's style to a page of ood."""
         html = self.error_pages.get(page.name or str(page.status), b"")
-        return msgspec.structs.replace(page, html=html, own_fields=self._own_fields)
+        return msgspec.structs.replace(page, html=html, own_fields=self.app.headers)
 
 
-def _rate(app: SiteSettings, before: SiteRules | None) -> RateLimit | None:
+def _rate(app: App, before: SiteRules | None) -> RateLimit | None:
     """Return the app's rate limit; keep the previous one if it is the same."""
     if app.rate_limit is None:
         return None
@@ -302,20 +290,15 @@ def _rate(app: SiteSettings, before: SiteRules | None) -> RateLimit | None:
     return RateLimit(requests, seconds, app.rate_limit_burst or requests)
 
 
-def _limit(app: SiteSettings) -> tuple[str | None, int | None]:
+def _limit(app: App) -> tuple[str | None, int | None]:
     return app.rate_limit, app.rate_limit_burst
 
 
 def decide(
     sites: Mapping[str, SiteRules], name: str, request: Request, peer: Peer, moment: RuleContext
 ) -> Verdict:
-    """Return the action for a request that names the app ``name``."""
-    site = sites.get(name)
-    if site is None:
-        return RoutedRequest(name, request, peer)
-    verdict = site.at_once(request, peer)
-    if verdict is not None:
-        return verdict
+    """Apply all rules of the app ``name``, where :meth:`SiteRules.at_once` has no verdict."""
+    site = sites[name]
     path = site.path(request)
     if isinstance(path, LocalReply):
         return path
@@ -361,7 +344,7 @@ def decide(
         app,
         site.sent(request, way.target, peer, moment),
         msgspec.structs.replace(peer, prefix=peer.prefix + way.below) if way.below else peer,
-        changes=(*asking, *restored, *here.changes, *site.changes_by_extension(path)),
+        changes=(*asking, *restored, *here.changes, *site.by_extension.find(path.exact)),
         body_bytes_max=longest,
         response_seconds=latest,
         buffered=buffered,
@@ -418,55 +401,3 @@ def _entered(
     if stop is not None:
         return parts[0], "", stop
     return parts[0], *_unlocked(parts, moved, path.wide, moment)
-
-
-class SiteSettings(Protocol):
-    """These keys of :class:`ood.model.document.App`; ``docs/settings.md`` describes each."""
-
-    def with_rule(self, rule: PathRule) -> SiteSettings: ...
-    @property
-    def rules(self) -> Mapping[str, PathRule]: ...
-    @property
-    def client_ca(self) -> str: ...
-    @property
-    def rate_limit_allow(self) -> tuple[str, ...]: ...
-
-    @property
-    def routes(self) -> Mapping[str, Route]: ...
-    @property
-    def redirects(self) -> Mapping[str, Redirect]: ...
-    @property
-    def redirects_file(self) -> str | None: ...
-    @property
-    def rewrites(self) -> Mapping[str, str]: ...
-    @property
-    def headers(self) -> Mapping[str, str]: ...
-    @property
-    def request_headers(self) -> Mapping[str, str]: ...
-    @property
-    def basic_auth(self) -> Mapping[str, str]: ...
-    @property
-    def basic_auth_paths(self) -> tuple[str, ...]: ...
-    @property
-    def allow(self) -> tuple[str, ...]: ...
-    @property
-    def deny(self) -> tuple[str, ...]: ...
-    @property
-    def rate_limit(self) -> str | None: ...
-    @property
-    def rate_limit_burst(self) -> int | None: ...
-    @property
-    def body_limit(self) -> int | None: ...
-    @property
-    def request_buffering(self) -> bool: ...
-    @property
-    def response_timeout(self) -> int | None: ...
-    @property
-    def maintenance_allow(self) -> tuple[str, ...]: ...
-    @property
-    def request_id(self) -> bool: ...
-    @property
-    def maintenance(self) -> Maintenance | None: ...
-
-    def proxied_because(self) -> tuple[str, ...]:
-        """Return the keys that make ood proxy every request."""
