@@ -42,7 +42,6 @@ from ood.interfaces.control import (
     RunCommand,
 )
 from ood.interfaces.metrics import Histogram, Metric
-from ood.interfaces.opener import IOpener
 
 __all__ = (
     "Backend",
@@ -69,7 +68,6 @@ __all__ = (
     "IMembers",
     "INodeVersions",
     "INotifier",
-    "IOpener",
     "IPushHooks",
     "IReleases",
     "IShared",

@@ -38,6 +38,7 @@ class EdgeCertificates:
         self._ask = ask
         self._now = now
         self._names: Mapping[str, Certificate] = {}
+        self._wildcards = False
         self._signed: OrderedDict[str, Certificate | None] = OrderedDict()
         self._waiting: dict[str, Waiters] = {}
         self._subscribers: dict[object, Callable[[], None]] = {}
@@ -47,6 +48,7 @@ class EdgeCertificates:
     def changed(self) -> None:
         served = self._state.certificates
         self._names = {name: served[one] for name, one in self._state.names.items() if one}
+        self._wildcards = any(name.startswith("*.") for name in self._names)
         self._signed.clear()
         for callback in tuple(self._subscribers.values()):
             callback()
@@ -64,7 +66,10 @@ class EdgeCertificates:
 
     def find(self, server_name: str) -> Certificate | None:
         """Return the certificate for a host: one that names it, else one with a wildcard."""
-        found = serving(self._names, server_name, self._now())
+        names = self._names
+        found = (
+            serving(names, server_name, self._now()) if self._wildcards else names.get(server_name)
+        )
         return found or self._signed.get(server_name)
 
     def sought(self, server_name: str) -> Deferred[None] | None:

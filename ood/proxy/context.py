@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from dataclasses import dataclass, field
 from shlex import quote
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.common.background import Background
 from ood.errors import UnavailableError
-from ood.interfaces import Backend, IBackendsByApp, IPushHooks
+from ood.interfaces import Backend, IBackendsByApp, ICertificates, IPushHooks
+from ood.model.apptypes import NODE
+from ood.model.document import Document
 from ood.proxy import limits
 from ood.proxy.cache.repeated import RepeatedAnswers
 from ood.proxy.cache.sites import CachedSites
@@ -25,23 +26,27 @@ from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.retry import RetryPolicy
 from ood.proxy.core.route import Table
-from ood.proxy.counters import ProxyCounters
-from ood.proxy.errorlog import ErrorLog
+from ood.proxy.counters import ProxyCounters, TlsCounters
+from ood.proxy.errorlog import ErrorLog, Tell
 from ood.proxy.http2.buffers import BufferBudget
 from ood.proxy.httpspolicy import HttpsPolicy
+from ood.proxy.opener import Opener
 from ood.proxy.ruleengine import RuleEngine
-from ood.proxy.static.answers import StaticSite
+from ood.proxy.static.answers import StaticSite, frontends, statics
 from ood.proxy.sticky import Stickiness
-from ood.proxy.upstreampool import UpstreamPool
+from ood.proxy.upstream import UpstreamPool
 from ood.traffic.traffic import Traffic
 
 if TYPE_CHECKING:
     from ood.proxy.machines.registry import Machines
 
 
-@dataclass(eq=False)
 class ProxyContext:
     """Objects that all parts of the proxy share.
+
+    :param ports: for HTTP and HTTPS; 0 if disabled.
+    :param tell: writes to an app's log.
+    :param secret: key for sticky cookies; random if absent.
 
     :ivar apps: the workers or servers of each app.
     :ivar traffic: counts and logs requests.
@@ -59,7 +64,7 @@ class ProxyContext:
     :ivar asleep: apps that health checks don't wake, with the path of such checks.
     :ivar sticky: apps whose clients stay with their workers.
     :ivar retries: decides whether a failed request is repeated.
-    :ivar https_policy: redirects plain requests to HTTPS; None without HTTPS.
+    :ivar https_policy: redirects plain requests to HTTPS.
     :ivar pushes: handles forges' webhook requests.
     :ivar machines: other machines of the cluster; None without a cluster.
     :ivar buffers: limits the memory of HTTP/2 connections and buffered bodies.
@@ -67,35 +72,75 @@ class ProxyContext:
     :ivar draining: whether the service is stopping, so that responses close their connections.
     """
 
-    reactor: NestedPoller
-    clock: IReactorTime
-    apps: IBackendsByApp
-    live: ConnectionRegistry
-    upstreams: UpstreamPool
-    traffic: Traffic
-    sites: RuleEngine
-    heads: HeadCache
-    errors: ErrorLog
-    background: Background = field(default_factory=Background)
-    counters: ProxyCounters = field(default_factory=ProxyCounters)
-    routes: Table = field(default_factory=lambda: Table({}))
-    retries: RetryPolicy = field(default_factory=RetryPolicy)
-    sticky: Stickiness = field(default_factory=Stickiness)
-    statics: Mapping[str, StaticSite] = field(default_factory=dict)
-    frontends: Mapping[str, StaticSite] = field(default_factory=dict)
-    cached_sites: CachedSites = field(default_factory=CachedSites)
-    cache: CacheStore = field(default_factory=CacheStore)
-    repeated: RepeatedAnswers = field(default_factory=RepeatedAnswers)
-    compressing: Set[str] = frozenset()
-    asleep: Mapping[str, str | None] = field(default_factory=dict)
-    any_worker: Set[str] = frozenset()
-    direct: Set[str] = frozenset()
-    passed_through: dict[tuple[str, int], Backend] = field(default_factory=dict)
-    draining: bool = False
-    https_policy: HttpsPolicy | None = None
-    pushes: IPushHooks | None = None
-    machines: Machines | None = None
-    buffers: BufferBudget = field(init=False)
+    def __init__(
+        self,
+        reactor: IReactorFDSet,
+        clock: IReactorTime,
+        apps: IBackendsByApp,
+        certificates: ICertificates,
+        ports: tuple[int, int],
+        *,
+        traffic: Traffic,
+        tell: Tell,
+        secret: bytes | None,
+    ) -> None:
+        self.reactor = NestedPoller(reactor)
+        self.clock = clock
+        self.apps = apps
+        self.traffic = traffic
+        self.background = Background()
+        self.live = ConnectionRegistry(clock, self._forget_requests)
+        self.upstreams = UpstreamPool(self.reactor, self.live, apps)
+        self.sites = RuleEngine(clock, self.background)
+        self.https_policy = HttpsPolicy(certificates, *ports)
+        self.errors = ErrorLog(clock, tell)
+        self.sticky = Stickiness(secret)
+        self.buffers = BufferBudget(clock)
+        self.heads = HeadCache()
+        self.counters = ProxyCounters()
+        self.tls_counters = TlsCounters()
+        self.retries = RetryPolicy()
+        self.cached_sites = CachedSites()
+        self.cache = CacheStore()
+        self.repeated = RepeatedAnswers()
+        self.routes = Table({})
+        self.statics: Mapping[str, StaticSite] = {}
+        self.frontends: Mapping[str, StaticSite] = {}
+        self.compressing: Set[str] = frozenset()
+        self.any_worker: Set[str] = frozenset()
+        self.direct: Set[str] = frozenset()
+        self.asleep: Mapping[str, str | None] = {}
+        self.passed_through: dict[tuple[str, int], Backend] = {}
+        self.pushes: IPushHooks | None = None
+        self.machines: Machines | None = None
+        self.draining = False
+
+    def converge(self, document: Document, opener: Opener | None) -> None:
+        """:param opener: opens files for which this process lacks the rights."""
+        apps = document.apps
+        self.repeated.forget(self)
+        self.routes = Table(apps)
+        self.statics = statics(document, opener)
+        self.frontends = frontends(document, opener)
+        self.compressing = {name for name, app in apps.items() if app.compress}
+        self.any_worker = {
+            name for name, app in apps.items() if app.type == NODE and app.stickiness() == "off"
+        }
+        self.direct = {name for name in self.any_worker if not apps[name].proxied_because()}
+        cached = set(self.cached_sites.unsaid)
+        self.cached_sites.converge(document)
+        for name in cached - set(self.cached_sites.unsaid):
+            self.cache.clear(name, b"", self.clock.seconds())
+        self.errors.converge(document)
+        self.sites.converge(document)
+        self.sticky.converge(apps)
+        self.https_policy.converge(document)
+
+    def _forget_requests(self) -> None:
+        """Drop what was kept of recent requests, which may include passwords."""
+        self.heads.forget()
+        self.cache.forget_asked()
+        self.repeated.forget(self)
 
     def longest_head(self, app: str = "") -> int:
         """Return how many bytes a request's head may have.
@@ -121,8 +166,7 @@ class ProxyContext:
 
     def own_page(self, page: LocalReply, app: str, request: Request, peer: Peer) -> LocalReply:
         """Return an error page as the client may see it; the app's log gets the reason."""
-        if self.https_policy is not None:
-            page = self.https_policy.marked_page(app, page, peer)
+        page = self.https_policy.marked_page(app, page, peer)
         self.errors.add(app, page, request)
         return localreply.explained(page, peer.address, request.fields)
 
@@ -135,7 +179,3 @@ class ProxyContext:
         if self.machines is None:
             return here.when_available()
         return self.machines.when_available(app, here)
-
-    def __post_init__(self) -> None:
-        """Begin with nothing kept."""
-        self.buffers = BufferBudget(self.clock)

@@ -20,13 +20,11 @@ from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.clienthello import HANDSHAKE
 from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
-from ood.proxy.core.heads import Request
+from ood.proxy.core.heads import Preface, Request
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.preface import Preface
 from ood.proxy.fastpath import serve_fast
 from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection
-from ood.proxy.pending import Head, PendingConnection, look
-from ood.proxy.proxyprotocol import ProxyProtocolConnection
+from ood.proxy.pending import Head, PendingConnection, ProxyProtocolConnection, look
 
 _PEEK = socket.MSG_PEEK | socket.MSG_DONTWAIT
 
@@ -56,7 +54,7 @@ class Dispatcher:
         if not sites.watchful:
             self._look(incoming)
         elif incoming.entry.app is None and sites.greets(incoming.address[0]):
-            ProxyProtocolConnection(self._context, self._limiter, incoming, self.greeted).begin()
+            ProxyProtocolConnection(self._context, self._limiter, incoming, self.greeted).wait(0)
         else:
             self.greeted(incoming)
 
@@ -87,7 +85,8 @@ class Dispatcher:
         """Route a connection whose first request is known."""
         if isinstance(head, Request):
             if head.keep_alive:
-                backends = self._worker_takes(incoming, head)
+                app = incoming.entry.app or self._context.routes[head.host]
+                backends = self.takers(app, head.target, incoming) if app and head.plain else None
                 if backends is not None:
                     self.hand_off(backends, incoming.sock)
                     return
@@ -102,18 +101,12 @@ class Dispatcher:
         else:
             self._take_other(incoming, head, peeked)
 
-    def _worker_takes(self, incoming: UnreadConnection, head: Request) -> IBackends | None:
-        """Return the workers that may have the connection with all that follows on it."""
-        context, entry = self._context, incoming.entry
-        app = entry.app or context.routes[head.host]
+    def takers(self, app: str, target: bytes, incoming: UnreadConnection) -> IBackends | None:
+        """Return the workers that may have a connection that begins with ``target``, if any."""
+        context = self._context
         if (
-            app is None
-            or not head.plain
-            or incoming.proxied
-            or (
-                context.https_policy is not None
-                and not context.https_policy.passes(app, head.target, entry)
-            )
+            incoming.proxied
+            or not context.https_policy.passes(app, target, incoming.entry)
             or context.sites.every_request(app)
         ):
             return None
@@ -139,7 +132,7 @@ class Dispatcher:
             and context.apps.backends(app).takes_sockets()
         ):
             self.hand_off(context.apps.backends(app), incoming.sock)
-        elif preface is Preface.HTTP2 and incoming.entry.scheme == b"http" and http2.AVAILABLE:
+        elif preface is Preface.HTTP2 and incoming.entry.scheme == b"http":
             http2.serve(context, incoming)
         elif preface is Preface.HTTP2:
             page = localreply.malformed(505, "HTTP/2 is not supported")
@@ -154,7 +147,7 @@ class Dispatcher:
             self._pending(incoming).wait_idle()
 
     def _pending(self, incoming: UnreadConnection) -> PendingConnection:
-        return PendingConnection(self._context, self._limiter, self, incoming)
+        return PendingConnection(self._context, self._limiter, incoming, self.take)
 
     def _incoming(self, sock: RawSocket) -> UnreadConnection | None:
         """Find out where a connection once came from.  A lost one is closed, and the result

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Awaitable, Callable, Mapping
-from functools import singledispatchmethod
+from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
 from twisted.internet.interfaces import IReactorTime
@@ -12,7 +11,6 @@ from twisted.logger import Logger
 
 from ood.common.background import Background
 from ood.errors import OodError
-from ood.interfaces import IBackends, IOpener
 from ood.model.document import Document, Settings
 from ood.net.closing import held
 from ood.net.link import Link
@@ -23,7 +21,7 @@ from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.counts import Reporter, totals_of
 from ood.proxy.external.apps import ExternalApps
 from ood.proxy.external.loadbalancer import SharedHealth
-from ood.proxy.peers import Peers
+from ood.proxy.opener import Opener
 from ood.proxy.pool import WorkerPools
 from ood.proxy.pushes import EdgePushes
 from ood.proxy.reverseproxy import ReverseProxy
@@ -53,7 +51,7 @@ class Edge:
         begin: m.Begin,
         ended: Callable[[], None],
         *,
-        opener: IOpener | None = None,
+        opener: Opener | None = None,
     ) -> None:
         self._ended = ended
         self._background = Background()
@@ -79,27 +77,26 @@ class Edge:
             shared=self._shared,
             opener=opener,
         )
-        self._workers = WorkerPools(reactor, clock, tell, self._servers)
+        self._workers = WorkerPools(reactor, clock, tell, lambda: self._external.apps)
         self._certificates = EdgeCertificates(state, tell)
         self._pushes = EdgePushes(state.pushes, tell)
-        self._peers = Peers(reactor, clock, begin.number)
         self._proxy = ReverseProxy(
             reactor,
             clock,
             self._workers,
+            self._certificates,
             begin.ports,
-            certificates=self._certificates,
             open_files=begin.open_files,
             traffic=self._reporter.traffic,
             secret=begin.secret,
             tell=lambda app, text: tell(m.Remark(app, text)),
             opener=opener,
-            share=self._peers.share,
+            number=begin.number,
         )
-        self._caches = CacheNeighbours(reactor, clock, begin.number, self._proxy.cache)
+        self._context = self._proxy.context
+        self._context.pushes = self._pushes
+        self._caches = CacheNeighbours(reactor, clock, begin.number, self._context.cache)
         self._cache_uses: dict[str, m.CacheUse] = {}
-        self._proxy.set_pushes(self._pushes)
-        self._peers.trusts = self._proxy.trusts
         self._followers: tuple[tuple[set[str], Callable[[Update], None]], ...] = (
             ({"cluster"}, self._join),
             ({"certificates", "names", "signer"}, lambda _: self._certificates.changed()),
@@ -118,16 +115,13 @@ class Edge:
         self._reporter.start()
         self._link.start()
 
-    def _servers(self) -> Mapping[str, IBackends]:
-        return self._external.apps
-
     def _totals(self) -> m.Totals:
-        return totals_of(self._proxy.counters, self._proxy.tls_counters)
+        return totals_of(self._context.counters, self._context.tls_counters)
 
     def _tell_more(self) -> None:
         """Report how processes and caches are used, and the state of external servers."""
         self._workers.tell_use()
-        for name, use in self._proxy.cache.uses.items():
+        for name, use in self._context.cache.uses.items():
             told = m.CacheUse(name, use.hits, use.misses, use.entries, use.size)
             if told != self._cache_uses.get(name):
                 self._cache_uses[name] = told
@@ -141,7 +135,6 @@ class Edge:
     async def _retire(self) -> None:
         """Exit when all clients have disconnected."""
         self._retiring = True
-        self._proxy.stop_caching()  # the service no longer reports changes to this edge
         await self._proxy.retire()
         self._stop()
 
@@ -162,7 +155,7 @@ class Edge:
         try:
             await self._proxy.stopService()
             await self._external.stopService()
-            self._peers.stop()
+            self._proxy.peers.stop()
             self._caches.stop()
             await self._workers.leave()
         finally:
@@ -209,7 +202,7 @@ class Edge:
         for number in owner.workers:
             self._workers.open(number, sock)
         for number in owner.peers:
-            self._peers.add(number, sock)
+            self._proxy.peers.add(number, sock)
         for number in owner.caches:
             self._caches.add(number, sock)
 
@@ -228,12 +221,13 @@ class Edge:
         self._statuses = {
             name: one for name, one in self._statuses.items() if name in self._external.apps
         }
-        self._peers.converge(document)
         self._proxy.converge(document)
 
     def _use_files(self, update: Update) -> None:
         for app in (*update.removed.get("files", ()), *update.changed.files):
-            self._proxy.use_files(cast(str, app), self._state.files.get(cast(str, app), NO_FILES))
+            self._context.sites.use_files(
+                cast(str, app), self._state.files.get(cast(str, app), NO_FILES)
+            )
 
     def _learn_health(self, update: Update) -> None:
         for (app, address), health in update.changed.health.items():
@@ -243,17 +237,15 @@ class Edge:
         """Answer health checks for sleeping apps, unless these should wake."""
         known = self._state.availability
         sites = ((name, app) for name, app in self._state.sites.items() if name in known)
-        self._proxy.let_sleep(
-            {
-                name: app.health_path
-                for name, app in sites
-                if known[name].asleep and not app.wake_on_checks
-            }
-        )
+        self._context.asleep = {
+            name: app.health_path
+            for name, app in sites
+            if known[name].asleep and not app.wake_on_checks
+        }
 
     def _leave_peers(self, update: Update) -> None:
         for number in update.removed.get("peers", ()):
-            self._peers.remove(cast(int, number))
+            self._proxy.peers.remove(cast(int, number))
 
     def _take(self, message: m.ToEdge, sock: socket.socket) -> None:
         match message:
@@ -270,57 +262,37 @@ class Edge:
             case _:
                 sock.close()
 
-    @singledispatchmethod
     def _learn(self, message: m.ToEdge) -> None:
-        raise TypeError(f"{type(message).__name__} is not known")
-
-    @_learn.register
-    def _(self, message: m.Signed) -> None:
-        self._certificates.learn_signed(message)
-
-    @_learn.register
-    def _(self, message: m.Answered) -> None:
-        self._pushes.learn_answer(message)
-
-    @_learn.register
-    def _(self, message: m.Settle) -> None:
-        self._do(message.number, "serving those who came", self._proxy.settle())
-
-    @_learn.register
-    def _(self, message: m.Rest) -> None:
-        self._proxy.rest()
-        self.tell(m.Done(message.number))
-
-    @_learn.register
-    def _(self, message: m.Resume) -> None:  # noqa: ARG002
-        self._proxy.resume()
-
-    @_learn.register
-    def _(self, message: m.Probe) -> None:
-        self._do(message.number, "probing", self._proxy.probe())
-
-    @_learn.register
-    def _(self, message: m.AwaitServers) -> None:
-        app = self._external.apps.get(message.app)
-        if app is not None:
-            self._do(message.number, "waiting for servers", app.when_settled())
-
-    @_learn.register
-    def _(self, message: m.ClearCache) -> None:
-        self._proxy.clear_cache(message.app, message.path.encode("latin-1"))
-        self.tell(m.Done(message.number))
-
-    @_learn.register
-    def _(self, message: m.RunHealthChecks) -> None:  # noqa: ARG002
-        self._shared.checks = True
-
-    @_learn.register
-    def _(self, message: m.Retire) -> None:  # noqa: ARG002
-        self._background.run("serving those who came before", self._retire())
-
-    @_learn.register
-    def _(self, message: m.Stop) -> None:  # noqa: ARG002
-        self._stop()
+        match message:
+            case m.Signed():
+                self._certificates.learn_signed(message)
+            case m.Answered():
+                self._pushes.learn_answer(message)
+            case m.Settle(number):
+                self._do(number, "serving those who came", self._proxy.settle())
+            case m.Rest(number):
+                self._proxy.rest()
+                self.tell(m.Done(number))
+            case m.Resume():
+                self._proxy.resume()
+            case m.Probe(number):
+                self._do(number, "probing", self._proxy.probe())
+            case m.AwaitServers(number, app):
+                if app in self._external.apps:
+                    self._do(number, "waiting for servers", self._external.apps[app].when_settled())
+            case m.ClearCache(number, app, path):
+                self._context.cache.clear(
+                    app, path.encode("latin-1"), self._context.clock.seconds()
+                )
+                self.tell(m.Done(number))
+            case m.RunHealthChecks():
+                self._shared.checks = True
+            case m.Retire():
+                self._background.run("serving those who came before", self._retire())
+            case m.Stop():
+                self._stop()
+            case _:
+                raise TypeError(f"{type(message).__name__} is not known")
 
     def _do(self, number: int, what: str, done: Awaitable[None]) -> None:
         """Report when something is done."""

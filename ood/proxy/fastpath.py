@@ -35,7 +35,7 @@ def serve_fast(
         return False
     if context.repeated.known and _repeat(context, incoming, request):
         return True
-    entry, https_policy = incoming.entry, context.https_policy
+    entry = incoming.entry
     app = entry.app or context.routes[request.host]
     if (
         app is None
@@ -43,7 +43,7 @@ def serve_fast(
         or not request.plain
         or incoming.proxied
         or entry.scheme != b"http"
-        or (https_policy is not None and not https_policy.passes(app, request.target, entry))
+        or not context.https_policy.passes(app, request.target, entry)
     ):
         return False
     upstream = context.upstreams.idle(app, once=request.method != b"GET")

@@ -47,11 +47,7 @@ def handle(
             handler.start()
             return
     https = context.https_policy
-    if (
-        https is not None
-        and entry.app is None
-        and (app not in https.silent or request.target.startswith(VALIDATIONS))
-    ):
+    if entry.app is None and (app not in https.silent or request.target.startswith(VALIDATIONS)):
         page = https.answer(app, request, peer, entry)
         if page is not None:
             downstream.page(_looped(context, app, request) or page)
@@ -131,7 +127,7 @@ def _serve(
         if is_check(request.target, request.fields, context.asleep[routed.app]):
             downstream.page(localreply.asleep())
             return
-    if context.https_policy is not None and site not in context.https_policy.silent:
+    if site not in context.https_policy.silent:
         routed = context.https_policy.marked(site, routed)
     counted = downstream.counted
     assert counted is not None

@@ -6,6 +6,7 @@ import errno
 import os
 import socket
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol, cast
 
@@ -65,10 +66,8 @@ class UnreadConnection(msgspec.Struct, frozen=True):
     proxied: bool = False
 
 
-class Receiver(Protocol):
-    entries: dict[int, EntryPoint]
-
-    def accepted(self, incoming: UnreadConnection) -> None: ...
+Receiver = Callable[[UnreadConnection], None]
+"""Takes over a new connection."""
 
 
 def admit(receiver: Receiver, sock: RawSocket, address: Any, entry: EntryPoint) -> None:
@@ -77,7 +76,7 @@ def admit(receiver: Receiver, sock: RawSocket, address: Any, entry: EntryPoint) 
     :param address: the client's, as ``getpeername`` returns it.
     """
     try:
-        receiver.accepted(UnreadConnection(sock, address[:2], entry))
+        receiver(UnreadConnection(sock, address[:2], entry))
     except Exception:
         _log.failure("port {port}: a connection failed", port=entry.port)
         sock.close()
@@ -117,7 +116,6 @@ class Listener:
         self.entry = entry
 
     def start(self) -> None:
-        self._receiver.entries[self.entry.port] = self.entry
         self._reactor.addReader(self)
 
     def stop(self) -> None:
@@ -127,7 +125,6 @@ class Listener:
             self._pause = None
         self._reactor.removeReader(self)
         self._sock.close()
-        self._receiver.entries.pop(self.entry.port, None)
 
     def rest(self, seconds: float) -> None:
         """Stop accepting for a while; new connections wait in the kernel, or are accepted by other

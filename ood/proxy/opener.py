@@ -12,9 +12,7 @@ from typing import Literal
 
 import msgspec
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from zope.interface import implementer
 
-from ood.interfaces import IOpener
 from ood.net.fdchannel import close_all
 
 REQUEST_BYTES_MAX = 8500
@@ -68,9 +66,11 @@ decode_request = msgspec.msgpack.Decoder(Request).decode
 decode_answer = msgspec.msgpack.Decoder(Answer).decode
 
 
-@implementer(IOpener)
 class Opener:
-    """Asks on ``sock``, which connects to the helper."""
+    """Has the helper open files and sockets that sites need. Calls block, but only briefly.
+
+    Each method returns a descriptor, which belongs to the caller, or raises an ``OSError``.
+    """
 
     def __init__(self, clock: IReactorTime, sock: socket.socket) -> None:
         self._recent = RecentFiles(clock, partial(self._ask, "site"))
@@ -79,7 +79,11 @@ class Opener:
         self._numbers = itertools.count(1)
 
     def site_file(self, root: str, path: bytes) -> int:
-        """Open a file of a static app, if everybody may read it."""
+        """Open the file at ``path`` below the root of a static app, if everybody may read it.
+
+        :raises IsADirectoryError: it is a directory.
+        :raises NotADirectoryError: the root is none.
+        """
         return self._recent.open(root, path)
 
     def unix_socket(self, path: str) -> int:
@@ -121,7 +125,7 @@ def _error(number: int) -> OSError:
 
 
 class RecentFiles:
-    """Remembers them.
+    """Files of sites that the helper has opened lately, or found missing.
 
     :param ask: opens a file by a site's root and its path below that.
     """

@@ -7,8 +7,9 @@ The edge that accepts a connection passes it on unread.
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable
+from functools import partial
 
+import msgspec
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.common.rendezvous import address_key, by_key
@@ -17,53 +18,37 @@ from ood.net.closing import close_held
 from ood.net.fdchannel import FdChannel
 from ood.net.listen import RawSocket
 from ood.proxy.listener import EntryPoint, Receiver, UnreadConnection, admit
+from ood.proxy.ruleengine import RuleEngine
 
 PORT_BYTES = 2
 """The port that a connection came in on goes with it."""
 
 
-class Place:
+class Place(msgspec.Struct, frozen=True):
     """An edge to which clients are assigned.
 
     :ivar place: identifies it for the hashing of clients.
+    :ivar channel: leads to it; None for this edge.
     """
 
-    weight = 1
-
-    def __init__(self, number: int) -> None:
-        self.number = number
-        self.place = b"%d" % number
-
-    def take(self, incoming: UnreadConnection) -> bool:  # noqa: ARG002
-        """Take a connection; return False if it stays where it is."""
-        return False
-
-
-class Peer(Place):
-    def __init__(self, number: int, channel: FdChannel) -> None:
-        super().__init__(number)
-        self.channel = channel
-
-    def take(self, incoming: UnreadConnection) -> bool:
-        """Pass a connection on, unless it would have to wait."""
-        port = incoming.entry.port.to_bytes(PORT_BYTES, "big")
-        if self.channel.blocked or not self.channel.send(port, incoming.sock.fileno()):
-            return False
-        incoming.sock.close()
-        return True
+    place: bytes
+    channel: FdChannel | None = None
+    weight: int = 1
 
 
 class Peers:
     """All edges, as one of them knows them.
 
-    :ivar trusts: whether a peer is a proxy, which has many clients.
+    :param sites: knows the trusted proxies, each of which has many clients.
     """
 
-    def __init__(self, reactor: IReactorFDSet, clock: IReactorTime, number: int) -> None:
+    def __init__(
+        self, reactor: IReactorFDSet, clock: IReactorTime, number: int, sites: RuleEngine
+    ) -> None:
         self._reactor = reactor
         self._clock = clock
-        self.trusts: Callable[[str], bool] = lambda _: False
-        self._places: list[Place] = [Place(number)]
+        self._sites = sites
+        self._places = [Place(b"%d" % number)]
         self._receivers: dict[int, tuple[Receiver, EntryPoint]] = {}
         self._limited = False
 
@@ -77,37 +62,51 @@ class Peers:
         channel = FdChannel(
             self._reactor, self._clock, sock, self._received, lambda: self.remove(number)
         )
-        self._places.append(Peer(number, channel))
+        self._places.append(Place(b"%d" % number, channel))
         channel.start()
 
     def remove(self, number: int) -> None:
         """Stop sharing with another edge; it still gets connections in transit."""
-        for one in [one for one in self._places if isinstance(one, Peer) and one.number == number]:
-            self._places.remove(one)
-            one.channel.close()
+        for one in [*self._places]:
+            if one.channel is not None and one.place == b"%d" % number:
+                self._places.remove(one)
+                one.channel.close()
 
     def stop(self) -> None:
         for one in self._places[1:]:
-            self.remove(one.number)
+            self.remove(int(one.place))
 
     def share(self, receiver: Receiver, entry: EntryPoint) -> Receiver:
-        """Return a listener for ``entry``; ``receiver`` gets this edge's share of the connections.
+        """Return a receiver for ``entry`` that gives ``receiver`` this edge's share.
 
         It also gets connections that others accepted there for this edge, even when this edge no
         longer accepts.
         """
         self._receivers[entry.port] = receiver, entry
-        return _Sharing(receiver, self)
+        return partial(self._accepted, receiver)
 
-    def passes_on(self, incoming: UnreadConnection) -> bool:
-        """Give a connection to the edge that it belongs to; return False if that is this one."""
-        if len(self._places) == 1 or not (self._limited or incoming.entry.scheme == b"https"):
-            return False  # a worker gets it at once, or no data about clients is needed
+    def _accepted(self, receiver: Receiver, incoming: UnreadConnection) -> None:
+        shared = len(self._places) > 1 and (self._limited or incoming.entry.scheme == b"https")
+        if not (shared and self._pass_on(incoming)):
+            receiver(incoming)
+
+    def _pass_on(self, incoming: UnreadConnection) -> bool:
+        """Give a connection to its edge; return False if that is this one, or doesn't read."""
         address, port = incoming.address
-        key = address_key(address)
-        if not self._limited and (address.startswith("127.") or self.trusts(address)):
+        key, sites = address_key(address), self._sites
+        if not self._limited and (
+            address.startswith("127.") or sites.trusts(address) or sites.greets(address)
+        ):
             key += port.to_bytes(PORT_BYTES, "big")  # one address, many clients
-        return by_key(self._places, key).take(incoming)
+        channel = by_key(self._places, key).channel
+        if channel is None or channel.blocked:
+            return False
+        if not channel.send(
+            incoming.entry.port.to_bytes(PORT_BYTES, "big"), incoming.sock.fileno()
+        ):
+            return False
+        incoming.sock.close()
+        return True
 
     def _received(self, data: bytes, descriptors: list[int]) -> None:
         known = self._receivers.get(int.from_bytes(data, "big"))
@@ -122,16 +121,3 @@ class Peers:
             sock.close()  # the client has disconnected
         else:
             admit(receiver, sock, address, entry)
-
-
-class _Sharing:
-    """Passes connections on to another edge."""
-
-    def __init__(self, receiver: Receiver, peers: Peers) -> None:
-        self._receiver = receiver
-        self._peers = peers
-        self.entries = receiver.entries
-
-    def accepted(self, incoming: UnreadConnection) -> None:
-        if not self._peers.passes_on(incoming):
-            self._receiver.accepted(incoming)

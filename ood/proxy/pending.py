@@ -8,8 +8,9 @@ bytes than there are now.
 from __future__ import annotations
 
 import socket
-from typing import Protocol
+from collections.abc import Callable
 
+import msgspec
 from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -17,8 +18,8 @@ from zope.interface import implementer
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
-from ood.proxy.core.heads import Request
-from ood.proxy.core.preface import Preface, classify
+from ood.proxy.core.heads import Preface, Request, classify
+from ood.proxy.core.proxyheader import ProxyHeader, read_proxy_header
 from ood.proxy.listener import PendingLimiter, UnreadConnection
 
 Head = Request | Preface | MalformedError
@@ -38,34 +39,26 @@ def look(context: ProxyContext, data: bytes) -> Head:
         return error
 
 
-class Taker(Protocol):
-    def take(self, incoming: UnreadConnection, head: Head, peeked: int) -> None:
-        """Take over the connection.
-
-        :param head: the type of its first bytes, or the reason to refuse them.
-        :param peeked: number of unread bytes that were examined.
-        """
-
-
 @implementer(IReadDescriptor)
 class PendingConnection:
     """A parked connection.
 
+    :param take: gets it back, with the kind of its first bytes and their number; they are unread.
     :ivar deadline: when it is given up.
     """
 
-    __slots__ = ("_context", "_fd", "_incoming", "_limiter", "_peeked", "_taker", "deadline")
+    __slots__ = ("_context", "_fd", "_incoming", "_limiter", "_peeked", "_take", "deadline")
 
     def __init__(
         self,
         context: ProxyContext,
         limiter: PendingLimiter,
-        taker: Taker,
         incoming: UnreadConnection,
+        take: Callable[[UnreadConnection, Head, int], None],
     ) -> None:
         self._context = context
         self._limiter = limiter
-        self._taker = taker
+        self._take = take
         self._incoming = incoming
         self._fd = incoming.sock.fileno()
         self._peeked = 0
@@ -143,7 +136,7 @@ class PendingConnection:
     def _give(self, head: Head, peeked: int) -> None:
         self._leave()
         self._expect_more_than(0)
-        self._taker.take(self._incoming, head, peeked)
+        self._take(self._incoming, head, peeked)
 
     def connectionLost(self, _reason: Failure) -> None:
         """The reactor found the connection lost."""
@@ -170,3 +163,52 @@ class PendingConnection:
     def reset(self) -> None:
         self._leave()
         self._incoming.sock.close()
+
+
+class ProxyProtocolConnection(PendingConnection):
+    """A connection from a balancer, which begins with the PROXY protocol.
+
+    Only the header is read from the socket; the rest is as on any connection. It can't be handed
+    off, because a worker would see the balancer's address.
+
+    :param then: handles the connection after the header.
+    """
+
+    __slots__ = ("_then",)
+
+    def __init__(
+        self,
+        context: ProxyContext,
+        limiter: PendingLimiter,
+        incoming: UnreadConnection,
+        then: Callable[[UnreadConnection], None],
+    ) -> None:
+        # If the header comes too late, the client is unknown and gets no answer.
+        super().__init__(context, limiter, incoming, lambda late, _head, _size: late.sock.close())
+        self._then = then
+
+    def _looked(self, data: bytes) -> None:
+        try:
+            greeting = read_proxy_header(data)
+        except ValueError as error:
+            self._context.sites.ungreeted(self.address, str(error))
+            self.reset()
+            return
+        if greeting is None:
+            self._expect_more_than(len(data))
+        else:
+            self._greeted(greeting)
+
+    def _greeted(self, greeting: ProxyHeader) -> None:
+        self._leave()
+        self._expect_more_than(0)
+        incoming = self._incoming
+        try:
+            incoming.sock.recv(greeting.length, socket.MSG_DONTWAIT)
+        except OSError:
+            incoming.sock.close()
+            return
+        if greeting.address:
+            address = (greeting.address, greeting.port)
+            incoming = msgspec.structs.replace(incoming, address=address, proxied=True)
+        self._then(incoming)

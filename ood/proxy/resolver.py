@@ -11,10 +11,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IHostResolution, IResolutionReceiver
 from zope.interface import implementer
 
-from ood.interfaces import IOpener
 from ood.model.upstreams import UpstreamAddress
 from ood.net.connect import connecting_socket
 from ood.net.sifted import sifted
+from ood.proxy.opener import Opener
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class Address:
     where: Any
 
 
-def begin(address: Address, opener: IOpener | None = None) -> socket.socket:
+def begin(address: Address, opener: Opener | None = None) -> socket.socket:
     """Return a non-blocking socket that connects, or has connected.
 
     :param opener: connects to unix sockets that this process may not open.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -13,37 +13,24 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.common.background import Background
 from ood.errors import UnavailableError
-from ood.interfaces import IBackendsByApp, ICertificates, IOpener, IPushHooks
-from ood.model.apptypes import NODE
+from ood.interfaces import IBackendsByApp, ICertificates
 from ood.model.document import Document
 from ood.net.sifted import sifted
 from ood.proxy import limits
-from ood.proxy.cache.store import CacheStore
-from ood.proxy.connections import ConnectionRegistry, NestedPoller
 from ood.proxy.context import ProxyContext
-from ood.proxy.core.forward import HeadCache
 from ood.proxy.core.machine import ClusterState
-from ood.proxy.core.route import Table
-from ood.proxy.counters import ProxyCounters, TlsCounters
 from ood.proxy.dispatch import Dispatcher
-from ood.proxy.errorlog import ErrorLog, Tell
+from ood.proxy.errorlog import Tell
 from ood.proxy.handedback import HandedBackStream
-from ood.proxy.httpspolicy import HttpsPolicy
 from ood.proxy.listener import EntryPoint, Listener, Receiver
-from ood.proxy.ruleengine import RuleEngine
-from ood.proxy.state import SiteFiles
-from ood.proxy.static.answers import frontends, statics
-from ood.proxy.sticky import Stickiness
+from ood.proxy.opener import Opener
+from ood.proxy.peers import Peers
 from ood.proxy.tls.acceptor import TlsAcceptor
-from ood.proxy.upstreampool import UpstreamPool
 from ood.traffic.traffic import Traffic
 
 if TYPE_CHECKING:
-    from ood.proxy.machines.cluster import ProxyInCluster
-
-Share = Callable[[Receiver, EntryPoint], Receiver]
+    from ood.proxy.machines.cluster import MachineAcceptor
 
 
 class ReverseProxy(Service):
@@ -51,15 +38,11 @@ class ReverseProxy(Service):
 
     It listens on the sockets that :meth:`listen` gets.
 
-    :ivar cache: cache for apps' responses.
-
-    :param ports: ports for HTTP and HTTPS; 0 if disabled.
-    :param certificates: None disables HTTPS.
     :param open_files: this process's limit of descriptors, most of which are for clients.
-    :param tell: writes to an app's log.
-    :param secret: key for sticky cookies; random if absent.
     :param opener: opens files for which this process lacks the rights.
-    :param share: returns the receiver for an entry point that several edges share.
+    :param number: of its edge.
+    :ivar context: takes the other arguments.
+    :ivar peers: the other edges.
     """
 
     name = "proxy"
@@ -69,70 +52,32 @@ class ReverseProxy(Service):
         reactor: IReactorFDSet,
         clock: IReactorTime,
         apps: IBackendsByApp,
-        ports: tuple[int, int] = (0, 0),
+        certificates: ICertificates,
+        ports: tuple[int, int],
         *,
-        certificates: ICertificates | None = None,
+        traffic: Traffic,
         open_files: int = sys.maxsize,
-        traffic: Traffic | None = None,
         secret: bytes | None = None,
         tell: Tell = lambda _app, _text: None,
-        opener: IOpener | None = None,
-        share: Share = lambda receiver, _entry: receiver,
+        opener: Opener | None = None,
+        number: int = 1,
     ) -> None:
-        self._opener = opener
-        self._share = share
-        self._ceiling = max(open_files - limits.DESCRIPTORS_KEPT_BACK, open_files // 2)
-        heads = HeadCache()
-        self.cache = cache = CacheStore()
-
-        def forget() -> None:
-            heads.forget()
-            cache.forget_asked()
-            self._context.repeated.forget(self._context)
-
-        live = ConnectionRegistry(clock, forget)
-        self._poller = NestedPoller(reactor)
-        self._upstreams = UpstreamPool(self._poller, live, apps)
-        background = Background()
-        self._sites = RuleEngine(clock, background)
-        self._context = ProxyContext(
-            reactor=self._poller,
-            clock=clock,
-            apps=apps,
-            live=live,
-            upstreams=self._upstreams,
-            traffic=traffic or Traffic(clock),
-            sites=self._sites,
-            heads=heads,
-            errors=ErrorLog(clock, tell),
-            background=background,
-            sticky=Stickiness(secret),
-            cache=cache,
+        self.context = context = ProxyContext(
+            reactor, clock, apps, certificates, ports, traffic=traffic, tell=tell, secret=secret
         )
-        self._dispatcher = Dispatcher(self._context)
+        self.peers = Peers(reactor, clock, number, context.sites)
+        self._opener = opener
+        self._ceiling = max(open_files - limits.DESCRIPTORS_KEPT_BACK, open_files // 2)
         self._public_ports = ports
-        self._tls: TlsAcceptor | None = None
-        if certificates is not None:
-            self._context.https_policy = HttpsPolicy(certificates, *ports)
-            self._tls = TlsAcceptor(self._context, certificates, self._dispatcher)
-        self._cluster: ProxyInCluster | None = None
+        self._dispatcher = Dispatcher(context)
+        self._tls = TlsAcceptor(context, certificates, self._dispatcher)
+        self._cluster: MachineAcceptor | None = None
         self._listeners: list[Listener] = []
         self._misrouted: dict[str, set[HandedBackStream]] = {}
 
-    @property
-    def counters(self) -> ProxyCounters:
-        return self._context.counters
-
-    @property
-    def tls_counters(self) -> TlsCounters:
-        return TlsCounters() if self._tls is None else self._tls.counters
-
-    def set_pushes(self, hooks: IPushHooks) -> None:
-        self._context.pushes = hooks
-
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._poller.start()
+        self.context.reactor.start()
         for listener in self._listeners:
             listener.start()
 
@@ -141,16 +86,14 @@ class ReverseProxy(Service):
 
         :param app: the app whose own port it is; None where Host decides.
         """
-        receiver: Receiver = self._dispatcher
-        if scheme == "https":
-            assert self._tls is not None, "HTTPS needs certificates"
-            receiver = self._tls
+        receiver = self._tls.accepted if scheme == "https" else self._dispatcher.accepted
         entry = EntryPoint(sock.getsockname()[1], app, scheme.encode("ascii"))
-        self._listen(sock, self._share(receiver, entry), entry)
+        self._dispatcher.entries[entry.port] = entry
+        self._listen(sock, self.peers.share(receiver, entry), entry)
 
     def _listen(self, sock: socket.socket, receiver: Receiver, entry: EntryPoint) -> None:
-        clock, ceiling = self._context.clock, self._ceiling
-        listener = Listener(self._poller, clock, receiver, sock, entry, ceiling=ceiling)
+        clock, ceiling = self.context.clock, self._ceiling
+        listener = Listener(self.context.reactor, clock, receiver, sock, entry, ceiling=ceiling)
         self._listeners.append(listener)
         if self.running:
             listener.start()
@@ -161,21 +104,22 @@ class ReverseProxy(Service):
         :raises ValueError: the certificate can't be used.
         """
         if self._cluster is None:
-            from ood.proxy.machines.cluster import ProxyInCluster  # noqa: PLC0415 - see there
+            from ood.proxy.machines.cluster import MachineAcceptor  # noqa: PLC0415 - see there
 
-            self._cluster = ProxyInCluster(self._context, state.certificate)
+            self._cluster = MachineAcceptor(self.context, state.certificate)
         self._cluster.learn(state)
 
     def listen_for_machines(self, sock: socket.socket) -> None:
         """Take the requests that other machines pass on; call :meth:`join` first."""
         assert self._cluster is not None, "who connects has to be known"
         entry = EntryPoint(sock.getsockname()[1], scheme=b"https")
-        self._listen(sock, self._cluster.acceptor, entry)
+        self._listen(sock, self._cluster.accepted, entry)
 
     def unlisten(self, port: int) -> None:
         for listener in [one for one in self._listeners if one.entry.port == port]:
             self._listeners.remove(listener)
             listener.stop()
+        self._dispatcher.entries.pop(port, None)
 
     def _public(self) -> list[Listener]:
         return [one for one in self._listeners if one.entry.port in self._public_ports]
@@ -206,7 +150,7 @@ class ReverseProxy(Service):
             for probe in probes.values():
                 probe.reset()  # else others would find the request, and take it for a visitor's
 
-        limit = self._context.clock.callLater(limits.SELF_PROBE_SECONDS, give_up)
+        limit = self.context.clock.callLater(limits.SELF_PROBE_SECONDS, give_up)
         silent = [name for name, probe in probes.items() if not await probe.answered]
         if limit.active():
             limit.cancel()
@@ -221,18 +165,17 @@ class ReverseProxy(Service):
         connect in advance, don't count.
         """
         self._close_ports()
-        clock = self._context.clock
+        clock = self.context.clock
         latest = clock.seconds() + limits.SETTLE_SECONDS
         while self._awaited() and clock.seconds() < latest:
-            await deferLater(clock, limits.SETTLE_LOOK_SECONDS, lambda: None)
+            await deferLater(clock, limits.SETTLE_LOOK_SECONDS)
 
     def _awaited(self) -> int:
-        return self._dispatcher.awaited + (0 if self._tls is None else len(self._tls.limiter))
+        return self._dispatcher.awaited + len(self._tls.limiter)
 
     def _close_ports(self) -> None:
-        for listener in self._listeners:
-            listener.stop()
-        self._listeners = []
+        for port in {one.entry.port for one in self._listeners}:
+            self.unlisten(port)
 
     async def retire(self) -> None:
         """Accept no more; return when all earlier clients have left by themselves.
@@ -242,14 +185,19 @@ class ReverseProxy(Service):
         from ood.proxy.http2.connection import Http2Connection  # noqa: PLC0415 - loads ngh2
 
         self._close_ports()
-        self._context.draining = True
-        for member in self._context.live:
+        self.context.draining = True
+        self.context.cached_sites.stop()  # the service no longer tells this edge what to clear
+        self.context.cache.resize(0)
+        for member in self.context.live:
             if isinstance(member, Http2Connection):
                 # Its clients are notified, and open another one for their next requests.
                 member.drain()
-        clock = self._context.clock
-        limit = clock.callLater(limits.RETIRE_SECONDS, self._context.live.reset)
-        await self._context.live.emptied()
+        await self._within(limits.RETIRE_SECONDS, self.context.live.emptied())
+
+    async def _within(self, seconds: float, emptied: Awaitable[None]) -> None:
+        """Wait until all connections are gone; reset those that are left after ``seconds``."""
+        limit = self.context.clock.callLater(seconds, self.context.live.reset)
+        await emptied
         if limit.active():
             limit.cancel()
 
@@ -257,76 +205,27 @@ class ReverseProxy(Service):
         """Accept no more; fire when all exchanges are done, or were cut off at the drain limit."""
         super().stopService()  # type: ignore[no-untyped-call]
         self._close_ports()
-        self._context.draining = self._upstreams.draining = True
-        if self._context.https_policy is not None:
-            self._context.https_policy.stop()
-        if self._tls is not None:
-            self._tls.stop()
+        self.context.draining = self.context.upstreams.draining = True
+        self.context.https_policy.stop()
+        self._tls.turns.stop()
         if self._cluster is not None:
-            self._cluster.acceptor.stop()
+            self._cluster.turns.stop()
         return Deferred.fromCoroutine(self._drain())
 
     async def _drain(self) -> None:
-        limit = self._context.clock.callLater(limits.DRAIN_SECONDS, self._context.live.reset)
-        await self._context.live.drain()
-        if limit.active():
-            limit.cancel()
-        await self._context.background.stop()
-        self._poller.stop()
+        await self._within(limits.DRAIN_SECONDS, self.context.live.drain())
+        await self.context.background.stop()
+        self.context.reactor.stop()
 
     def converge(self, document: Document) -> None:
-        """Apply the routes of ``document``, and listen on each app's own port."""
-        self._context.repeated.forget(self._context)
-        self._context.routes = Table(document.apps)
-        self._context.statics = statics(document, self._opener)
-        self._context.frontends = frontends(document, self._opener)
-        self._keep_responses(document)
-        self._context.compressing = {name for name, app in document.apps.items() if app.compress}
-        self._context.errors.converge(document)
-        self._sites.converge(document)
-        self._context.sticky.converge(document.apps)
-        apps = document.apps
-        self._context.any_worker = any_worker = {
-            name for name, app in apps.items() if app.type == NODE and app.stickiness() == "off"
-        }
-        self._context.direct = {name for name in any_worker if not apps[name].proxied_because()}
-        if self._context.https_policy is not None:
-            self._context.https_policy.converge(document)
-        if self._tls is not None:
-            self._tls.converge(document)
+        self.context.converge(document, self._opener)
+        self.peers.converge(document)
+        self._tls.converge(document)
         self._misrouted = {name: self._misrouted.get(name, set()) for name in document.apps}
-
-    def let_sleep(self, apps: Mapping[str, str | None]) -> None:
-        """Answer the health checks of ``apps``, each with the path of such checks."""
-        self._context.asleep = apps
-
-    def _keep_responses(self, document: Document) -> None:
-        """Keep those of the apps that want it; forget those of others."""
-        sites = self._context.cached_sites
-        before = set(sites.unsaid)
-        sites.converge(document)
-        for name in before - set(sites.unsaid):
-            self.clear_cache(name)
-
-    def stop_caching(self) -> None:
-        self._context.cached_sites.stop()
-        self.cache.resize(0)
-
-    def clear_cache(self, app: str, path: bytes = b"") -> None:
-        """Forget an app's stored responses, or those to a path and all below it."""
-        self.cache.clear(app, path, self._context.clock.seconds())
-
-    def use_files(self, app: str, files: SiteFiles) -> None:
-        """Use the contents of a site's files; without an app's name, of those for all sites."""
-        self._sites.use_files(app, files)
-
-    def trusts(self, address: str) -> bool:
-        """Whether a peer is a proxy whose data about clients is trusted."""
-        return self._sites.trusts(address) or self._sites.greets(address)
 
     def adopt(self, sock: socket.socket) -> None:
         """Take a client's idle connection back from a worker that drains."""
-        if self._context.draining:
+        if self.context.draining:
             sock.close()
         else:
             self._dispatcher.adopt(sock)
@@ -335,9 +234,9 @@ class ReverseProxy(Service):
         """Serve requests that a worker of ``app`` got and that are not for it."""
         sock = sifted(sock)
         present = {one for one in self._misrouted.get(app, ()) if not one.closed}
-        if self._context.draining or len(present) >= limits.MISROUTED_PER_APP_MAX:
+        if self.context.draining or len(present) >= limits.MISROUTED_PER_APP_MAX:
             sock.close()
             return
-        stream = HandedBackStream(self._context, sock, app, self._dispatcher.entry_of)
+        stream = HandedBackStream(self.context, sock, app, self._dispatcher.entry_of)
         self._misrouted[app] = present | {stream}
         stream.resume_reading()

@@ -32,6 +32,7 @@ from ood.proxy.state import COMMON, NO_FILES, SiteFiles
 class RuleEngine:
     """Shared state of all sites, beside their routes.
 
+    :ivar client_cas: the CAs of the certificates that clients need, by app.
     :ivar watchful: some peers' connections must not be handed off, or begin with the PROXY
         protocol.  If False, no peer's address has to be looked up.
     """
@@ -54,6 +55,7 @@ class RuleEngine:
         self._checking: Counter[str | int] = Counter()
         self._warning = Throttle(clock, limits.GREETING_WARNING_SECONDS)
         self._files: dict[str, SiteFiles] = {}
+        self.client_cas: dict[str | None, bytes] = {}
 
     # From the document.
 
@@ -83,6 +85,7 @@ class RuleEngine:
         self._spread_files()
 
     def _spread_files(self) -> None:
+        self.client_cas = {app: one.client_ca for app, one in self._files.items() if one.client_ca}
         common = self._files.get(COMMON, NO_FILES).error_pages
         for name, site in self._sites.items():
             own = self._files.get(name, NO_FILES)
@@ -94,10 +97,6 @@ class RuleEngine:
         """Whether ood must see all requests of ``app``, so that none may be handed off."""
         site = self._sites.get(app)
         return site is not None and site.every_request
-
-    def client_ca(self, app: str | None) -> bytes:
-        """Return the CAs of the certificates that an app's clients need; empty: they need none."""
-        return self._files.get(app or COMMON, NO_FILES).client_ca
 
     def greets(self, address: str) -> bool:
         """Whether a peer's connections begin with the PROXY protocol."""
@@ -120,7 +119,7 @@ class RuleEngine:
 
     def real_peer(self, peer: Peer, request: Request) -> Peer:
         """Return the client of a request."""
-        if self.watchful and self.trusts(peer.address):
+        if self.trusts(peer.address):
             return real_peer(peer, request.fields, self._trusted)
         return peer
 

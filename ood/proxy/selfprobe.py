@@ -15,8 +15,7 @@ from ood.net.listen import RawSocket
 from ood.net.stream import DONTWAIT, Stream
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import HEAD_BYTES_MAX
-from ood.proxy.core.heads import Request
-from ood.proxy.core.preface import classify
+from ood.proxy.core.heads import Request, classify
 from ood.proxy.dates import present
 
 _REQUEST = b"GET / HTTP/1.1\r\nHost: ood\r\nConnection: close\r\n\r\n"
@@ -27,8 +26,7 @@ _ANSWER = localreply.LocalReply(200, _SERVED)
 def reply(sock: RawSocket) -> None:
     """Answer a probe at its other end, if its request can be read."""
     try:
-        head = classify(sock.recv(HEAD_BYTES_MAX, DONTWAIT))
-        if isinstance(head, Request):
+        if isinstance(classify(sock.recv(HEAD_BYTES_MAX, DONTWAIT)), Request):
             answer = localreply.render(
                 _ANSWER, date=present(), accept=b"", to_head=False, close=True
             )

@@ -146,7 +146,7 @@ class Http2TestCase(ProxyTestCase):
         accepted.setblocking(False)
         reactor_transport(near, client)
         incoming = UnreadConnection(accepted, address[:2], EntryPoint(443, scheme=b"https"))
-        self.connection = Http2Connection(self.proxy._context, incoming, self.session())
+        self.connection = Http2Connection(self.proxy.context, incoming, self.session())
         self.connection.start()
         self.addCleanup(client.abort)
         return client

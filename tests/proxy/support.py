@@ -216,7 +216,7 @@ class ProxyTestCase(TestCase):
         stopped = self.proxy.stopService()
         self.clock.advance(31)
         await stopped
-        self.assertEqual(0, len(self.proxy._context.live))
+        self.assertEqual(0, len(self.proxy.context.live))
         all_closed()
         await self.settle()  # backends learn of it
 

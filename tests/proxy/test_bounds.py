@@ -19,7 +19,7 @@ class ClientBoundTests(ProxyTestCase):
     def served(self) -> ClientConnection:
         """Return the one client that is being served."""
         found = [
-            one for one in self.proxy._context.live._members if isinstance(one, ClientConnection)
+            one for one in self.proxy.context.live._members if isinstance(one, ClientConnection)
         ]
         return found[0]
 
@@ -122,7 +122,7 @@ class PoolTroubleTests(ProxyTestCase):
             await client.end()
             self.assertEqual(1, len(self.flushLoggedErrors(RuntimeError)))
             bug.restore()
-            self.assertEqual(0, self.proxy.counters.in_flight)
+            self.assertEqual(0, self.proxy.context.counters.in_flight)
         again = await self.client()
         await self.exchange(again, GET, OK)
         await again.until(b"ok")
@@ -131,7 +131,7 @@ class PoolTroubleTests(ProxyTestCase):
         again.send(GET)
         await again.end()
         self.assertEqual(1, len(self.flushLoggedErrors(RuntimeError)))
-        self.assertEqual(0, self.proxy.counters.in_flight)
+        self.assertEqual(0, self.proxy.context.counters.in_flight)
 
     async def test_a_worker_that_never_takes(self) -> None:
         """A pool that promises and does not deliver is asked a bounded number of times."""

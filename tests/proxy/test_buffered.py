@@ -83,13 +83,13 @@ class BufferedTests(RemoteTestCase):
         """When all bodies together are too long, the longest one is refused."""
         _, address = self.server()
         self.upstreams(address, request_buffering=True)
-        self.proxy._context.buffers = BufferBudget(self.clock, most=4)
+        self.proxy.context.buffers = BufferBudget(self.clock, most=4)
         clients = [await self.client() for _ in range(3)]
         for client, length in zip(clients, (1, 2, 2), strict=True):
             client.send(CHUNKED + b"%d\r\n%b\r\n" % (length, b"a" * length))
             await self.settle()
         self.assertIn(b" 503 ", await clients[1].response())
-        self.assertEqual(3, self.proxy._context.buffers.total)
+        self.assertEqual(3, self.proxy.context.buffers.total)
         for client in clients:
             client.abort()
-        await self.eventually(lambda: not self.proxy._context.buffers.total)
+        await self.eventually(lambda: not self.proxy.context.buffers.total)

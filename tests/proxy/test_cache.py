@@ -32,7 +32,7 @@ class CacheTestCase(ProxyTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.cached()
-        self.proxy.cache.resize(SIZE)
+        self.proxy.context.cache.resize(SIZE)
         self.wire: Wire | None = None
 
     def cached(self, **more: object) -> None:
@@ -80,7 +80,7 @@ class StoringTests(CacheTestCase):
         found = await self.shown(get())
         self.assertTrue(found.endswith(b"\r\n\r\none"))
         self.assertIn(b"Age: 2\r\nCache-Status: ood; hit; ttl=58\r\n", found)
-        use = self.proxy.cache.use("site")
+        use = self.proxy.context.cache.use("site")
         self.assertEqual((1, 1, 1), (use.hits, use.misses, use.entries))
         self.advance(60)
         self.assertIn(b"two", await self.fetched(get(), answer("two", MINUTE)))
@@ -124,7 +124,7 @@ class StoringTests(CacheTestCase):
         self.cached(headers={"X-A": "2"})
         self.assertIn(b"X-A: 2", await self.fetched(get(), answer("one", MINUTE)))
         self.cached(cache=False)
-        self.assertEqual(0, self.proxy.cache.size)
+        self.assertEqual(0, self.proxy.context.cache.size)
 
     async def test_a_time(self) -> None:
         """With a time also those pages are kept of which the app says nothing."""
@@ -164,7 +164,7 @@ class StoringTests(CacheTestCase):
         assert self.wire is not None
         self.wire.close()
         await client.end()
-        self.assertEqual((0, 0), (self.proxy.cache.size, self.proxy.cache.incoming))
+        self.assertEqual((0, 0), (self.proxy.context.cache.size, self.proxy.context.cache.incoming))
 
 
 class WaitingTests(CacheTestCase):
@@ -236,7 +236,7 @@ class StaleTests(CacheTestCase):
         client = await self.ask(get())
         self.assertIn(b"one", await client.response())
         await self.answered(answer("two", MINUTE))
-        await self.eventually(lambda: not self.proxy.cache.flights)
+        await self.eventually(lambda: not self.proxy.context.cache.flights)
         self.assertIn(b"two", await self.shown(get()))
 
     async def test_app_down(self) -> None:
@@ -282,7 +282,7 @@ class StaleTests(CacheTestCase):
         self.advance(limits.STALE_PATIENCE_SECONDS + 1)
         self.assertIn(b"one", await client.response())
         self.wire.send(answer("two", MINUTE))
-        await self.eventually(lambda: b"two" in [one.body for one in self.proxy.cache])
+        await self.eventually(lambda: b"two" in [one.body for one in self.proxy.context.cache])
         self.assertIn(b"two", await self.shown(get()))
 
 
@@ -298,7 +298,7 @@ class RepeatedTests(CacheTestCase):
         return first
 
     def hits(self) -> int:
-        return self.proxy.cache.use("site").hits
+        return self.proxy.context.cache.use("site").hits
 
     async def test_repeated(self) -> None:
         """It is counted later, and is not repeated for other visitors or when it is old."""
@@ -311,7 +311,7 @@ class RepeatedTests(CacheTestCase):
             self.assertIn(b"one", await client.response())
         self.advance(2)
         self.assertEqual(7, self.hits())
-        self.assertEqual(7, self.proxy._context.traffic.of("site").tally("cache").classes[2])
+        self.assertEqual(7, self.proxy.context.traffic.of("site").tally("cache").classes[2])
         self.assertIn(b"Age: 2\r\n", await self.repeated(get()))
         self.assertIn(b"two", await self.fetched(get("/", "Cookie: a=1"), answer("two")))
 
@@ -359,7 +359,7 @@ class Http2Tests(CacheTestCase, Http2TestCase):
                 self.assertEqual((found.status, len(found.body)), (200, len(body)))
                 self.assertIn(b"hit", found.fields[b"cache-status"])
         self.advance(1)
-        self.assertEqual(100, self.proxy.cache.use("site").hits)
+        self.assertEqual(100, self.proxy.context.cache.use("site").hits)
 
     async def test_closed_window(self) -> None:
         """What a client does not read is watched over, and does not pile up."""

@@ -61,8 +61,8 @@ class HandOffTests(HandOffTestCase):
         sock = await self.taken()
         self.assertEqual(GET, sock.recv(1000, socket.MSG_DONTWAIT))
         self.assertEqual(1, sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT))
-        await self.eventually(lambda: self.proxy.counters.handed_off == 1)
-        self.assertEqual(0, len(self.proxy._context.live))
+        await self.eventually(lambda: self.proxy.context.counters.handed_off == 1)
+        self.assertEqual(0, len(self.proxy.context.live))
 
     async def test_in_single_bytes(self) -> None:
         """A head that comes byte by byte is still unread when it is complete."""
@@ -248,7 +248,7 @@ class HandedBackTests(HandOffTestCase):
         stream = self.stream("other")
         socket.send_fds(stream, [b"\0"], [stream.fileno()])
         stream.send(GET)
-        await self.eventually(lambda: not len(self.proxy._context.live))
+        await self.eventually(lambda: not len(self.proxy.context.live))
         all_closed()
         self.assertRaises(ConnectionResetError, stream.recv, 1)
 

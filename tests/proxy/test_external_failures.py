@@ -38,7 +38,7 @@ class FailureTests(RemoteTestCase):
         client = await self.client()
         client.send(GET)
         self.assertIn(b"508 Loop Detected", await client.response())
-        self.assertEqual(2, self.proxy.counters.proxied)
+        self.assertEqual(2, self.proxy.context.counters.proxied)
         self.assertEqual(
             [f"site: upstream {where} lost a request: it leads back to site"], self.lost
         )

@@ -49,7 +49,7 @@ class BriefCase(ProxyTestCase):
 
     def briefs(self) -> int:
         """Return how many requests are being served briefly."""
-        return sum(isinstance(one, FastPath) for one in self.proxy._context.live._members)
+        return sum(isinstance(one, FastPath) for one in self.proxy.context.live._members)
 
     async def asked(self, wire: Wire, request: bytes = CLOSE) -> tuple[Wire, bytes]:
         """Send a request on a new connection; return that, and what the app gets."""
@@ -59,9 +59,9 @@ class BriefCase(ProxyTestCase):
 
     def check_books(self, proxied: int) -> None:
         """So many requests have been served, and none is under way."""
-        counters = self.proxy.counters
+        counters = self.proxy.context.counters
         self.assertEqual((proxied, 0), (counters.proxied, counters.in_flight))
-        traffic = self.proxy._context.traffic.of("site")
+        traffic = self.proxy.context.traffic.of("site")
         self.assertEqual(0, traffic.in_flight)
         self.assertEqual(proxied, sum(sum(one.classes) for one in traffic.tallies.values()))
         self.assertEqual(0, self.app.backends[0].worker.busy)
@@ -75,7 +75,7 @@ class BriefTests(BriefCase):
         for number in range(2, 5):
             client, head = await self.asked(wire)
             self.assertEqual(1, self.briefs())
-            self.assertEqual(1, self.proxy.counters.in_flight)
+            self.assertEqual(1, self.proxy.context.counters.in_flight)
             line, _, fields = head.partition(b"\r\n")
             self.assertEqual(b"GET /a?b HTTP/1.1", line)
             self.assertRegex(
@@ -87,7 +87,7 @@ class BriefTests(BriefCase):
             self.assertFalse(client.reset)
             self.check_books(number)
         self.assertEqual(1, self.backend.count)
-        self.assertEqual({200: 4}, self.proxy.counters.statuses)
+        self.assertEqual({200: 4}, self.proxy.context.counters.statuses)
 
     async def test_no_body(self) -> None:
         """HEAD, and answers without a body, are whole with their heads."""
@@ -116,7 +116,7 @@ class BriefTests(BriefCase):
         wire = await self.warm()
         request = parse_request(CLOSE)
         assert request is not None
-        retries = self.proxy._context.retries
+        retries = self.proxy.context.retries
         retries.ended_two("site", request)
         self.assertFalse(retries.may("site", request))
         client, _ = await self.asked(wire)
@@ -156,7 +156,7 @@ class BriefTests(BriefCase):
             self.proxy.converge(Document(apps={"site": app}))
             client = await self.client()
             client.send(CLOSE)
-            await self.eventually(lambda: bool(self.proxy.counters.in_flight))
+            await self.eventually(lambda: bool(self.proxy.context.counters.in_flight))
             self.assertEqual(0, self.briefs())
             await wire.until(b"\r\n\r\n")
             wire.send(OK)
@@ -241,7 +241,7 @@ class GrownTests(BriefCase):
         """An idle connection whose end nobody has seen yet is not taken."""
         wire = await self.warm()
         client = await self.client()
-        context = self.proxy._context
+        context = self.proxy.context
         (idle,) = (one for one in context.live._members if isinstance(one, UpstreamConnection))
         context.reactor.removeReader(idle)
         wire.close()
@@ -296,7 +296,7 @@ class GrownTests(BriefCase):
         """Each request is written down, as is wanted when its answer comes."""
         wire = await self.warm()
         log = Lines()
-        traffic = self.proxy._context.traffic.of("site")
+        traffic = self.proxy.context.traffic.of("site")
         client, _ = await self.asked(wire)
         traffic.configure("combined", log)
         for number in range(1, 3):
@@ -321,7 +321,7 @@ class GrownTests(BriefCase):
         answered, _ = await self.asked(wire)
         silent = await self.client()
         silent.send(CLOSE)
-        await self.eventually(lambda: self.proxy.counters.in_flight == 2)
+        await self.eventually(lambda: self.proxy.context.counters.in_flight == 2)
         stopped = self.proxy.stopService()
         await self.settle()
         wire.send(OK)
@@ -352,7 +352,7 @@ class SlowClientTests(BriefCase):
             await wire.until(b"\r\n\r\n")
             self.assertEqual(1, self.briefs())
             wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
-            await self.eventually(lambda: not self.proxy.counters.in_flight)
+            await self.eventually(lambda: not self.proxy.context.counters.in_flight)
             self.check_books(2)
             got = bytearray()
 
@@ -383,5 +383,5 @@ class PlainUpstreamTests(BriefCase):
         wire.send(OK)
         self.assertEqual(CLOSING_OK, await client.end())
         self.check_books(2)
-        traffic = self.proxy._context.traffic.of("site")
+        traffic = self.proxy.context.traffic.of("site")
         self.assertEqual(2, sum(traffic.worker(0).classes))

@@ -123,7 +123,7 @@ class AlikeTests(BriefCase):
         if not short:
             before.close()
             await self.settle()
-        counters, traffic = self.proxy.counters, self.proxy._context.traffic.of("site")
+        counters, traffic = self.proxy.context.counters, self.proxy.context.traffic.of("site")
         counters.statuses.clear()
         classes = {way: list(one.classes) for way, one in traffic.tallies.items()}
         client = await self.client()

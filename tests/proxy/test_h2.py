@@ -113,7 +113,7 @@ class EndTests(Http2TestCase):
         client.h2.reset_stream(number, ErrorCodes.CANCEL)
         client.flush()
         await wire.end()
-        self.assertEqual(self.proxy.counters.in_flight, 0)
+        self.assertEqual(self.proxy.context.counters.in_flight, 0)
 
     async def test_the_backend_breaks_off(self) -> None:
         """The client sees that the answer is not whole."""
@@ -134,7 +134,7 @@ class EndTests(Http2TestCase):
         client.abort()
         for wire in wires:
             await wire.end()
-        self.assertEqual(self.proxy.counters.in_flight, 0)
+        self.assertEqual(self.proxy.context.counters.in_flight, 0)
 
     async def test_an_answer_before_the_body(self) -> None:
         """What nobody will read is broken off without an error, after the answer."""
@@ -167,7 +167,7 @@ class EndTests(Http2TestCase):
             client.flush()
             await self.settle()
         self.assertTrue(client.gone == ErrorCodes.ENHANCE_YOUR_CALM or client.over, client.gone)
-        self.assertEqual(self.proxy.counters.in_flight, 0)
+        self.assertEqual(self.proxy.context.counters.in_flight, 0)
 
     async def test_made_you_reset(self) -> None:
         """Resets that it makes us send count, too (CVE-2025-8671)."""

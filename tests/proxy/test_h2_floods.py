@@ -87,7 +87,7 @@ class FloodTests(PaceTestCase):
         listening.close()
         accepted.setblocking(False)
         incoming = UnreadConnection(accepted, address[:2], EntryPoint(443, scheme=b"https"))
-        self.connection = Http2Connection(self.proxy._context, incoming, self.session())
+        self.connection = Http2Connection(self.proxy.context, incoming, self.session())
         self.connection.start()
         return client
 
@@ -98,8 +98,8 @@ class FloodTests(PaceTestCase):
         self.assertTrue(ended, flood.__name__)
         client.close()
         await self.eventually(lambda: self.connection.closed)
-        self.assertEqual(self.proxy.counters.in_flight, 0)
-        self.assertEqual(self.proxy._context.buffers.total, 0)
+        self.assertEqual(self.proxy.context.counters.in_flight, 0)
+        self.assertEqual(self.proxy.context.buffers.total, 0)
 
     async def test_floods(self) -> None:
         """Each of them ends its connection, and nothing of it is left."""
@@ -147,7 +147,7 @@ class KeptTests(PaceTestCase):
 
     def limit(self, most: int) -> BufferBudget:
         """Have all connections keep no more than that."""
-        buffers = self.proxy._context.buffers = BufferBudget(self.clock, most)
+        buffers = self.proxy.context.buffers = BufferBudget(self.clock, most)
         return buffers
 
     async def answer_and_close(self, size: int) -> None:

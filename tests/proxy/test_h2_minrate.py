@@ -135,7 +135,7 @@ class PaceTestCase(ProxyTestCase):
         listening.close()
         accepted.setblocking(False)
         incoming = UnreadConnection(accepted, address[:2], EntryPoint(443, scheme=b"https"))
-        self.connection = Http2Connection(self.proxy._context, incoming, self.session())
+        self.connection = Http2Connection(self.proxy.context, incoming, self.session())
         self.connection.start()
         return client
 

@@ -165,7 +165,7 @@ class HalfOpenTests(ProxyTestCase):
 
     async def seen(self) -> None:
         """Wait until the last connection's first bytes were looked at."""
-        members = self.proxy._context.live._members
+        members = self.proxy.context.live._members
         await self.eventually(lambda: bool(members) and all(one._peeked == 3 for one in members))
 
     async def test_too_many_of_one_client(self) -> None:
@@ -203,7 +203,7 @@ class HalfOpenTests(ProxyTestCase):
         for wire in await self.opened(2):
             wire.close()
             await wire.end()
-        await self.eventually(lambda: not len(self.proxy._context.live))
+        await self.eventually(lambda: not len(self.proxy.context.live))
         self.assertEqual(0, len(self.proxy._dispatcher._limiter))
 
 
@@ -239,16 +239,16 @@ class ExhaustionTests(ProxyTestCase):
             listener = self.proxy._listeners[0]
             listener._ceiling = probe.fileno()
         late = [await self.client(), await self.client()]
-        accepted = self.proxy.counters.connections
+        accepted = self.proxy.context.counters.connections
         for client in late:
             client.send(GET)
         await self.settle()
         self.advance(2)
         await self.settle()
-        self.assertLessEqual(self.proxy.counters.connections, accepted + 1)
+        self.assertLessEqual(self.proxy.context.counters.connections, accepted + 1)
         listener._ceiling = 1 << 20
         self.advance(1)
-        await self.eventually(lambda: self.proxy.counters.connections == 3)
+        await self.eventually(lambda: self.proxy.context.counters.connections == 3)
 
     async def test_a_long_shortage_is_told_now_and_then(self) -> None:
         """A listener that pauses again and again warns once a minute."""
@@ -258,7 +258,7 @@ class ExhaustionTests(ProxyTestCase):
                 listener._ceiling = 0
                 client = await self.client()
                 await self.exchange(client, GET, OK)
-                self.assertEqual(number, self.proxy.counters.connections)
+                self.assertEqual(number, self.proxy.context.counters.connections)
                 listener._ceiling = 1 << 20
                 self.advance(seconds)
         warnings = [one for one in events if "can't accept" in (one["log_format"] or "")]
@@ -267,7 +267,7 @@ class ExhaustionTests(ProxyTestCase):
 
 class FlowTests(ProxyTestCase):
     def backlog(self) -> int:
-        return max(member.backlog for member in self.proxy._context.live._members)
+        return max(member.backlog for member in self.proxy.context.live._members)
 
     async def test_a_slow_reader(self) -> None:
         """A client that does not read stops the upstream; nothing piles up here."""
@@ -481,5 +481,5 @@ class ResetTests(ProxyTestCase):
                 await self.settle()
         await self.eventually(lambda: self.backend.count > 0)
         self.advance(5)
-        await self.eventually(lambda: not len(self.proxy._context.live))
-        self.assertEqual(0, self.proxy.counters.in_flight)
+        await self.eventually(lambda: not len(self.proxy.context.live))
+        self.assertEqual(0, self.proxy.context.counters.in_flight)

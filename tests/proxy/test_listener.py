@@ -24,7 +24,6 @@ class Receiver:
     """
 
     def __init__(self) -> None:
-        self.entries: dict[int, EntryPoint] = {}
         self.errors: list[Exception] = []
         self.addresses: list[tuple[str, int]] = []
 
@@ -47,7 +46,7 @@ class ListenerTests(SynchronousTestCase):
         self.sock = bind(address, 0, what="test")
         entry = EntryPoint(self.sock.getsockname()[1])
         listener = Listener(
-            self.poller, self.clock, self.receiver, self.sock, entry, ceiling=1 << 20
+            self.poller, self.clock, self.receiver.accepted, self.sock, entry, ceiling=1 << 20
         )
         listener.start()
         self.addCleanup(listener.stop)

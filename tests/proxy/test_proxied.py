@@ -45,7 +45,7 @@ class ExchangeTests(ProxyTestCase):
 
     async def test_asleep(self) -> None:
         """A health check of an app that sleeps is answered here; visitors are passed on."""
-        self.proxy.let_sleep({"site": "/up"})
+        self.proxy.context.asleep = {"site": "/up"}
         client = await self.client()
         client.send(GET.replace(b"/ ", b"/up ", 1))
         self.assertRegex(await client.response(), b"^HTTP/1.1 200 OK\r\n")

@@ -33,7 +33,7 @@ class PushTests(Http2TestCase):
     def setUp(self) -> None:
         super().setUp()
         self.hooks = Hooks()
-        self.proxy.set_pushes(self.hooks)
+        self.proxy.context.pushes = self.hooks
 
     async def test_taken(self) -> None:
         """The message arrives whole, however its body is framed; the app sees nothing of it."""

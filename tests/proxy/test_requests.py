@@ -13,8 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.grammar import FIELDS_MAX, HEAD_BYTES_MAX, MalformedError
-from ood.proxy.core.heads import Request, parse_request
-from ood.proxy.core.preface import Preface, classify
+from ood.proxy.core.heads import Preface, Request, classify, parse_request
 
 CORPUS = Path(__file__).with_name("requests.txt")
 PREFACES = {"incomplete": Preface.INCOMPLETE, "tls": Preface.TLS, "http2": Preface.HTTP2}

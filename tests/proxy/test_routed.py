@@ -60,7 +60,7 @@ class RoutedTestCase(ProxyTestCase):
                 self.assertFalse(again)
                 return page or RoutedRequest(app, request, peer, changes, body_bytes_max)
 
-        context = self.proxy._context
+        context = self.proxy.context
         self.patch(context, "sites", Rules(self.clock, context.background))
         self.patch(context, "direct", frozenset())  # whose apps have no rules
 

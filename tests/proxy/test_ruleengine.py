@@ -90,7 +90,7 @@ class HoldTests(SitesTestCase):
         self.rules(maintenance=self.hold)
         client = await self.client()
         client.send(GET)
-        sites = self.proxy._sites
+        sites = self.proxy.context.sites
         await self.eventually(lambda: bool(sites._holding))
         client.abort()
         await self.eventually(lambda: not sites._holding)
@@ -116,7 +116,7 @@ class HoldTests(SitesTestCase):
         client = await self.client()
         client.send(GET)
         await self.settle()
-        sites = self.proxy._sites
+        sites = self.proxy.context.sites
         (waiting,) = sites._holding["site"]
         waiting.callback(None)
         self.assertIn(b" 503 ", await client.until(b"soon."))
@@ -153,7 +153,7 @@ class RequestHeaderTests(SitesTestCase):
         changes = {"User-Agent": "ood", "Referer": "", "X-Request-Id": "7"}
         self.rules(request_headers=changes)
         log = Lines()
-        self.proxy._context.traffic.of("site").configure("combined", log)
+        self.proxy.context.traffic.of("site").configure("combined", log)
         head = await self.answered(
             await self.client(), GET[:-2] + b"User-Agent: curl\r\nReferer: http://r/\r\n\r\n"
         )
@@ -171,7 +171,7 @@ class PasswordTests(SitesTestCase):
         self.checks: list[Deferred[bool]] = []
         self.held = False
         self.calls = 0
-        self.proxy._sites._in_thread = self.in_thread
+        self.proxy.context.sites._in_thread = self.in_thread
         self.rules(basic_auth={"ann": make_hash(b"secret", b"0123456789abcdef")})
 
     def in_thread(self, function: Any) -> Deferred[bool]:
@@ -194,7 +194,7 @@ class PasswordTests(SitesTestCase):
         client.send(GET)
         self.assertIn(b" 401 ", await client.response())
         log = Lines()
-        self.proxy._context.traffic.of("site").configure("combined", log)
+        self.proxy.context.traffic.of("site").configure("combined", log)
         head = await self.answered(client, self.request("ann:secret"))
         self.assertNotIn(b"uthorization", head)
         self.assertEqual(["ann"], [one.user for one in log.records])
@@ -248,7 +248,7 @@ class PasswordTests(SitesTestCase):
 
     async def test_a_check_that_fails(self) -> None:
         """A check that could not be made lets nobody in, and does not go on for ever."""
-        self.proxy._sites._in_thread = self.broken
+        self.proxy.context.sites._in_thread = self.broken
         client = await self.client()
         client.send(self.request("ann:secret"))
         self.assertIn(b" 503 ", await client.response())

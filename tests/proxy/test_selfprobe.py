@@ -18,8 +18,8 @@ class SelfProbeTests(ProxyTestCase):
     async def test_served(self) -> None:
         """Nobody but the proxy itself notices."""
         await self.proxy.probe()
-        self.assertEqual(self.proxy.counters.connections, 0)
-        self.assertEqual(self.proxy.counters.statuses, {})
+        self.assertEqual(self.proxy.context.counters.connections, 0)
+        self.assertEqual(self.proxy.context.counters.statuses, {})
         self.assertEqual(self.backend.count, 0)
 
     async def test_a_visitor_from_its_port(self) -> None:
@@ -38,14 +38,14 @@ class SelfProbeTests(ProxyTestCase):
 
     async def test_trusted_proxies(self) -> None:
         """It needs no greeting where those who connect from this machine have to begin with one."""
-        self.patch(self.proxy._sites, "greets", lambda _: True)
-        self.patch(self.proxy._sites, "watchful", True)
+        self.patch(self.proxy.context.sites, "greets", lambda _: True)
+        self.patch(self.proxy.context.sites, "watchful", True)
         await self.proxy.probe()
 
     async def test_silent(self) -> None:
         """A port on which nobody accepts is named."""
         listener, *_ = self.proxy._public()
-        self.proxy._poller.removeReader(listener)
+        self.proxy.context.reactor.removeReader(listener)
         probed = self.assertFailure(Deferred.fromCoroutine(self.proxy.probe()), UnavailableError)
         self.advance(limits.SELF_PROBE_SECONDS)
         error = await probed

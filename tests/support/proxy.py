@@ -15,6 +15,8 @@ from ood.errors import StartupError
 from ood.interfaces import ICertificates
 from ood.model.document import Document
 from ood.proxy.reverseproxy import ReverseProxy
+from ood.testing.certificates import FakeCertificates
+from ood.traffic.traffic import Traffic
 
 
 class ProxyAlone(ReverseProxy):
@@ -33,12 +35,13 @@ class ProxyAlone(ReverseProxy):
         **more: Any,
     ) -> None:
         ports = _port(http), _port(https)
-        super().__init__(reactor, clock, apps, ports, certificates=certificates, **more)
+        more.setdefault("traffic", Traffic(clock))
+        super().__init__(reactor, clock, apps, certificates or FakeCertificates(), ports, **more)
         for scheme, sockets in (("http", http), ("https", https)):
             for sock in sockets:
                 self.listen(sock, None, scheme)
         self._reading = Background()
-        self.files = SiteFilesWatch(clock, self._reading, self.use_files)
+        self.files = SiteFilesWatch(clock, self._reading, self.context.sites.use_files)
         self.ports = AppPorts(
             clock,
             lambda app, sock: self.listen(sock.dup(), app),

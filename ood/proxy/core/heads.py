@@ -7,8 +7,9 @@ are read the same way.
 
 from __future__ import annotations
 
+import enum
 import re
-from collections.abc import Set
+from collections.abc import Callable, Set
 from dataclasses import dataclass, replace
 
 from ood.proxy.core.framing import CHUNKED, UNTIL_CLOSE
@@ -74,6 +75,10 @@ _RESPONSE_SPECIAL = re.compile(
 _RESPONSE_BEGIN = b"HTTP/1."
 _RESPONSE_SINGLE = frozenset((b"transfer-encoding",))
 _TIMEOUT = re.compile(rb"(?i:timeout)=([0-9]{1,6})")
+
+
+_H2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+_TLS_HANDSHAKE = 0x16
 
 
 @dataclass
@@ -277,6 +282,31 @@ def _explain_request(head: bytes) -> tuple[int, str]:
     if match[1] not in (b"HTTP/1.0", b"HTTP/1.1"):
         return 505, "only HTTP/1.0 and HTTP/1.1 are supported"
     return 400, explain_fields(fields) or "the request target contains an invalid character"
+
+
+class Preface(enum.Enum):
+    """Beginnings that aren't an HTTP/1.1 request."""
+
+    INCOMPLETE = "more must come to tell"
+    LONG = "a request whose head is longer than most apps take"
+    TLS = "a TLS handshake"
+    HTTP2 = "HTTP/2 with prior knowledge"
+
+
+def classify(
+    data: bytes, read: Callable[[bytes], Request | None] = parse_request
+) -> Request | Preface:
+    """Classify the first data of a connection, which must not be empty.
+
+    :param read: parses a request's head.
+    :raises MalformedError: an invalid HTTP/1 request.
+    """
+    first = data[0]
+    if first == _TLS_HANDSHAKE:
+        return Preface.TLS
+    if first == 0x50 and _H2_PREFACE.startswith(data[:24]) and len(data) > 3:
+        return Preface.HTTP2 if len(data) >= 24 else Preface.INCOMPLETE
+    return read(data) or Preface.INCOMPLETE
 
 
 @dataclass

@@ -12,12 +12,12 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IReactorTime
 
-from ood.interfaces import IOpener
 from ood.model.apptypes import PROXY
 from ood.model.document import App, Document
 from ood.model.upstreamtls import Tls
 from ood.proxy.core.health import BackendHealth
 from ood.proxy.external.loadbalancer import LoadBalancer, SharedHealth
+from ood.proxy.opener import Opener
 
 if TYPE_CHECKING:
     from ood.proxy.tls.upstream import UpstreamTls, UpstreamTlsContexts
@@ -48,7 +48,7 @@ class ExternalApps(Service):
         *,
         lost: Callable[[str, str], None] = lambda _app, _text: None,
         secret: bytes | None = None,
-        opener: IOpener | None = None,
+        opener: Opener | None = None,
         shared: SharedHealth | None = None,
     ) -> None:
         self._opener = opener

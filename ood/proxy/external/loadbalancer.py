@@ -16,7 +16,7 @@ from zope.interface import implementer
 from ood.common.background import Background
 from ood.common.waiting import Waiters, WaitingRequests
 from ood.errors import UnavailableError, WorkerError
-from ood.interfaces import Backend, BackendConnection, IBackends, IOpener, Refused
+from ood.interfaces import Backend, BackendConnection, IBackends, Refused
 from ood.model.document import App
 from ood.model.status import AppStatus
 from ood.model.upstreamtls import Tls
@@ -24,6 +24,7 @@ from ood.proxy.core import balance
 from ood.proxy.core.health import BackendHealth
 from ood.proxy.external.backend import ExternalBackend
 from ood.proxy.external.checks import CheckError, check
+from ood.proxy.opener import Opener
 from ood.proxy.resolver import look_up
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ class LoadBalancer:
         chance: Callable[[], float],
         secret: bytes,
         upstream_tls: Callable[[Tls], UpstreamTls],
-        opener: IOpener | None = None,
+        opener: Opener | None = None,
         shared: SharedHealth | None = None,
     ) -> None:
         self._shared = shared or SharedHealth()

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ood.proxy.context import ProxyContext
     from ood.proxy.http2.connection import Http2Connection
     from ood.proxy.listener import UnreadConnection
-
-AVAILABLE = find_spec("ngh2") is not None
-"""Whether HTTP/2 is supported."""
 
 
 def serve(context: ProxyContext, incoming: UnreadConnection) -> Http2Connection:

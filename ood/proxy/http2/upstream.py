@@ -15,7 +15,7 @@ from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, Sessi
 from ood.proxy.upstream import UpstreamConnection
 
 if TYPE_CHECKING:
-    from ood.proxy.upstreampool import AppConnections, UpstreamPool
+    from ood.proxy.upstream import AppConnections, UpstreamPool
 
 _OWN_FIELDS_BYTES = 4_096
 """ood's additions to a request's head are shorter."""

@@ -9,7 +9,7 @@ worker of another machine, it forwards the request to that machine (chosen by
 it again. The first machine's data about the client is sent along (:mod:`ood.proxy.core.passedon`).
 
 TLS authenticates the machines: both sides use the same certificate, whose key only members of the
-cluster have, and trust no other one (:mod:`~ood.proxy.machines.tls`). It isn't the certificate for
+cluster have, and trust no other one. It isn't the certificate for
 the machines' APIs: proxies process data from anybody, and somebody who took one over would control
 every machine.
 """

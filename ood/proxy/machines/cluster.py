@@ -1,86 +1,109 @@
-"""A member's proxy: it forwards requests to other machines, and accepts theirs."""
+"""TLS between machines: both sides use the same certificate, and trust no other one."""
 
 from __future__ import annotations
 
 import msgspec
 from OpenSSL import SSL
+from twisted.internet.interfaces import IReactorTime
 
+from ood.common.handshake import Handshake
+from ood.model.upstreamtls import Tls
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import ClientHello
 from ood.proxy.core.machine import ClusterState, MachinesCertificate
 from ood.proxy.counters import TlsCounters
-from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection
+from ood.proxy.listener import UnreadConnection
 from ood.proxy.machines.client import MachineConnection
 from ood.proxy.machines.registry import Machines
-from ood.proxy.machines.tls import MachineHandshakes, server_context
-from ood.proxy.tls.handshake import HandshakeQueue, TlsHandshake
+from ood.proxy.tls.contexts import HTTP1, common_context, show
+from ood.proxy.tls.handshake import TlsHandshake, TlsServer
 from ood.proxy.tls.socket import TlsSocket, as_raw
+from ood.proxy.tls.upstream import UpstreamTls, UpstreamTlsContexts, trust_only
+
+SERVER_NAME = "machines.ood.internal"
+"""SNI for connections between machines, without a meaning."""
 
 
-class MachineAcceptor:
-    """Accepts connections of other machines, as a :class:`~ood.proxy.tls.handshake.TlsOwner`.
+class MachineAcceptor(TlsServer):
+    """Accepts connections of other machines, and lets the proxy forward requests to them.
 
-    :ivar entries: where connections come in, by local port.
-    :ivar counters: unused, because these aren't visitors' connections.
-    """
-
-    def __init__(self, context: ProxyContext, certificate: MachinesCertificate) -> None:
-        self.context = context
-        self.entries: dict[int, EntryPoint] = {}
-        self.counters = TlsCounters()
-        self.limiter = PendingLimiter()
-        self.turns = HandshakeQueue(context.clock)
-        self._settings: SSL.Context = server_context(certificate)
-
-    def use(self, certificate: MachinesCertificate) -> None:
-        """Set the certificate to use and to trust."""
-        self._settings = server_context(certificate)
-        for one in self.context.live:
-            if isinstance(one, MachineConnection):
-                one.expire()
-
-    def accepted(self, incoming: UnreadConnection) -> None:
-        TlsHandshake(self, incoming).start()
-
-    def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:  # noqa: ARG002
-        handshake.begin(self._settings)
-
-    def plain(self, incoming: UnreadConnection, peeked: int) -> None:  # noqa: ARG002
-        """Close: no machine connects without TLS."""
-        incoming.sock.close()
-
-    def sealed(self, incoming: UnreadConnection) -> None:
-        """Never called: kTLS isn't used here."""
-        incoming.sock.close()
-
-    def on_handshake_done(self, sock: TlsSocket, incoming: UnreadConnection, data: bytes) -> None:
-        """Serve a machine that has shown the certificate."""
-        incoming = msgspec.structs.replace(incoming, sock=as_raw(sock))
-        MachineConnection(self.context, incoming).received(data)
-
-    def stop(self) -> None:
-        """Drop queued handshakes."""
-        self.turns.stop()
-
-
-class ProxyInCluster:
-    """:param certificate: authenticates the machines.
-    :ivar acceptor: accepts other machines' connections.
+    :param certificate: authenticates the machines.
     :raises ValueError: the certificate can't be used.
     """
 
     def __init__(self, context: ProxyContext, certificate: MachinesCertificate) -> None:
-        self._context = context
+        super().__init__(context, TlsCounters())  # not reported: these aren't visitors
         self._certificate = certificate
-        self.acceptor = MachineAcceptor(context, certificate)
+        self._settings = server_context(certificate)
         self._machines = Machines(context.clock, MachineHandshakes(context.clock, certificate))
         context.machines = self._machines
         context.sticky.extend(self._machines, certificate.naming)
 
     def learn(self, state: ClusterState) -> None:
         if state.certificate != self._certificate:
-            self._certificate = certificate = state.certificate
-            self.acceptor.use(certificate)
-            self._machines.handshakes = MachineHandshakes(self._context.clock, certificate)
-            self._context.sticky.extend(self._machines, certificate.naming)
+            self._use(state.certificate)
         self._machines.learn(state.me, state.machines)
+
+    def _use(self, certificate: MachinesCertificate) -> None:
+        """Change the certificate; machines have to authenticate again."""
+        self._certificate = certificate
+        self._settings = server_context(certificate)
+        for one in self.context.live:
+            if isinstance(one, MachineConnection):
+                one.expire()
+        self._machines.handshakes = MachineHandshakes(self.context.clock, certificate)
+        self.context.sticky.extend(self._machines, certificate.naming)
+
+    def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:  # noqa: ARG002
+        handshake.begin(self._settings)
+
+    def on_handshake_done(self, sock: TlsSocket, incoming: UnreadConnection, data: bytes) -> None:
+        incoming = msgspec.structs.replace(incoming, sock=as_raw(sock))
+        MachineConnection(self.context, incoming).received(data)
+
+
+def _only_if_good(_: SSL.Connection, __: object, ___: int, ____: int, good: int) -> bool:
+    return bool(good)
+
+
+class MachineHandshakes(UpstreamTlsContexts):
+    """Handshakes for connections to other machines.
+
+    :raises ValueError: the certificate can't be used.
+    """
+
+    def __init__(self, clock: IReactorTime, certificate: MachinesCertificate) -> None:
+        super().__init__(clock)
+        self._context = context = common_context(SSL.TLS_CLIENT_METHOD)
+        context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
+        context.set_alpn_protos([HTTP1])
+        context.set_verify(SSL.VERIFY_PEER, _only_if_good)
+        trust_only(context, [certificate.certificate_pem])
+        show(context, certificate.certificate_pem, certificate.key_pem)
+        self._machines: dict[str, UpstreamTls] = {}
+
+    def context(self, tls: Tls) -> SSL.Context:  # noqa: ARG002 - the same for all
+        return self._context
+
+    def __call__(self, machine: str) -> Handshake:
+        """Return the handshake for a new connection to ``machine``."""
+        known = self._machines.get(machine)
+        if known is None:
+            known = self._machines[machine] = self.upstream_tls(Tls(SERVER_NAME))
+        return known.handshake()
+
+
+def server_context(certificate: MachinesCertificate) -> SSL.Context:
+    """Return the context for connections from other machines.
+
+    :raises ValueError: the certificate can't be used.
+    """
+    context = common_context(SSL.TLS_SERVER_METHOD)
+    context.set_options(SSL.OP_IGNORE_UNEXPECTED_EOF)
+    context.set_options(SSL.OP_NO_TICKET)  # connections are kept: few handshakes could be saved
+    context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
+    context.set_alpn_select_callback(lambda _connection, _offered: HTTP1)
+    show(context, certificate.certificate_pem, certificate.key_pem)
+    trust_only(context, [certificate.certificate_pem])
+    context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, _only_if_good)
+    return context

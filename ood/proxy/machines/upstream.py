@@ -13,7 +13,7 @@ from ood.proxy.upstream import UpstreamConnection
 from ood.traffic.traffic import MACHINE
 
 if TYPE_CHECKING:
-    from ood.proxy.upstreampool import AppConnections, UpstreamPool
+    from ood.proxy.upstream import AppConnections, UpstreamPool
 
 SILENT_MILLISECONDS = 1500
 """Time without a TCP acknowledgement after which a connection is closed."""

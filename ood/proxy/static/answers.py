@@ -10,7 +10,6 @@ from functools import partial
 import msgspec
 from msgspec import structs
 
-from ood.interfaces import IOpener
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
 from ood.model.files import index_names
@@ -25,6 +24,7 @@ from ood.proxy.core.static.conditional import Piece, Version
 from ood.proxy.core.static.media import SNIFFED_BYTES, charset_of
 from ood.proxy.core.static.paths import PAGE_SUFFIX, StaticPath, place_of
 from ood.proxy.dates import dated
+from ood.proxy.opener import Opener
 from ood.proxy.static.files import Ask, File, Root, UnreadableError
 
 SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
@@ -88,11 +88,11 @@ class Answer(msgspec.Struct, frozen=True):
     length: int = 0
 
 
-def statics(document: Document, opener: IOpener | None = None) -> dict[str, StaticSite]:
+def statics(document: Document, opener: Opener | None = None) -> dict[str, StaticSite]:
     return {name: _site(app, opener) for name, app in document.apps.items() if app.type == STATIC}
 
 
-def frontends(document: Document, opener: IOpener | None = None) -> dict[str, StaticSite]:
+def frontends(document: Document, opener: Opener | None = None) -> dict[str, StaticSite]:
     """Return the files that are served in front of apps."""
     front = {name: app for name, app in document.apps.items() if app.frontend}
     return {
@@ -101,7 +101,7 @@ def frontends(document: Document, opener: IOpener | None = None) -> dict[str, St
     }
 
 
-def _site(app: App, opener: IOpener | None) -> StaticSite:
+def _site(app: App, opener: Opener | None) -> StaticSite:
     fallback = app.fallback.encode() if app.fallback else None
     lock = BasicAuth(app.basic_auth, app.basic_auth_paths) if app.basic_auth else None
     return StaticSite(

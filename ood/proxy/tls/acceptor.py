@@ -19,10 +19,9 @@ from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.clienthello import NO_APPLICATION_PROTOCOL, UNRECOGNIZED_NAME, ClientHello
-from ood.proxy.counters import TlsCounters
 from ood.proxy.dispatch import Dispatcher
-from ood.proxy.listener import PendingLimiter, UnreadConnection
-from ood.proxy.proxyprotocol import ProxyProtocolConnection
+from ood.proxy.listener import UnreadConnection
+from ood.proxy.pending import ProxyProtocolConnection
 from ood.proxy.tls.contexts import (
     ACME,
     CONTEXT_SECONDS,
@@ -32,39 +31,31 @@ from ood.proxy.tls.contexts import (
     Chooser,
     make_context,
 )
-from ood.proxy.tls.handshake import HandshakeQueue, TlsHandshake
+from ood.proxy.tls.handshake import TlsHandshake, TlsServer
 from ood.proxy.tls.kernel import Support, describe, keep_secrets, probe
 from ood.proxy.tls.passthrough import TlsPassthrough
 from ood.proxy.tls.socket import TlsSocket, as_raw
 
-PROTOCOLS = (HTTP2, HTTP1) if http2.AVAILABLE else (HTTP1,)
+PROTOCOLS = (HTTP2, HTTP1)
 """Protocols for ALPN, in order of preference."""
 WARNING_SECONDS = 60.0
 """Interval between log lines about an unusable certificate."""
 
 
-class TlsAcceptor:
-    """A :class:`~ood.proxy.tls.handshake.TlsOwner`.
-
-    :param dispatcher: hands connections off to workers.
-    :ivar entries: where connections come in, by local port.
-    """
+class TlsAcceptor(TlsServer):
+    """:param dispatcher: hands connections off to workers."""
 
     log = Logger()
 
     def __init__(
         self, context: ProxyContext, certificates: ICertificates, dispatcher: Dispatcher
     ) -> None:
+        super().__init__(context, context.tls_counters)
         self._dispatcher = dispatcher
         self._certificates = certificates
         self._warning = Throttle(context.clock, WARNING_SECONDS)
         self._default_hosts: tuple[str, ...] = ()
         self._passing: frozenset[str] = frozenset()
-        self.context = context
-        self.counters = TlsCounters()
-        self.entries = dispatcher.entries
-        self.limiter = PendingLimiter()
-        self.turns = HandshakeQueue(context.clock)
 
     @cached_property
     def _kernel(self) -> Support | None:
@@ -88,13 +79,13 @@ class TlsAcceptor:
     def accepted(self, incoming: UnreadConnection) -> None:
         sites = self.context.sites
         if sites.watchful and sites.greets(incoming.address[0]):
-            ProxyProtocolConnection(self.context, self.limiter, incoming, self._greeted).begin()
+            ProxyProtocolConnection(self.context, self.limiter, incoming, self._greeted).wait(0)
         else:
             self._greeted(incoming)
 
     def _greeted(self, incoming: UnreadConnection) -> None:
         self.context.counters.connections += 1
-        TlsHandshake(self, incoming).start()
+        super().accepted(incoming)
 
     def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:
         """Choose the certificate, and begin; or refuse."""
@@ -119,7 +110,7 @@ class TlsAcceptor:
             handshake.refuse(NO_APPLICATION_PROTOCOL, counters.NO_PROTOCOL)
         else:
             kernel = self._kernel_for(app, hello, handshake.incoming)
-            client_ca = self.context.sites.client_ca(app)
+            client_ca = self.context.sites.client_cas.get(app, b"")
             if client_ca:
                 handshake.certifies(app or "")
             find = partial(self._contexts.find, client_ca=client_ca)
@@ -145,22 +136,9 @@ class TlsAcceptor:
         self, app: str | None, hello: ClientHello, incoming: UnreadConnection
     ) -> Support | None:
         """Return the kernel's support if it should take over the connection, for a hand-off."""
-        agreed = next((one for one in PROTOCOLS if one in hello.protocols), HTTP1)
-        wanted = agreed == HTTP1 and app is not None and self._hands_off(app, incoming)
-        return self._kernel if wanted else None
-
-    def _hands_off(self, app: str, incoming: UnreadConnection) -> bool:
-        context = self.context
-        return (
-            self._kernel is not None
-            and not incoming.proxied
-            and not context.sites.every_request(app)
-            and (
-                context.https_policy is None
-                or context.https_policy.passes(app, b"/", incoming.entry)
-            )
-            and context.apps.backends(app).takes_sockets()
-        )
+        if self._kernel is None or app is None or HTTP2 in hello.protocols:
+            return None
+        return self._kernel if self._dispatcher.takers(app, b"/", incoming) is not None else None
 
     def sealed(self, incoming: UnreadConnection) -> None:
         """Route a connection that reads as plain text."""
@@ -196,10 +174,6 @@ class TlsAcceptor:
             http2.serve(self.context, incoming).received(data)
         else:
             ClientConnection(self.context, incoming).received(data)
-
-    def stop(self) -> None:
-        """Drop queued handshakes; the connections themselves are closed elsewhere."""
-        self.turns.stop()
 
 
 KeyLog = Callable[[SSL.Connection, bytes], None]

@@ -13,7 +13,6 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Protocol
 
 import msgspec
 from OpenSSL import SSL
@@ -40,7 +39,7 @@ from ood.proxy.counters import TlsCounters
 from ood.proxy.listener import PendingLimiter, UnreadConnection
 from ood.proxy.tls.contexts import ACME, HTTP1
 from ood.proxy.tls.kernel import KernelHandshake, Support
-from ood.proxy.tls.socket import RECORD_BYTES, TlsSocket, close_later, hold
+from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, hold
 
 TURN_SECONDS = 0.002
 """Maximum duration of handshakes in a turn: requests then wait no longer for them than for each
@@ -103,29 +102,37 @@ class HandshakeQueue:
             step.give_up()
 
 
-class TlsOwner(Protocol):
-    """Decides about new connections.
+class TlsServer:
+    """Begins the handshakes of a port; subclasses decide about the connections.
 
-    :ivar limiter: counts them until their first request.
+    :ivar limiter: counts connections until their first request.
     :ivar turns: the queue of their handshakes.
     """
 
-    context: ProxyContext
-    limiter: PendingLimiter
-    turns: HandshakeQueue
-    counters: TlsCounters
+    def __init__(self, context: ProxyContext, counts: TlsCounters) -> None:
+        self.context = context
+        self.counters = counts
+        self.limiter = PendingLimiter()
+        self.turns = HandshakeQueue(context.clock)
+
+    def accepted(self, incoming: UnreadConnection) -> None:
+        TlsHandshake(self, incoming).start()
 
     def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:
         """Begin the handshake, or do something else with the connection."""
-
-    def plain(self, incoming: UnreadConnection, peeked: int) -> None:
-        """Handle a connection without TLS."""
-
-    def sealed(self, incoming: UnreadConnection) -> None:
-        """Handle a connection whose TLS the kernel has taken over."""
+        raise NotImplementedError
 
     def on_handshake_done(self, sock: TlsSocket, incoming: UnreadConnection, data: bytes) -> None:
         """Take a connection with its first bytes."""
+        raise NotImplementedError
+
+    def plain(self, incoming: UnreadConnection, peeked: int) -> None:  # noqa: ARG002
+        """Handle a connection without TLS."""
+        incoming.sock.close()
+
+    def sealed(self, incoming: UnreadConnection) -> None:
+        """Handle a connection whose TLS the kernel has taken over."""
+        raise NotImplementedError
 
 
 class _State(enum.Enum):
@@ -146,9 +153,9 @@ class TlsHandshake:
         "_connection",
         "_fd",
         "_held",
-        "_host",
         "_kernel",
         "_peeked",
+        "_server",
         "_sock",
         "_state",
         "_tls",
@@ -156,8 +163,8 @@ class TlsHandshake:
         "incoming",
     )
 
-    def __init__(self, host: TlsOwner, incoming: UnreadConnection) -> None:
-        self._host = host
+    def __init__(self, server: TlsServer, incoming: UnreadConnection) -> None:
+        self._server = server
         self._sock = incoming.sock
         self._fd = incoming.sock.fileno()
         self._state = _State.HELLO
@@ -168,8 +175,8 @@ class TlsHandshake:
         self._kernel: KernelHandshake | None = None
         self._tls: TlsSocket | None = None
         self.incoming = incoming
-        host.context.live.wake()
-        self.deadline = host.context.live.now + limits.HANDSHAKE_SECONDS
+        server.context.live.wake()
+        self.deadline = server.context.live.now + limits.HANDSHAKE_SECONDS
 
     @property
     def address(self) -> str:
@@ -178,13 +185,13 @@ class TlsHandshake:
 
     def start(self) -> None:
         """Count the connection, and examine received data."""
-        if not self._host.limiter.add(self):
+        if not self._server.limiter.add(self):
             self._sock.close()
             return
-        self._host.context.live.add(self)
+        self._server.context.live.add(self)
         self._look()
         if self._state is _State.HELLO:  # most first messages are there already
-            self._host.context.reactor.addReader(self)
+            self._server.context.reactor.addReader(self)
 
     # The first message.
 
@@ -200,7 +207,7 @@ class TlsHandshake:
         elif data[0] != HANDSHAKE:
             self._expect_more_than(0)
             self.release()
-            self._host.plain(self.incoming, len(data))
+            self._server.plain(self.incoming, len(data))
         else:
             self._read(data)
 
@@ -214,7 +221,7 @@ class TlsHandshake:
             self._expect_more_than(len(data))
         else:
             self._expect_more_than(0)
-            self._host.on_client_hello(self, hello)
+            self._server.on_client_hello(self, hello)
 
     def _expect_more_than(self, peeked: int) -> None:
         """Wait for more data before the next step."""
@@ -224,14 +231,14 @@ class TlsHandshake:
 
     def wait(self, sought: Deferred[None]) -> None:
         """Examine the first message again once ``sought`` fires."""
-        self._host.context.reactor.removeReader(self)
+        self._server.context.reactor.removeReader(self)
         _ = sought.addCallback(self._look_again)
 
     def _look_again(self, _: object) -> None:
         if self._state is _State.HELLO:
             self._look()
         if self._state is _State.HELLO:
-            self._host.context.reactor.addReader(self)
+            self._server.context.reactor.addReader(self)
 
     def refuse(self, alert: int, why: str) -> None:
         """Answer the first message with an alert."""
@@ -250,11 +257,11 @@ class TlsHandshake:
 
     def release(self) -> None:
         """Release the connection to the caller, with all data unread."""
-        context = self._host.context
+        context = self._server.context
         context.reactor.removeReader(self)
         context.reactor.removeWriter(self)
         context.live.discard(self)
-        self._host.limiter.discard(self)
+        self._server.limiter.discard(self)
         self._state = _State.GONE
 
     # The handshake.
@@ -283,9 +290,9 @@ class TlsHandshake:
         self._queue()
 
     def _queue(self) -> None:
-        self._host.context.reactor.removeReader(self)
-        self._host.context.reactor.removeWriter(self)
-        self._host.turns.add(self)
+        self._server.context.reactor.removeReader(self)
+        self._server.context.reactor.removeWriter(self)
+        self._server.turns.add(self)
 
     def step(self) -> None:
         """Continue as far as possible."""
@@ -298,9 +305,9 @@ class TlsHandshake:
             else:
                 self._kernel.step()
         except SSL.WantReadError:
-            self._host.context.reactor.addReader(self)
+            self._server.context.reactor.addReader(self)
         except SSL.WantWriteError:
-            self._host.context.reactor.addWriter(self)
+            self._server.context.reactor.addWriter(self)
         except SSL.SysCallError:
             self._lose(counters.LOST)
         except SSL.Error:
@@ -311,7 +318,7 @@ class TlsHandshake:
             if asked and connection.get_peer_certificate() is not None:
                 self._certify(asked.removeprefix(UNCERTIFIED))
             version = connection.get_protocol_version_name()
-            self._host.counters.handshakes[version] += 1
+            self._server.counters.handshakes[version] += 1
             if not self._seal(connection):
                 self._agreed(connection, version)
 
@@ -346,22 +353,22 @@ class TlsHandshake:
             self._lose(counters.FAILED)
             return True
         self.release()
-        self._host.counters.sealed += 1
+        self._server.counters.sealed += 1
         incoming = msgspec.structs.replace(self.incoming, sock=sealed(self._sock))
-        self._host.sealed(incoming)
+        self._server.sealed(incoming)
         return True
 
     def _agreed(self, connection: SSL.Connection, version: str) -> None:
-        host = self._host
+        server = self._server
         if version != _NOTHING_AWAITED:
             self._hold(back=False)
-        unsaid = partial(close_later, host.context)
+        unsaid = partial(PendingCloseNotify, server.context)
         self._tls = TlsSocket(connection, self._sock, unsaid, held=self._held)
         self._state = _State.READY
         if self._tls.protocol == ACME:
             self.reset()
             return
-        self.deadline = host.context.live.now + limits.HEAD_DEADLINE_SECONDS
+        self.deadline = server.context.live.now + limits.HEAD_DEADLINE_SECONDS
         self._first_bytes()
 
     def _first_bytes(self) -> None:
@@ -370,13 +377,13 @@ class TlsHandshake:
         try:
             data = tls.recv(RECORD_BYTES)
         except BlockingIOError:
-            self._host.context.reactor.addReader(self)
+            self._server.context.reactor.addReader(self)
             return
         except OSError:
             data = b""
         if data:
             self.release()
-            self._host.on_handshake_done(tls, self.incoming, data)
+            self._server.on_handshake_done(tls, self.incoming, data)
         else:
             self.reset()
 
@@ -418,7 +425,7 @@ class TlsHandshake:
         self.reset()
 
     def _lose(self, why: str) -> None:
-        self._host.counters.refused[why] += 1
+        self._server.counters.refused[why] += 1
         self.reset()
 
     def reset(self) -> None:

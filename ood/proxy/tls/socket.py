@@ -77,7 +77,7 @@ class TlsSocket:
         self,
         connection: SSL.Connection,
         sock: RawSocket,
-        unsaid: Callable[[TlsSocket], None],
+        unsaid: Callable[[TlsSocket], object],
         *,
         held: bool = False,
     ) -> None:
@@ -230,14 +230,6 @@ class TlsSocket:
     def fileno(self) -> int:
         return self._fd
 
-    def getpeername(self) -> tuple[str, int]:
-        address = self._sock.getpeername()
-        return address[0], address[1]
-
-    def getsockname(self) -> tuple[str, int]:
-        address = self._sock.getsockname()
-        return address[0], address[1]
-
 
 def as_raw(sock: TlsSocket) -> RawSocket:
     """Return ``sock`` for code that expects a socket, but only uses methods that both have."""
@@ -267,11 +259,8 @@ class PendingCloseNotify:
         self._context = context
         self._sock = sock
         self.deadline = context.live.now + limits.BODY_IDLE_SECONDS
-
-    def start(self) -> None:
-        """Wait until the socket is writable."""
-        self._context.live.add(self)
-        self._context.reactor.addWriter(self)
+        context.live.add(self)
+        context.reactor.addWriter(self)
 
     def fileno(self) -> int:
         return self._sock.fileno()
@@ -303,8 +292,3 @@ class PendingCloseNotify:
 
 
 classImplements(PendingCloseNotify, IWriteDescriptor)  # a decorator would keep mypyc away
-
-
-def close_later(context: ProxyContext, sock: TlsSocket) -> None:
-    """Close after sending close_notify."""
-    PendingCloseNotify(context, sock).start()

@@ -20,10 +20,10 @@ from service_identity.hazmat import DNS_ID, IPAddress_ID, verify_service_identit
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.handshake import Steppable, WriteFirstError
-from ood.interfaces import IOpener
 from ood.model.upstreamtls import Tls
 from ood.net.listen import RawSocket
 from ood.proxy.core import trust
+from ood.proxy.opener import Opener
 from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, show
 from ood.proxy.tls.handshake import HandshakeQueue
 from ood.proxy.tls.socket import TlsSocket, as_raw, explain
@@ -62,7 +62,7 @@ class UpstreamTlsContexts:
     :ivar turns: the queue of handshakes.
     """
 
-    def __init__(self, clock: IReactorTime, opener: IOpener | None = None) -> None:
+    def __init__(self, clock: IReactorTime, opener: Opener | None = None) -> None:
         self.clock = clock
         self._files = NamedFiles(opener)
         self.turns = HandshakeQueue(clock)
@@ -328,7 +328,7 @@ class ClientHandshake:
 class NamedFiles:
     """:param opener: opens files that this process may not; None if there is none."""
 
-    def __init__(self, opener: IOpener | None = None) -> None:
+    def __init__(self, opener: Opener | None = None) -> None:
         self._opener = opener
 
     def status(self, path: str) -> os.stat_result:

@@ -142,7 +142,7 @@ class MachinesTestCase(TestCase):
 
     async def stop(self) -> None:
         for machine in self.machines:
-            machine.proxy._context.live.reset()
+            machine.proxy.context.live.reset()
         stopping = [one.proxy.stopService() for one in self.machines if one.proxy.running]
         await DeferredList(stopping)
 

@@ -88,7 +88,7 @@ class PassingOnTests(MachinesTestCase):
         self.two.proxy.unlisten(self.two.door)
         client = await self.one.client()
         client.send(POST)
-        known = self.one.proxy._context.machines
+        known = self.one.proxy.context.machines
         assert known is not None
         await self.eventually(lambda: not known.have("site"))
         self.two.open_door()
@@ -104,7 +104,7 @@ class PassingOnTests(MachinesTestCase):
         self.one.app.why_none = None  # it waits for a worker
         client = await self.one.client()
         client.send(POST)
-        await self.eventually(lambda: not self.one.proxy._context.machines.have("site"))
+        await self.eventually(lambda: not self.one.proxy.context.machines.have("site"))
         server = self.two.add_worker()
         wire = await server.next()
         await wire.until(b"\r\n\r\n")
@@ -178,7 +178,7 @@ class PassingOnTests(MachinesTestCase):
         self.tell()
         wire.send(CLOSING)
         self.assertEqual(await client.response(), OK)
-        known = self.two.proxy._context.live
+        known = self.two.proxy.context.live
         await self.eventually(lambda: not any(isinstance(it, MachineConnection) for it in known))
         client.send(GET)
         _, answer = await self.answer(self.two.servers[0], client)

@@ -252,7 +252,7 @@ class StaticTests(ProxyTestCase):
         """The same where the kernel can't copy by itself, as with TLS: in bounded memory."""
 
         def backlog() -> int:
-            return max(connection.backlog for connection in self.proxy._context.live._members)
+            return max(connection.backlog for connection in self.proxy.context.live._members)
 
         with mock.patch.object(stream, "RawSocket", KtlsSocket):  # a plain one is none of these
             client = await self.stalled()
@@ -305,7 +305,7 @@ class StaticTests(ProxyTestCase):
         client = await self.stalled()
         client.abort()
         await self.eventually(lambda: self.open_files() == 0)
-        tally = self.proxy._context.traffic.of("site").tallies["static"]
+        tally = self.proxy.context.traffic.of("site").tallies["static"]
         self.assertEqual([0, 0, 1, 0, 0, 0], tally.classes)
         before = tally.size
         self.assertTrue(0 < before < LARGE_BYTES, before)
@@ -319,7 +319,7 @@ class StaticTests(ProxyTestCase):
         client = await self.client()
         _, fields = await self.ask(client, "GET /missing.js")
         await self.ask(client, "HEAD /missing.js")
-        tally = self.proxy._context.traffic.of("site").tallies["page"]
+        tally = self.proxy.context.traffic.of("site").tallies["page"]
         self.assertEqual((2, int(fields["content-length"])), (sum(tally.classes), tally.size))
 
     async def test_client_stalls(self) -> None:

@@ -40,7 +40,7 @@ class RequestTests(HttpsTestCase):
         for newest in (ssl.TLSVersion.TLSv1_3, OLD):
             answer = await self.ask(request("/a"), trusting(newest=newest))
             self.assertTrue(answer.endswith(b"\r\n\r\n/a "), answer)
-        done = self.proxy.tls_counters.handshakes
+        done = self.proxy.context.tls_counters.handshakes
         self.assertEqual({"TLSv1.3": 1, "TLSv1.2": 1}, dict(done))
 
     async def test_many_on_one_connection(self) -> None:
@@ -74,7 +74,7 @@ class RequestTests(HttpsTestCase):
                 return len(read_all(sock).partition(b"\r\n\r\n")[2])
 
         reading = Deferred.fromCoroutine(self.blocking(run))
-        live = self.proxy._context.live
+        live = self.proxy.context.live
         await self.eventually(lambda: any(getattr(one, "backlog", 0) for one in live._members))
         await self.settle()
         full.set()
@@ -190,7 +190,7 @@ class NameTests(HttpsTestCase):
         for newest in (OLD, ssl.TLSVersion.TLSv1_3):
             why = await self.refused("unknown.org", newest=newest)
             self.assertIn("unrecognized name", why.lower().replace("_", " "))
-        self.assertEqual(2, self.proxy.tls_counters.refused["unknown_name"])
+        self.assertEqual(2, self.proxy.context.tls_counters.refused["unknown_name"])
 
     async def test_no_name(self) -> None:
         """Who names no host gets the default app's certificate."""
@@ -234,7 +234,7 @@ class NameTests(HttpsTestCase):
         self.certificates.put(broken)
         await self.refused("broken.org")
         await self.ask(request("/"))
-        self.assertEqual(1, self.proxy.tls_counters.refused["unusable_certificate"])
+        self.assertEqual(1, self.proxy.context.tls_counters.refused["unusable_certificate"])
 
     async def test_protocols(self) -> None:
         """HTTP/1.1 is agreed on where it is offered; where nothing fits there is an alert."""
@@ -314,7 +314,7 @@ class BoundTests(HttpsTestCase):
         self.advance(limits.HEAD_DEADLINE_SECONDS + 1)
         with closing(ready):
             self.assertEqual(b"", await self.blocking(lambda: read_all(ready)))
-        self.assertEqual(1, self.proxy.tls_counters.refused["late"])
+        self.assertEqual(1, self.proxy.context.tls_counters.refused["late"])
 
     async def test_when_the_service_ends(self) -> None:
         """Who is connected already gets a handshake and an answer first."""

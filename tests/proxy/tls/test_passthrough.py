@@ -55,8 +55,8 @@ class PassageTests(HttpsTestCase):
         self.assertEqual(body, answer.partition(b"\r\n\r\n/own ")[2])
         answer = await self.own_answer("/big/3000000")
         self.assertEqual(3_000_000, answer.count(b"x"))
-        self.assertEqual(2, self.proxy.tls_counters.passed_through)
-        self.assertEqual({}, dict(self.proxy.tls_counters.handshakes))
+        self.assertEqual(2, self.proxy.context.tls_counters.passed_through)
+        self.assertEqual({}, dict(self.proxy.context.tls_counters.handshakes))
 
     async def test_handed_off(self) -> None:
         """A worker that takes sockets gets the connection whole, from its first byte on."""
@@ -81,7 +81,7 @@ class PassageTests(HttpsTestCase):
         self.pool.add("own.org", (LOOPBACK, self.tls_port))
         with self.assertRaises((ssl.SSLError, OSError)):
             await self.own_answer()
-        self.assertEqual(2, self.proxy.tls_counters.passed_through)
+        self.assertEqual(2, self.proxy.context.tls_counters.passed_through)
 
     async def test_not_on_anothers_connection(self) -> None:
         """A request for it on a connection that ood decrypted is refused."""

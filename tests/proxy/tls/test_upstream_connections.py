@@ -119,7 +119,7 @@ class ConnectionTests(OutgoingTestCase):
         client.transport.pauseProducing()  # type: ignore[union-attr]
         size = 60_000_000
         wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % size + bytes(size))
-        live = self.proxy._context.live
+        live = self.proxy.context.live
         await self.eventually(lambda: any(getattr(one, "backlog", 0) for one in live._members))
         await self.settle()
         kept = max(getattr(one, "backlog", 0) for one in live._members)
