@@ -23,6 +23,32 @@ from tests.api.test_sessions import SETTINGS, BrowserCase
 SECRET = "correct horse"
 APPS = "/api/v1/apps"
 SHOP = f"{APPS}/shop.example"
+PUBLIC = {"get_health", "get_openapi"}
+FOR_VIEWERS = {
+    "get_app",
+    "get_backups",
+    "get_certificate",
+    "get_cluster",
+    "get_history",
+    "get_session",
+    "get_terms",
+    "get_version",
+    "list_addresses",
+    "list_apps",
+    "list_backups",
+    "list_builds",
+    "list_certificates",
+    "list_copies",
+    "list_databases",
+    "list_deaths",
+    "list_node_versions",
+    "list_releases",
+    "list_users",
+    "read_log",
+    "search_log",
+    "watch_events",
+}
+"""Listed here as well, so that no operation is opened to read-only users by accident."""
 
 
 class UserTests(BrowserCase):
@@ -98,7 +124,7 @@ class UserTests(BrowserCase):
         self.assertEqual(self.page("POST", "/ui/logout").status, 204)
 
     def test_roles(self) -> None:
-        """Read-only access is to the operations that say so, however their path is written."""
+        """Read-only access is to the listed operations, however their path is written."""
         self.put("bob", password=SECRET, readOnly=True)
         self.log_in("bob")
         for operation in OPERATIONS:
@@ -106,7 +132,12 @@ class UserTests(BrowserCase):
             method = "HEAD" if operation.name == "watch_events" else operation.method
             for written in (path, f"{path}/", f"{path[:-1]}%{ord(path[-1]):x}"):
                 refused = self.page(method, written).status == 403
-                self.assertEqual(refused, operation.role == Role.ADMIN, f"{method} {written}")
+                allowed = operation.name in FOR_VIEWERS | PUBLIC
+                self.assertEqual(refused, not allowed, f"{method} {written}")
+
+    def test_public(self) -> None:
+        """Only operations that reveal nothing about the server need no login."""
+        self.assertEqual({one.name for one in OPERATIONS if one.role == Role.ANYBODY}, PUBLIC)
 
     def test_releases(self) -> None:
         """Releases are shown without their configuration to whoever may not see it."""
