@@ -5,23 +5,82 @@ The files are public; their data comes from the API, which requires a session.
 
 from __future__ import annotations
 
+import gzip
+import hashlib
+from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qsl
 
-from twisted.internet.defer import Deferred
-from twisted.logger import Logger
 from twisted.python.failure import Failure
-from twisted.web.resource import IResource
-from twisted.web.server import NOT_DONE_YET
-from zope.interface import implementer
 
-from ood.api.assets import Asset, Assets
 from ood.api.browser import cookie_of, set_cookie
 from ood.api.problems import MethodError, NoRouteError, NoTokenError, WebRequest, answer, refuse
+from ood.api.router import respond
 from ood.api.sessions import LogIn, Sessions, Who
 from ood.api.types import UI_PATH
 from ood.api.users import Users
+from ood.common.leafresource import LeafResource
 from ood.errors import OodError
+
+TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".svg": "image/svg+xml",
+    ".png": "image/png",
+    ".ico": "image/x-icon",
+    ".json": "application/json",
+    ".webmanifest": "application/manifest+json",
+    ".woff2": "font/woff2",
+}
+"""Media types by file suffix; other files aren't served."""
+COMPRESSED_LESS = 0.9
+"""Maximum ratio of compressed to original size for which the compressed form is kept."""
+
+
+@dataclass(frozen=True)
+class Asset:
+    """:ivar media_type: the file's media type.
+    :ivar etag: changes with the content.
+    :ivar compressed: its content as gzip; None if that saves little.
+    """
+
+    media_type: str
+    content: bytes
+    compressed: bytes | None
+    etag: str
+
+
+def _read(path: Path) -> Asset:
+    content = path.read_bytes()
+    smaller = gzip.compress(content, 9, mtime=0)
+    worth = len(smaller) <= COMPRESSED_LESS * len(content)
+    etag = f'W/"{hashlib.sha256(content).hexdigest()[:20]}"'
+    return Asset(TYPES[path.suffix], content, smaller if worth else None, etag)
+
+
+class Assets:
+    """The files in a directory, by their relative path."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._known: dict[str, tuple[tuple[int, int], Asset]] = {}
+
+    def find(self, name: str) -> Asset | None:
+        """Return the file ``name``, such as ``js/page.js``; None if there is none."""
+        parts = name.split("/")
+        if any(part.startswith(".") or not part for part in parts) or "\0" in name:
+            return None
+        path = self._directory.joinpath(*parts)
+        if path.suffix not in TYPES or not path.is_file():
+            return None
+        status = path.stat()
+        stamp = (status.st_mtime_ns, status.st_size)
+        known = self._known.get(name)
+        if known is None or known[0] != stamp:
+            known = self._known[name] = (stamp, _read(path))
+        return known[1]
+
 
 FILES = Path(__file__).parent / "admin"
 """The page's files."""
@@ -40,27 +99,14 @@ POLICY = "; ".join(
 )
 """Content security policy: only own files, and no inline scripts or styles."""
 
-_log = Logger(namespace="ood.api")
 
-
-@implementer(IResource)
-class AdminPage:
+class AdminPage(LeafResource):
     """Everything below ``/ui``."""
-
-    isLeaf = True
 
     def __init__(self, sessions: Sessions, users: Users) -> None:
         self._sessions = sessions
         self._users = users
         self._assets = Assets(FILES)
-
-    def getChildWithDefault(self, name: bytes, request: WebRequest) -> IResource:
-        """Never called: a leaf has no children."""
-        raise AssertionError(name, request)
-
-    def putChild(self, path: bytes, child: IResource) -> None:
-        """Refuse: files are put into the directory."""
-        raise ValueError(path, child)
 
     def render(self, request: WebRequest) -> bytes | int:
         request.setHeader("Content-Security-Policy", POLICY)
@@ -89,8 +135,6 @@ class AdminPage:
             raise NoRouteError(f"there is no {UI_PATH}{name}", f"the page is {UI_PATH}")
         return _serve(request, asset)
 
-    # -- log-in
-
     def _follow_link(self, request: WebRequest) -> bytes:
         """Exchange a link's code for a session; without a code, show the login form."""
         code = next(iter(request.args.get(b"code", [])), b"").decode("utf-8", "replace")
@@ -106,29 +150,18 @@ class AdminPage:
         fields = dict(parse_qsl(request.content.read().decode("ascii", "replace")))
         code, token, name = (fields.get(field, "") for field in ("code", "token", "user"))
         if name.strip():
-            return self._log_in_by_name(request, name.strip(), token)
+            return respond(request, self._log_in_by_name(request, name.strip(), token))
         made = self._sessions.use_code(code) if code else self._sessions.use_token(token.strip())
         what = "the code is wrong, has been used or has expired" if code else "the token is wrong"
         return self._logged_in(request, made, what)
 
-    def _log_in_by_name(self, request: WebRequest, name: str, password: str) -> int:
+    async def _log_in_by_name(self, request: WebRequest, name: str, password: str) -> bytes:
         gone: list[Failure] = []
         _ = request.notifyFinish().addErrback(gone.append)
-
-        async def work() -> None:
-            try:
-                user = await self._users.check(name, password)
-                who = user and Who(name=user.name, read_only=user.read_only)
-                made = self._sessions.begin(who) if who and not gone else None
-                body = self._logged_in(request, made, "the name or the password is wrong")
-            except OodError as error:
-                body = refuse(request, error)
-            if not gone:
-                request.write(body)
-                request.finish()
-
-        _ = Deferred.fromCoroutine(work()).addErrback(_failed)
-        return NOT_DONE_YET
+        user = await self._users.check(name, password)
+        who = user and Who(name=user.name, read_only=user.read_only)
+        made = self._sessions.begin(who) if who and not gone else None
+        return self._logged_in(request, made, "the name or the password is wrong")
 
     def _logged_in(self, request: WebRequest, made: LogIn | None, refused: str) -> bytes:
         """Respond to a login; ``refused`` says why it failed."""
@@ -153,10 +186,6 @@ class AdminPage:
         set_cookie(request, "")
         request.setResponseCode(204)
         return b""
-
-
-def _failed(failure: Failure) -> None:
-    _log.failure("a log-in failed", failure=failure)
 
 
 def _redirect(request: WebRequest, target: str) -> bytes:
@@ -185,18 +214,8 @@ def _serve(request: WebRequest, asset: Asset) -> bytes:
     return b"" if request.method == b"HEAD" else body
 
 
-@implementer(IResource)
-class RedirectToPage:
+class RedirectToPage(LeafResource):
     """Redirects browsers from the root to the page."""
-
-    isLeaf = True
-
-    def getChildWithDefault(self, name: bytes, request: WebRequest) -> IResource:
-        """Never called: a leaf has nothing below it."""
-        raise AssertionError(name, request)
-
-    def putChild(self, path: bytes, child: IResource) -> None:
-        raise ValueError(path, child)
 
     def render(self, request: WebRequest) -> bytes:
         return _redirect(request, UI_PATH)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from twisted.logger import Logger
 
-from ood.api.operations import Role
+from ood.api.operation import Role
 from ood.api.problems import ForbiddenError, NoTokenError, WebRequest
 from ood.api.sessions import TOKEN_HOLDER, Sessions, Who
 from ood.api.types import KEY_HEADER, KEY_QUERY, PAGE_HEADER, PAGE_NAME, PREFIX

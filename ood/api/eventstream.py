@@ -17,13 +17,12 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.api.follow import Follower
 from ood.api.problems import WebRequest
-from ood.api.requests import read_query, whole_number
 from ood.api.snapshot import Plain, SharedState, only
-from ood.api.types import EVENT_STREAM_TYPE, EVENTS_LAST_MAX, EVENTS_SECONDS_MAX, STATUS_EVENT
+from ood.api.types import EVENT_STREAM_TYPE, STATUS_EVENT
 from ood.common.background import Background, in_slices
 from ood.common.clock import Periodic
-from ood.errors import Fault, InvalidError, UnavailableError
-from ood.events import KINDS, Event, EventBus
+from ood.errors import UnavailableError
+from ood.events import Event, EventBus
 from ood.interfaces import IController
 
 STREAMS_MAX = 64
@@ -71,24 +70,6 @@ def message(kind: str, data: object, id_: str = "") -> bytes:
     """Encode a server-sent event."""
     head = f"id: {id_}\n" if id_ else ""
     return f"{head}event: {kind}\ndata: ".encode() + _encode(data) + b"\n\n"
-
-
-def wanted_of(request: WebRequest, queries: Iterable[str]) -> EventFilter:
-    """Parse a request's query.
-
-    :raises InvalidError: with all errors.
-    """
-    faults: list[Fault] = []
-    values = read_query(request, queries, faults)
-    kinds = frozenset(filter(None, values.get("kinds", "").split(",")))
-    known = {*KINDS, STATUS_EVENT}
-    if kinds - known or ("kinds" in values and not kinds):
-        faults.append(Fault("kinds", "is not right", f"some of {', '.join(sorted(known))}"))
-    last = whole_number(values, "last", 0, EVENTS_LAST_MAX, faults)
-    seconds = whole_number(values, "seconds", 0, EVENTS_SECONDS_MAX, faults)
-    if faults:
-        raise InvalidError(faults)
-    return EventFilter(kinds, values.get("app"), last, seconds if "seconds" in values else None)
 
 
 @dataclass
@@ -240,15 +221,12 @@ class EventStreams:
 
     async def _present(self) -> SharedState:
         """Return the clients' known state, which is refreshed for the first client."""
-        await self._looking.acquire()
-        try:
+        async with self._looking:
             if self._snapshot is None:
                 state = SharedState()
                 state.update(await self._look(), self._beside())
                 self._snapshot = state
             return self._snapshot
-        finally:
-            self._looking.release()
 
     def _tick(self) -> None:
         self._ticks += 1
@@ -262,14 +240,11 @@ class EventStreams:
                 stream.send(HEARTBEAT)
 
     async def _tell_changes(self) -> None:
-        await self._looking.acquire()
-        try:
+        async with self._looking:
             if not any(wanted.status for wanted in self._streams.values()):
                 self._snapshot = None
             state = self._snapshot
             change = None if state is None else state.update(await self._look(), self._beside())
-        finally:
-            self._looking.release()
         if change is not None:
             self._send(_Changes(change))
 

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, Generic, TypeVar
 
-from twisted.internet.defer import Deferred
+import msgspec
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
 
-from ood.api.problems import WebRequest, encode
+from ood.api.problems import WebRequest, encode, problem
 from ood.api.types import LINES_TYPE
+from ood.errors import OodError
+from ood.model.release import Step
 
 BACKLOG_BYTES_MAX = 1 << 20
 """Maximum backlog of a client, after which it misses objects.
@@ -21,6 +24,8 @@ A larger buffer would only hide that it never catches up.
 
 Apology = Callable[[int], object]
 """``apology(count)`` returns a replacement for ``count`` objects."""
+
+T = TypeVar("T")
 
 
 @implementer(IPushProducer)
@@ -135,3 +140,65 @@ class Follower:
             self._finished = True
             self._backlog.clear()
             self.done.callback(None)
+
+
+class CancelledDeploymentError(OodError):
+    """Another client cancelled the deployment."""
+
+    code = "cancelled"
+    http_status = 409
+
+
+class ProgressStream(Generic[T]):
+    """The response to a request for long work, such as a deployment.
+
+    Errors before the first step are ordinary responses with a status; then follows one object a
+    line. If the client disconnects, the work is cancelled, unless it is ``detached``.
+    """
+
+    def __init__(self, request: WebRequest, *, detached: bool = False) -> None:
+        self._detached = detached
+        self.follower = Follower(request, apology=self._missed)
+        self._step = Step(step="", elapsed_ms=0)
+        self._begun = False
+        self._ended = False
+
+    async def carry_out(
+        self, begin: Callable[[Callable[[Step], None]], Deferred[T]], last_of: Callable[[T], object]
+    ) -> None:
+        """Run the work and stream its progress.
+
+        :param last_of: returns the last object, which contains the result.
+        :raises OodError: the work was refused.
+        """
+        command = begin(self._told)
+        _ = self.follower.done.addCallback(lambda _: self._left(command))
+        try:
+            last = last_of(await command)
+        except CancelledError:
+            last = problem(CancelledDeploymentError("the deployment was cancelled"))
+        except OodError as error:
+            if not self._begun:
+                raise
+            last = problem(error)
+        finally:
+            self._ended = True
+        self._begin()
+        self.follower.end(last)
+
+    def _told(self, step: Step) -> None:
+        self._begin()
+        self._step = step
+        self.follower.send(step)
+
+    def _missed(self, count: int) -> Step:
+        return msgspec.structs.replace(self._step, line=f"... {count} more lines ...")
+
+    def _begin(self) -> None:
+        if not self._begun:
+            self._begun = True
+            self.follower.start(())
+
+    def _left(self, command: Deferred[T]) -> None:
+        if not (self._ended or self._detached):
+            command.cancel()

@@ -58,7 +58,22 @@ class Mount:
 
 
 @implementer(IResource)
-class Guard:
+class Branch:
+    """A resource that passes every request on: even ``/`` has a path segment, the empty one."""
+
+    isLeaf = False
+
+    def getChildWithDefault(self, path: bytes, request: WebRequest) -> IResource:
+        raise NotImplementedError
+
+    def putChild(self, path: bytes, child: IResource) -> None:
+        raise ValueError(path, child)
+
+    def render(self, request: WebRequest) -> bytes:
+        raise AssertionError(request)
+
+
+class Guard(Branch):
     """The API's root: checks each request, then passes it on.
 
     :ivar inner: handles everything outside of mounts.
@@ -66,8 +81,6 @@ class Guard:
     :ivar public: paths that need no token.
     :param tls_hosts: valid values of Host in requests with TLS.
     """
-
-    isLeaf = False
 
     def __init__(
         self,
@@ -117,14 +130,6 @@ class Guard:
         # The routes below match the whole path, so the segment taken off goes back.
         request.postpath.insert(0, request.prepath.pop())
         return self.inner
-
-    def putChild(self, path: bytes, child: IResource) -> None:
-        """Refuse: mounts are passed to the constructor."""
-        raise ValueError(path, child)
-
-    def render(self, request: WebRequest) -> bytes:
-        """Never called: even ``/`` has a path segment, the empty one."""
-        raise AssertionError(request)
 
     def _may_pass(self, request: WebRequest, mount: Mount | None) -> bool:
         """Whether the request needs no token."""

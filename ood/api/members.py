@@ -5,21 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from twisted.web.resource import IResource
-from zope.interface import implementer
 
-from ood.api.guard import Guard, check_size, check_target, set_headers
+from ood.api.guard import Branch, Guard, check_size, check_target, set_headers
 from ood.api.problems import NoRouteError, Refusal, WebRequest
 from ood.errors import OodError
 
 
-@implementer(IResource)
-class MemberRoutes:
+class MemberRoutes(Branch):
     """Routes for members only: below ``/cluster/``, with a resource for each feature.
 
     On the machine that answers::
 
-        async def checksum(request: WebRequest, app: str) -> bytes:
-            return answer(request, 200, {"sha256": ...})
+        async def checksum(request: WebRequest, app: str) -> object:
+            return {"sha256": ...}
 
         cluster.routes.mount("releases", Router([(Route("GET", "/{app}"), checksum)]))
 
@@ -31,8 +29,6 @@ class MemberRoutes:
     are written with a :class:`~ood.api.follow.Follower`, after which the handler returns ``b""``;
     the other machine receives them with ``cluster.members.receive``.
     """
-
-    isLeaf = False
 
     def __init__(self) -> None:
         self._mounted: dict[str, IResource] = {}
@@ -52,16 +48,8 @@ class MemberRoutes:
             )
         )
 
-    def putChild(self, path: bytes, child: IResource) -> None:
-        self.mount(path.decode(), child)
 
-    def render(self, request: WebRequest) -> bytes:
-        """Never called: there is nothing at ``/cluster`` itself."""
-        raise AssertionError(request)
-
-
-@implementer(IResource)
-class MembersRoot:
+class MembersRoot(Branch):
     """The root of the port for members.
 
     Certificates identify both sides, so there is no token, and Host is irrelevant.
@@ -70,8 +58,6 @@ class MembersRoot:
     :param routes: additional routes for members.
     :param entrance: returns the resource for a client that isn't a member yet, None for members.
     """
-
-    isLeaf = False
 
     def __init__(
         self,
@@ -96,11 +82,3 @@ class MembersRoot:
             request.postpath.insert(0, request.prepath.pop())
             return entrance
         return self._routes if path == b"cluster" else self._guard.admit(path, request)
-
-    def putChild(self, path: bytes, child: IResource) -> None:
-        """Refuse: features have their resources below ``/cluster``."""
-        raise ValueError(path, child)
-
-    def render(self, request: WebRequest) -> bytes:
-        """Never called: even ``/`` has a path segment, the empty one."""
-        raise AssertionError(request)

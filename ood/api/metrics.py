@@ -10,13 +10,10 @@ import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.logger import Logger
-from twisted.python.failure import Failure
-from twisted.web.server import NOT_DONE_YET
 
-from ood.api.problems import InternalError, MethodError, WebRequest, refuse
+from ood.api.problems import MethodError, WebRequest, refuse
+from ood.api.router import report_bug, respond
 from ood.common.background import in_slices
 from ood.common.leafresource import LeafResource
 from ood.interfaces import Histogram, Metric
@@ -30,8 +27,6 @@ PIECES_PER_TURN = 4
 """Pieces to write before the reactor gets a turn: a histogram takes some 50 µs."""
 Measured = Metric | Histogram
 Collect = Callable[[], Awaitable[Sequence[Measured]]]
-
-_log = Logger(namespace="ood.api")
 
 
 def families(metrics: Iterable[Measured]) -> list[MetricFamily]:
@@ -119,25 +114,10 @@ class MetricsResource(LeafResource):
         """Collect the metrics, then respond."""
         if request.method not in {b"GET", b"HEAD"}:
             return refuse(request, MethodError("/metrics is only read", ("GET", "HEAD")))
-        gone: list[Failure] = []
-        _ = request.notifyFinish().addErrback(gone.append)
-        answer = Deferred.fromCoroutine(self._answer(request))
-
-        def send(body: bytes) -> None:
-            if not gone:
-                request.write(body)
-                request.finish()
-
-        _ = answer.addErrback(_failed, request).addCallback(send)
-        return NOT_DONE_YET
+        return respond(request, self._answer(request), report_bug)
 
     async def _answer(self, request: WebRequest) -> bytes:
         metrics = [one for collect in self._collects for one in await collect()]
         media_type, body = await render(self._clock, metrics)
         request.setHeader(b"Content-Type", media_type.encode())
         return body
-
-
-def _failed(failure: Failure, request: WebRequest) -> bytes:
-    _log.failure("/metrics failed", failure=failure)
-    return refuse(request, InternalError("ood failed", "its log has the details; please report it"))

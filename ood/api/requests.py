@@ -1,95 +1,154 @@
-"""Parses requests: query strings and bodies."""
+"""Parses and validates query strings and bodies.
+
+A parameter or a key of a body has a :class:`~ood.model.valuetypes.ValueType`, as a setting does,
+which both checks it and describes it in the OpenAPI document.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl
 
 import msgspec
 
-from ood.api.operations import QueryParameter, names_of
+from ood.api.jsonschema import TEXT, Schema, object_of
 from ood.api.problems import BadRequestError, MediaTypeError, WebRequest
 from ood.api.types import JSON_TYPE
 from ood.errors import Fault, InvalidError
-from ood.model.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX, Maintenance
-from ood.model.rulevalues import MAINTENANCE
+from ood.model.valuetypes import ValueType
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
 
 T = TypeVar("T", bound=msgspec.Struct)
-MAINTENANCE_KEYS = ("on", "message", "hold")
-MAINTENANCE_SCHEMA: dict[str, Any] = {
-    "type": "object",
-    "properties": {
-        "on": {"type": "boolean", "description": "Whether to start or end maintenance."},
-        "message": {
-            "type": "string",
-            "maxLength": MESSAGE_LENGTH_MAX,
-            "description": "Message for visitors; a default if empty or absent.",
-        },
-        "hold": {
-            "type": ["integer", "string"],
-            "minimum": 0,
-            "maximum": HOLD_MS_MAX,
-            "description": "How long a request waits for the end of maintenance: milliseconds, "
-            "or a string such as 30s.",
-        },
-    },
-    "required": ["on"],
-    "additionalProperties": False,
-}
-"""JSON schema of a request for maintenance."""
+
+WRONG = "is not right"
+
+_TYPES = {"string": str, "integer": int, "boolean": bool, "object": dict, "null": type(None)}
 
 
-def read_query(request: WebRequest, names: Iterable[str], faults: list[Fault]) -> dict[str, str]:
-    """Return the parameters; report unknown and duplicate ones.
+def typed(
+    schema: Schema, allowed: str, problem: str = WRONG, valid: Callable[[Any], bool] | None = None
+) -> ValueType:
+    """Return the type of JSON values that have a ``type`` of ``schema`` and are ``valid``.
 
-    :param names: the valid ones.
+    The schema's other constraints only document what the operation itself checks.
     """
-    _, _, text = request.uri.partition(b"?")
-    pairs = parse_qsl(text.decode("ascii", "replace"), keep_blank_values=True)
-    known = tuple(names)
-    values: dict[str, str] = {}
-    for name, value in pairs:
-        if name in values:
+    names = [one["type"] for one in schema["anyOf"]] if "anyOf" in schema else schema["type"]
+    types = [_TYPES[name] for name in ([names] if isinstance(names, str) else names)]
+
+    def parse(value: Any) -> Any:
+        if isinstance(value, float) and value.is_integer():
+            value = int(value)  # 2.0 is a whole number in JSON
+        if type(value) not in types or (valid is not None and not valid(value)):
+            raise ValueError(problem)
+        return value
+
+    return ValueType(parse, allowed, schema)
+
+
+def one_of(*words: str) -> ValueType:
+    return typed({**TEXT, "enum": list(words)}, ", ".join(words), valid=words.__contains__)
+
+
+def whole_number(least: int, most: int) -> ValueType:
+    """Return the type of numbers in a query string."""
+
+    def parse(text: str) -> int:
+        if not (
+            text.isascii() and text.isdigit() and len(text) < 10 and least <= int(text) <= most
+        ):
+            raise ValueError(WRONG)
+        return int(text)
+
+    schema = {"type": "integer", "minimum": least, "maximum": most}
+    return ValueType(parse, f"a whole number from {least} to {most}", schema)
+
+
+ANY_TEXT = typed(TEXT, "a string")
+
+_TRUTH = one_of("true", "false")
+FLAG = replace(_TRUTH, parse=lambda text: _TRUTH.parse(text) == "true")
+
+
+@dataclass(frozen=True)
+class Parameter:
+    """A parameter of the query string."""
+
+    name: str
+    kind: ValueType
+    doc: str
+    default: Any = None
+
+
+def read_query(request: WebRequest, parameters: Sequence[Parameter]) -> dict[str, Any]:
+    """Return the values of all ``parameters`` by name.
+
+    :raises InvalidError: with all errors.
+    """
+    kinds = {one.name: one.kind for one in parameters}
+    query = request.uri.partition(b"?")[2].decode("ascii", "replace")
+    given: dict[str, str] = {}
+    faults = []
+    for name, value in parse_qsl(query, keep_blank_values=True):
+        if name in given:
             faults.append(Fault(name, "is given twice"))
-        elif name not in known:
-            faults.append(Fault(name, "there is no such parameter", ", ".join(known)))
-        values[name] = value
-    return values
+        elif name not in kinds:
+            faults.append(Fault(name, "there is no such parameter", ", ".join(kinds)))
+        given[name] = value
+    return {one.name: one.default for one in parameters} | _parsed(given, kinds, faults)
 
 
-def flag(values: Mapping[str, str], name: str, faults: list[Fault]) -> bool:
-    """Return whether a parameter is true; report anything but true and false."""
-    text = values.get(name, "false")
-    if text not in {"true", "false"}:
-        faults.append(Fault(name, "is not right", "true, false"))
-    return text == "true"
+@dataclass(frozen=True)
+class Body:
+    """A JSON object in a request.
 
-
-def whole_number(
-    values: Mapping[str, str], name: str, default: int, most: int, faults: list[Fault]
-) -> int:
-    """Return a parameter as a number; report an invalid one, or one above ``most``."""
-    text = values.get(name, str(default))
-    number = int(text) if text.isascii() and text.isdigit() and len(text) < 10 else -1
-    if not 0 <= number <= most:
-        faults.append(Fault(name, "is not right", f"a whole number from 0 to {most}"))
-    return number
-
-
-def flag_of(request: WebRequest, query: Sequence[QueryParameter]) -> bool:
-    """Return the only parameter of a request, which is a flag.
-
-    :raises InvalidError: it is invalid, or there are others.
+    :ivar name: of its schema in the OpenAPI document.
+    :ivar missing: the error for a ``required`` key that is absent.
     """
-    faults: list[Fault] = []
-    (name,) = names_of(query)
-    wanted = flag(read_query(request, (name,), faults), name, faults)
+
+    name: str
+    keys: Mapping[str, ValueType]
+    required: tuple[str, ...] = ()
+    missing: str = "is missing"
+
+    def schema(self) -> Schema:
+        properties = {key: kind.json_schema for key, kind in self.keys.items()}
+        return object_of(properties, self.required, additionalProperties=False)
+
+    def read(self, request: WebRequest) -> dict[str, Any]:
+        return self.parse(json_body(request))
+
+    def parse(self, given: Mapping[str, Any], others: Iterable[Fault] = ()) -> dict[str, Any]:
+        """:raises InvalidError: with all errors, including the ``others`` that the caller found."""
+        absent = (key for key in self.required if key not in given)
+        faults = _unknown(given, self.keys)
+        faults += (Fault(key, self.missing, self.keys[key].allowed) for key in absent)
+        return _parsed(given, self.keys, faults, others)
+
+
+def _unknown(given: Iterable[str], known: Collection[str]) -> list[Fault]:
+    return [Fault(key, "unknown key", ", ".join(known)) for key in given if key not in known]
+
+
+def _parsed(
+    given: Mapping[str, Any],
+    kinds: Mapping[str, ValueType],
+    faults: list[Fault],
+    others: Iterable[Fault] = (),
+) -> dict[str, Any]:
+    values = {}
+    for key, kind in kinds.items():
+        try:
+            if key in given:
+                values[key] = kind.parse(given[key])
+        except ValueError as error:
+            faults.append(Fault(key, str(error), kind.allowed))
+    faults += others
     if faults:
         raise InvalidError(faults)
-    return wanted
+    return values
 
 
 def json_body(request: WebRequest) -> Mapping[str, Any]:
@@ -100,10 +159,8 @@ def json_body(request: WebRequest) -> Mapping[str, Any]:
     kind = (request.getHeader("content-type") or "").partition(";")[0].strip().lower()
     if kind != JSON_TYPE:
         raise MediaTypeError(f"the request's body is not {JSON_TYPE}", "set Content-Type to that")
-    content = request.content
-    assert content is not None, "a request has content once it is complete"
     try:
-        value = parse_json(content.read())
+        value = parse_json(request.content.read())
     except TextError as error:
         raise BadRequestError(f"the request's body isn't valid JSON: {error}") from None
     if not isinstance(value, dict):
@@ -116,34 +173,9 @@ def parse_order(body: Mapping[str, Any], kind: type[T]) -> T:
 
     :raises InvalidError: it is invalid.
     """
-    known = [field.encode_name for field in msgspec.structs.fields(kind)]
-    faults = [Fault(key, "unknown key", ", ".join(known)) for key in body if key not in known]
-    if faults:
+    if faults := _unknown(body, kind.__struct_encode_fields__):
         raise InvalidError(faults)
     try:
         return msgspec.convert(body, kind)
     except msgspec.ValidationError as error:
         raise InvalidError([Fault("body", str(error))]) from None
-
-
-def maintenance_of(body: Mapping[str, Any]) -> Maintenance | None:
-    """Return the requested maintenance; None ends it.
-
-    :raises InvalidError: with all errors.
-    """
-    faults = [
-        Fault(key, "unknown key", ", ".join(MAINTENANCE_KEYS))
-        for key in body
-        if key not in MAINTENANCE_KEYS
-    ]
-    wanted: Maintenance | None = None
-    if not isinstance(body.get("on"), bool):
-        faults.append(Fault("on", "is missing or not a boolean", "true, false"))
-    try:
-        wanted = MAINTENANCE.parse({key: body[key] for key in MAINTENANCE_KEYS[1:] if key in body})
-    except ValueError as error:
-        allowed = f"a short message; a hold of up to {HOLD_MS_MAX // 1000}s"
-        faults.append(Fault("maintenance", str(error), allowed))
-    if faults:
-        raise InvalidError(faults)
-    return wanted if body["on"] else None

@@ -1,13 +1,14 @@
 """Dispatches requests to the operations' handlers by method and path.
 
-The table in :mod:`ood.api.operations` is simple enough for a twisted.web resource; klein, which
-needs werkzeug, would cost the service 5 MB of memory.
+The routes are simple enough for a twisted.web resource; klein, which needs werkzeug, would cost
+the service 5 MB of memory.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Any, NamedTuple, TypeAlias
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -16,16 +17,16 @@ from twisted.python.failure import Failure
 from twisted.web.server import NOT_DONE_YET
 
 from ood.api.browser import check_role
-from ood.api.operations import Operation, Role
-from ood.api.problems import InternalError, MethodError, NoRouteError, WebRequest, refuse
+from ood.api.operation import Operation, Role
+from ood.api.problems import InternalError, MethodError, NoRouteError, WebRequest, answer, refuse
 from ood.common.atomic import FULL_ERRORS
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
 from ood.model.hostnames import parse_name
 
-Handler: TypeAlias = Callable[..., Awaitable[bytes | None]]
-"""Called with the request and the path's parameters; returns the body, or None if it has written
-and finished the response itself.
+Handler: TypeAlias = Callable[..., Awaitable[object]]
+"""Called with the request and the path's parameters. Returns a value to respond with as JSON, the
+body as bytes, or None if the status is 204 or it has finished the response itself.
 """
 
 _log = Logger(namespace="ood.api")
@@ -37,6 +38,7 @@ class Route(NamedTuple):
     method: str
     path: str
     role: Role = Role.ADMIN
+    status: int = 200
 
 
 class Router(LeafResource):
@@ -66,11 +68,7 @@ class Router(LeafResource):
             check_role(request, operation.role)
         except OodError as error:
             return refuse(request, error)
-        gone: list[Failure] = []
-        _ = request.notifyFinish().addErrback(gone.append)
-        answer: Deferred[Any] = Deferred.fromCoroutine(_call(handler, request, parameters))
-        _ = answer.addErrback(_failed, request).addCallback(_write, request, gone)
-        return NOT_DONE_YET
+        return respond(request, _call(handler, request, parameters, operation.status))
 
     def _find(self, request: WebRequest) -> tuple[Operation | Route, Handler, Mapping[str, str]]:
         """Return the handler for ``request``; HEAD is treated like GET.
@@ -111,12 +109,18 @@ def _matched(pattern: Sequence[str], segments: Sequence[str]) -> dict[str, str] 
 
 
 async def _call(
-    handler: Handler, request: WebRequest, parameters: Mapping[str, str]
+    handler: Handler, request: WebRequest, parameters: Mapping[str, str], status: int
 ) -> bytes | None:
     named = dict(parameters)
     with suppress(KeyError, ValueError):  # no app has an invalid name
         named["app"] = parse_name(named["app"])
-    return await handler(request, **named)
+    result = await handler(request, **named)
+    if status == HTTPStatus.NO_CONTENT:
+        request.setResponseCode(status)
+        return b""
+    if result is None or isinstance(result, bytes):
+        return result
+    return answer(request, status, result)
 
 
 def _failed(failure: Failure, request: WebRequest) -> bytes | None:
@@ -127,14 +131,29 @@ def _failed(failure: Failure, request: WebRequest) -> bytes | None:
         return refuse(request, error)
     if isinstance(error, CancelledError):
         return None
+    return report_bug(failure, request)
+
+
+def report_bug(failure: Failure, request: WebRequest) -> bytes:
     _log.failure("{path} failed", failure=failure, path=request.path)
     return refuse(request, InternalError("ood failed", "its log has the details; please report it"))
 
 
-def _write(body: bytes | None, request: WebRequest, gone: Sequence[Failure]) -> None:
-    """Send the response, unless it was sent or the client is ``gone``."""
-    if body is None or request.finished or gone:
-        return
-    if request.method != b"HEAD":
-        request.write(body)
-    request.finish()
+def respond(
+    request: WebRequest,
+    work: Coroutine[Any, Any, bytes | None],
+    failed: Callable[[Failure, WebRequest], bytes | None] = _failed,
+) -> int:
+    """Send the body that ``work`` returns, unless the response was sent or the client is gone."""
+    gone: list[Failure] = []
+    _ = request.notifyFinish().addErrback(gone.append)
+
+    def write(body: bytes | None) -> None:
+        if body is None or request.finished or gone:
+            return
+        if request.method != b"HEAD":
+            request.write(body)
+        request.finish()
+
+    _ = Deferred.fromCoroutine(work).addErrback(failed, request).addCallback(write)
+    return NOT_DONE_YET

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import (
     IAddress,
     IHandshakeListener,
@@ -188,19 +188,10 @@ class ApiService(Service):
 
     async def _stop(self) -> None:
         if self._port is not None:
-            await _as_deferred(self._port.stopListening())
+            await maybeDeferred(self._port.stopListening)
         self._site.api.stop()
         gone = self._connections.close()
         impatient = self._clock.callLater(GOODBYE_SECONDS, self._connections.abort)
         await gone
         if impatient.active():
             impatient.cancel()
-
-
-def _as_deferred(result: object) -> Deferred[object]:
-    """Return ``result``, which may be None, as a Deferred."""
-    if isinstance(result, Deferred):
-        return result
-    done: Deferred[object] = Deferred()
-    done.callback(None)
-    return done

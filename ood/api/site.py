@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
@@ -15,19 +15,23 @@ from twisted.web.resource import IResource
 from twisted.web.server import Site
 
 from ood.api.adminpage import AdminPage
-from ood.api.backups import BackupHandlers, MoveHandlers
-from ood.api.builds import BuildHandlers
-from ood.api.certificates import CertificateHandlers
-from ood.api.cluster import AddressHandlers, ClusterAccess, ClusterHandlers
-from ood.api.databases import DatabaseHandlers
 from ood.api.eventstream import EventStreams
 from ood.api.guard import Guard, Mount
 from ood.api.limits import LimitedRequest
 from ood.api.openapi import openapi_document
-from ood.api.operations import OPERATIONS, Role
-from ood.api.pagehandlers import PageHandlers, SearchLog
+from ood.api.operation import Role
+from ood.api.operations import OPERATIONS
+from ood.api.operations.apps import AppHandlers
+from ood.api.operations.backups import BackupHandlers, MoveHandlers
+from ood.api.operations.certificates import CertificateHandlers
+from ood.api.operations.cluster import AddressHandlers, ClusterAccess, ClusterHandlers
+from ood.api.operations.databases import DatabaseHandlers
+from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
+from ood.api.operations.page import PageHandlers
+from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
+from ood.api.operations.service import ServiceHandlers
 from ood.api.problems import WebRequest
-from ood.api.router import Handler, Router
+from ood.api.router import Router
 from ood.api.sessions import Sessions
 from ood.api.uploads import Uploads
 from ood.api.users import Users
@@ -66,25 +70,17 @@ NO_FILES = PageFiles()
 
 
 class Api:
-    """The API as a resource.
+    """The API as a resource; operations of parts that it isn't given respond with 503.
 
     :ivar root: the resource: guard, mounts and routes.
     :ivar sessions: the web page's sessions.
     :param token: the clients' token.
     :param mounts: additional resources at the root, by first path segment.
-    :param certificates: implements operations for certificates.
-    :param history: the apps' history.
-    :param builds: the recorded builds.
-    :param databases: the sites' databases.
-    :param search: searches the apps' logs.
-    :param backups: implements operations for backups.
-    :param moves: moves sites between machines.
-    :param page: files of the web page.
     :param events: the event bus; none by default.
     :param clock: measures intervals; stands still by default.
     :param tls_hosts: valid values of Host in requests with TLS.
     :param cluster: the machine's cluster, or a way to get into one.
-    :ivar users: the web page's users.
+    :ivar streams: the clients of the event stream.
     :ivar beside: returns additional data for the event stream.
     :ivar address_handlers: get the floating addresses in a cluster.
     :ivar cluster_handlers: get a way to query the other machines in a cluster.
@@ -110,53 +106,42 @@ class Api:
         cluster: ClusterAccess = ALONE,
     ) -> None:
         clock = clock or Clock()
-        self._builds = BuildHandlers(controller, builds)
-        self.beside = self._builds.told
-        streams = EventStreams(controller, events or EventBus(), clock, beside=self.beside)
+        build_handlers = BuildHandlers(controller, builds)
+        self.beside = build_handlers.told
+        self.streams = EventStreams(controller, events or EventBus(), clock, beside=self.beside)
         self.sessions = sessions = Sessions(clock, token)
         self.users = users = Users(page.users, clock, page.in_thread)
         self._uploads = Uploads(page.uploads, clock, page.certificates)
-        self._handlers = CertificateHandlers(
-            controller,
-            openapi_document,
-            streams,
-            sessions,
-            certificates,
-            uploads=self._uploads,
-            clock=clock,
-        )
         self.address_handlers = AddressHandlers()
         self.cluster_handlers = ClusterHandlers(cluster)
-        self._backups = BackupHandlers(backups)
-        handlers = (
-            PageHandlers(
-                controller, sessions, users, self._uploads, history=history, search=search
+        self._groups = (
+            MonitoringHandlers(
+                controller, self.streams, sessions, clock=clock, history=history, search=search
             ),
+            AppHandlers(controller),
+            ReleaseHandlers(controller),
+            build_handlers,
+            ServiceHandlers(controller, openapi_document),
+            PageHandlers(sessions, users, self._uploads),
+            CertificateHandlers(certificates, self._uploads),
+            DatabaseHandlers(controller, databases),
             self.cluster_handlers,
             self.address_handlers,
-            self._builds,
-            self._backups,
+            BackupHandlers(backups),
             MoveHandlers(moves),
-            DatabaseHandlers(controller, databases),
-            self._handlers,
         )
         public = frozenset(one.path for one in OPERATIONS if one.role == Role.ANYBODY)
         mounts = {"ui": Mount(AdminPage(sessions, users), checks_token=True), **mounts}
-        router = Router((one, _handler(handlers, one.name)) for one in OPERATIONS)
+        router = Router(
+            (one, getattr(group, one.name)) for group in self._groups for one in group.operations()
+        )
         self.root = Guard(router, token, mounts, public, sessions, tls_hosts=tls_hosts)
 
     def stop(self) -> None:
         """End every open response; remove unused uploads."""
-        self._handlers.stop()
-        self._builds.stop()
-        self._backups.stop()
+        for group in self._groups:
+            group.stop()
         self._uploads.clear()
-
-
-def _handler(handlers: Iterable[object], name: str) -> Handler:
-    """Return the method ``name``, which one of ``handlers`` has."""
-    handler: Handler = next(getattr(one, name) for one in handlers if hasattr(one, name))
-    return handler
 
 
 class ApiSite(Site):

@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 from twisted.internet.defer import Deferred, DeferredSemaphore, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 
 from ood.api.problems import TooManyError
 from ood.common.atomic import replace_file
@@ -131,9 +132,7 @@ class Users:
             and name in self._entries
         ):
             return self._user(name)
-        waited: Deferred[None] = Deferred()
-        self._clock.callLater(WRONG_SECONDS, waited.callback, None)
-        await waited
+        await deferLater(self._clock, WRONG_SECONDS)
         return None
 
 

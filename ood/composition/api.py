@@ -8,9 +8,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThread
 
 from ood.api.browser import who_asks
-from ood.api.cluster import ClusterAccess
 from ood.api.guard import Mount
 from ood.api.metrics import MetricsResource
+from ood.api.operations.cluster import ClusterAccess
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite, PageFiles
 from ood.balancer.part import BalancerPart

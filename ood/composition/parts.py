@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
-from ood.api.cluster import ClusterAccess
+from ood.api.operations.cluster import ClusterAccess
 from ood.api.site import ApiSite
 from ood.backups.moves.service import Moves
 from ood.backups.moves.side import MoveTools

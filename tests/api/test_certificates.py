@@ -47,6 +47,12 @@ class CertificateTests(ApiCase):
         refused = self.ask("POST", PATH, json=body)
         self.assertEqual((refused.status, refused.error["code"]), (400, "certificate"))
 
+    def test_empty_optional_file(self) -> None:
+        """An empty value of any type means that there is no such file."""
+        for empty in (None, "", [], {}):
+            body = {"cert": "/etc/x.example.pem", "key": "/etc/x.key", "chain": empty}
+            self.assertEqual(self.ask("POST", PATH, json=body).status, 201, empty)
+
     def test_renew(self) -> None:
         """It is valid for longer."""
         before = self.certificate_admin.put("shop.example")

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api import eventstream
 from ood.api.follow import BACKLOG_BYTES_MAX
-from ood.api.site import Api, ApiSite
+from ood.api.site import IDLE_SECONDS, Api, ApiSite
 from ood.api.snapshot import SharedState, only
 from ood.common.background import PARTS_PER_TURN
 from ood.events import EVENTS_KEPT, EventBus
@@ -77,7 +77,7 @@ class WatchCase(SynchronousTestCase):
         self.site = ApiSite(
             Api(self.controller, TOKEN, clock=self.clock, events=self.bus), self.clock
         )
-        self.streams = self.site.api._handlers._streams
+        self.streams = self.site.api.streams
 
     def _count(self) -> None:
         self.asked += 1
@@ -289,9 +289,8 @@ class StatusTests(WatchCase):
         self.site.api.stop()
         self.assertTrue(reader.transport.value().endswith(b"0\r\n\r\n"))
         self.assertIn(" 503 ", self.read().head.splitlines()[0])
-        ticks = self.streams._ticks
-        self.clock.advance(2)
-        self.assertEqual(self.streams._ticks, ticks)
+        self.clock.advance(IDLE_SECONDS)  # ends the connections' own timers
+        self.assertEqual(self.clock.getDelayedCalls(), [])
 
 
 def worker(instance: int, pid: int | None = 7, **values: Any) -> WorkerStatus:

@@ -10,7 +10,8 @@ from twisted.web.resource import Resource
 
 from ood.api.guard import Mount
 from ood.api.limits import BODY_BYTES_MAX, BODY_DISCARDED_BYTES_MAX
-from ood.api.operations import OPERATIONS, Role
+from ood.api.operation import Role
+from ood.api.operations import OPERATIONS
 from ood.api.site import Api, ApiSite
 from tests.api.support import TOKEN, ApiCase
 

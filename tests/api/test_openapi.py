@@ -9,10 +9,10 @@ from typing import Any
 from treq.testing import StubTreq
 
 from ood.api.guard import Mount
-from ood.api.layer4 import ROUTES
-from ood.api.machines import FIELDS
-from ood.api.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.openapi import openapi_document
+from ood.api.openapi.balancer import ROUTES
+from ood.api.openapi.machines import FIELDS
+from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operations import OPERATIONS
 from ood.api.site import Api
 from ood.balancer.report import DrainingServer

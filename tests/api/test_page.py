@@ -7,8 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ood.api.adminpage import FILES, POLICY
-from ood.api.assets import TYPES, Assets
+from ood.api.adminpage import FILES, POLICY, TYPES, Assets
 from tests.api.support import Answer, ApiCase
 
 SENT_BYTES_MAX = 80 * 1024

@@ -93,7 +93,6 @@ class AppTests(ApiCase):
 
     def test_spellings(self) -> None:
         """An app is found by each spelling of its name, as a host is."""
-        self.assertIn("shop.example", APP)
         for name in ("Shop.Example", "shop.example."):
             found = self.ask("GET", APP.replace("shop.example", name))
             self.assertEqual((found.status, found.value["name"]), (200, "shop.example"))
@@ -101,19 +100,16 @@ class AppTests(ApiCase):
     def test_unknown_app(self) -> None:
         """Every route of an app says that there is none of that name."""
         for operation in OPERATIONS:
-            if "{app}" not in operation.path or operation.body in {
-                "FirstOrder",
-                "MoveOrder",
-                "MoveStep",
-            }:
-                continue  # the app may be new to this machine
+            new_here = operation.name in {"init_app_from", "move_app", "continue_move"}
+            if "{app}" not in operation.path or new_here:
+                continue
             bodies = {
-                "Order": {},
-                "Rollback": {},
-                "Maintain": {"on": True},
-                "Signal": {"signal": "HUP"},
+                "deploy_app": {},
+                "rollback_app": {},
+                "maintain_app": {"on": True},
+                "signal_app": {"signal": "HUP"},
             }
-            body = {"json": bodies.get(operation.body, {"instances": 1})} if operation.body else {}
+            body = {"json": bodies.get(operation.name, {"instances": 1})} if operation.body else {}
             path = operation.path.replace("{app}", "nobody")
             answer = self.ask(operation.method, path, **body)
             self.assertEqual((answer.status, answer.error["code"]), (404, "not_found"), path)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+from typing import Any
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
@@ -15,8 +16,9 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from ood.api import service
-from ood.api.follow import BACKLOG_BYTES_MAX
-from ood.api.handlers import FOLLOWERS_MAX
+from ood.api.follow import BACKLOG_BYTES_MAX, Follower
+from ood.api.operations import monitoring
+from ood.api.operations.monitoring import FOLLOWERS_MAX
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.testing.controller import MemoryController
@@ -54,6 +56,20 @@ class Client(Protocol):
         head = f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n"
         head += f"Authorization: Bearer {TOKEN}\r\nContent-Length: 0\r\n\r\n"
         self.transport.write(head.encode())
+
+
+class WatchedFollower(Follower):
+    """Tells whether its connection has asked it to pause."""
+
+    stuck = False
+
+    def pauseProducing(self) -> None:
+        self.stuck = True
+        super().pauseProducing()
+
+    def resumeProducing(self) -> None:
+        self.stuck = False
+        super().resumeProducing()
 
 
 class ServiceTests(TestCase):
@@ -212,7 +228,7 @@ class ServiceTests(TestCase):
     async def test_slow_reader_gets_the_end(self) -> None:
         """What an answer ends with, as how a deployment went, reaches even a slow reader."""
         client = await self._stuck()
-        [follower] = self.service._site.api._handlers._followers
+        follower = self.follower
         for _ in range(BACKLOG_BYTES_MAX // 65536 + 5):
             follower.send("x" * 65536)
         follower.end({"app": "runs"})
@@ -261,12 +277,16 @@ class ServiceTests(TestCase):
 
     async def _stuck(self) -> Client:
         """Return a follower that reads nothing, with the kernel's buffers full."""
+
+        def watched(*given: Any, **named: Any) -> Follower:
+            self.follower = WatchedFollower(*given, **named)
+            return self.follower
+
+        self.patch(monitoring, "Follower", watched)
         client = await self.follow()
         client.transport.pauseProducing()
-        handlers = self.service._site.api._handlers
-        [follower] = handlers._followers
         line = "y" * 65536
-        while not follower._paused:
+        while not self.follower.stuck:
             self.controller.log("shop.example", line)
             # What the kernel still takes lets the follower go on within these.
             await self._turns(5)

@@ -11,7 +11,8 @@ from treq.testing import StubTreq
 from twisted.internet.defer import execute
 from twisted.internet.task import Clock
 
-from ood.api.operations import OPERATIONS, Role
+from ood.api.operation import Role
+from ood.api.operations import OPERATIONS
 from ood.api.site import Api, PageFiles
 from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError

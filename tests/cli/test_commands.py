@@ -565,7 +565,7 @@ class RestartTests(WaitingCase):
             self.assertNotIn("nothing", result.err)
             self.assertTrue(result.err.endswith("\r\x1b[K"))
             self.assertEqual(self.clock.getDelayedCalls(), [])
-            self.assertEqual(len(self.api._handlers._streams), 0)
+            self.assertEqual(len(self.api.streams), 0)
 
     def test_no_events(self) -> None:
         """A service that tells nothing restarts all the same."""

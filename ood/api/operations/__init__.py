@@ -1,38 +1,30 @@
-"""The API's operations as data, for routes and the OpenAPI document."""
+"""All operations of the API, each declared at its handler."""
 
 from __future__ import annotations
 
-from ood.api.operations.apps import (
-    APPS,
-    DETACHED_QUERY,
-    HISTORY_QUERY,
-    LOG_QUERY,
-    PATH_QUERY,
-    PURGE_QUERY,
-)
-from ood.api.operations.backups import BACKUPS, MOVES
-from ood.api.operations.certificates import CERTIFICATES
-from ood.api.operations.cluster import CLUSTER, FORCE_QUERY
-from ood.api.operations.databases import DATABASES
-from ood.api.operations.operation import YES_OR_NO, Operation, QueryParameter, Role, names_of
-from ood.api.operations.page import PAGE, UPLOAD_QUERY
-from ood.api.operations.service import EVENTS_QUERY, SERVICE
+from ood.api.operations.apps import AppHandlers
+from ood.api.operations.backups import BackupHandlers, MoveHandlers
+from ood.api.operations.certificates import CertificateHandlers
+from ood.api.operations.cluster import AddressHandlers, ClusterHandlers
+from ood.api.operations.databases import DatabaseHandlers
+from ood.api.operations.monitoring import MonitoringHandlers
+from ood.api.operations.page import PageHandlers
+from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
+from ood.api.operations.service import ServiceHandlers
 
-__all__ = (
-    "DETACHED_QUERY",
-    "EVENTS_QUERY",
-    "FORCE_QUERY",
-    "HISTORY_QUERY",
-    "LOG_QUERY",
-    "OPERATIONS",
-    "PATH_QUERY",
-    "PURGE_QUERY",
-    "UPLOAD_QUERY",
-    "YES_OR_NO",
-    "Operation",
-    "QueryParameter",
-    "Role",
-    "names_of",
+GROUPS = (
+    MonitoringHandlers,
+    AppHandlers,
+    ReleaseHandlers,
+    BuildHandlers,
+    ServiceHandlers,
+    PageHandlers,
+    CertificateHandlers,
+    DatabaseHandlers,
+    ClusterHandlers,
+    AddressHandlers,
+    BackupHandlers,
+    MoveHandlers,
 )
 
-OPERATIONS = (*APPS, *SERVICE, *PAGE, *CERTIFICATES, *DATABASES, *CLUSTER, *BACKUPS, *MOVES)
+OPERATIONS = tuple(one for group in GROUPS for one in group.operations())

@@ -1,266 +1,185 @@
-"""Operations for apps."""
+"""Operations that add, change, start and stop apps."""
 
 from __future__ import annotations
 
-from ood.api.operations.operation import YES_OR_NO, Operation, QueryParameter, Role
-from ood.api.types import LOG_LINES_DEFAULT, LOG_LINES_MAX, LOG_STREAMS, SEARCH_SECONDS_MAX
-from ood.model.status import HOURS_MAX as HISTORY_HOURS_MAX
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+from urllib.parse import quote
 
-LOG_QUERY = (
-    QueryParameter(
-        "lines",
-        f"How many of the last lines; {LOG_LINES_DEFAULT} if absent.",
-        {"type": "integer", "minimum": 0, "maximum": LOG_LINES_MAX},
-    ),
-    QueryParameter(
-        "stream", "Only lines of this stream.", {"type": "string", "enum": list(LOG_STREAMS)}
-    ),
-    QueryParameter(
-        "follow",
-        "Keep the response open and send new lines, one JSON object a line.",
-        YES_OR_NO,
-    ),
-)
+import msgspec
+from twisted.internet.defer import Deferred
 
-_TEXT = {"type": "string"}
-SEARCH_QUERY = (
-    *(query for query in LOG_QUERY if query.name != "follow"),
-    QueryParameter("since", "Only lines since this time, RFC 3339 in UTC.", _TEXT),
-    QueryParameter("until", "Only lines before this time.", _TEXT),
-    QueryParameter("worker", "Only lines of the workers with this number.", {"type": "integer"}),
-    QueryParameter("grep", "Only lines that match this regular expression, as in Python.", _TEXT),
-    QueryParameter("ignoreCase", "Whether the expression ignores case.", YES_OR_NO),
-    QueryParameter("invert", "Only lines that don't match it.", YES_OR_NO),
-    QueryParameter(
-        "seconds",
-        f"How long the search may take; {SEARCH_SECONDS_MAX} if absent.",
-        {"type": "integer", "minimum": 1, "maximum": SEARCH_SECONDS_MAX},
-    ),
-)
-
-HISTORY_QUERY = (
-    QueryParameter(
-        "hours",
-        "Number of past hours; 24 by default.",
-        {"type": "integer", "minimum": 1, "maximum": HISTORY_HOURS_MAX},
-    ),
-)
-
-DETACHED_QUERY = (
-    QueryParameter(
-        "detached",
-        "Continue if the connection is closed, which cancels the operation by default.",
-        YES_OR_NO,
-    ),
-)
+from ood.api.jsonschema import TEXT, described, text
+from ood.api.operation import Handlers, operation
+from ood.api.problems import WebRequest
+from ood.api.requests import FLAG, Body, Parameter, json_body, read_query, typed
+from ood.api.types import PREFIX
+from ood.errors import Fault, InvalidError, NotFoundError
+from ood.interfaces import IController
+from ood.model.appvalues import INSTANCES_MAX
+from ood.model.names import parse_app_name
+from ood.model.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
+from ood.model.rulevalues import MAINTENANCE
+from ood.model.schema import NOTICE
+from ood.model.status import AppStatus
+from ood.model.valuetypes import ValueType
 
 PURGE_QUERY = (
-    QueryParameter(
+    Parameter(
         "purge",
+        FLAG,
         "Also delete the app's releases, its data and the user that was created for it.",
-        YES_OR_NO,
+        False,
     ),
 )
 
-PATH_QUERY = (QueryParameter("path", "Only responses to this path, and to all below it.", _TEXT),)
+_PATH = typed(TEXT, "a path such as /news", "does not begin with /", lambda path: path[:1] in "/")
+PATH_QUERY = (Parameter("path", _PATH, "Only responses to this path, and to all below it.", ""),)
 
-
-APPS = (
-    Operation("list_apps", "GET /apps", "State of all apps.", "AppList", role=Role.VIEWER),
-    Operation(
-        "init_app",
-        "POST /apps",
-        "Add an app; a port is assigned by default.",
-        "App",
-        status=201,
-        body="NewApp",
-        errors=(409,),
-    ),
-    Operation("get_app", "GET /apps/{app}", "Live state of an app.", "AppStatus", role=Role.VIEWER),
-    Operation(
-        "change_app",
-        "PATCH /apps/{app}",
-        "Change keys of an app's configuration, all or none of them; null restores a default.",
-        "App",
-        body="AppChanges",
-        errors=(409,),
-    ),
-    Operation(
-        "delete_app",
-        "DELETE /apps/{app}",
-        "Stop and delete an app; its own directory is kept, and its releases and data unless "
-        "they are purged.",
-        status=204,
-        query=PURGE_QUERY,
-        errors=(409, 502),
-    ),
-    Operation(
-        "get_app_config",
-        "GET /apps/{app}/config",
-        "An app's configuration, including defaults.",
-        "App",
-    ),
-    Operation(
-        "get_push_hook",
-        "GET /apps/{app}/push-hook",
-        "Configuration for the push webhook of GitHub, GitLab or Gitea, which deploys the app if "
-        "its key onPush is true.",
-        "PushHook",
-        errors=(409,),
-    ),
-    Operation(
-        "start_app",
-        "POST /apps/{app}/start",
-        "Start an app; responds when all its workers are online.",
-        "ChangedStatus",
-        errors=(409, 502),
-    ),
-    Operation(
-        "stop_app",
-        "POST /apps/{app}/stop",
-        "Stop an app; responds when its processes have exited.",
-        "ChangedStatus",
-        errors=(409, 502),
-    ),
-    Operation(
-        "restart_app",
-        "POST /apps/{app}/restart",
-        "Replace an app's workers without interruption.",
-        "ChangedStatus",
-        errors=(409, 502),
-    ),
-    Operation(
-        "signal_app",
-        "POST /apps/{app}/signal",
-        "Send a signal to the program of each worker, not to npm or shells above it.",
-        "ChangedStatus",
-        body="Signal",
-        errors=(409, 502),
-    ),
-    Operation(
-        "scale_app",
-        "POST /apps/{app}/scale",
-        "Set the number of an app's workers.",
-        "ChangedStatus",
-        body="Scale",
-        errors=(409, 502),
-    ),
-    Operation(
-        "maintain_app",
-        "POST /apps/{app}/maintenance",
-        "Start or end an app's maintenance, during which ood responds with 503.",
-        "ChangedStatus",
-        body="Maintain",
-        errors=(409,),
-    ),
-    Operation(
-        "clear_cache",
-        "DELETE /apps/{app}/cache",
-        "Clear an app's stored responses.",
-        "AppStatus",
-        query=PATH_QUERY,
-        errors=(409, 502),
-    ),
-    Operation(
-        "list_releases",
-        "GET /apps/{app}/releases",
-        "An app's releases, newest first.",
-        "ReleaseList",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "init_app_from",
-        "POST /apps/{app}/init",
-        "Create an app from a source, which is fetched, installed and built as the app's user; "
-        "the start command is detected. One JSON object a line, as for a deployment. An existing "
-        "app is left unchanged.",
-        "DeployEvent",
-        body="FirstOrder",
-        lines=True,
-        query=DETACHED_QUERY,
-        errors=(409, 502),
-    ),
-    Operation(
-        "deploy_app",
-        "POST /apps/{app}/deploy",
-        "Create a release and switch to it without interruption; one JSON object a line, the "
-        "last one with the result.",
-        "DeployEvent",
-        body="Order",
-        lines=True,
-        query=DETACHED_QUERY,
-        errors=(409, 502),
-    ),
-    Operation(
-        "list_builds",
-        "GET /apps/{app}/builds",
-        "An app's builds, including failed ones, newest first; also of an app that is still "
-        "being created.",
-        "BuildList",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "follow_build",
-        "GET /apps/{app}/builds/{build}",
-        "The steps and output of a build, one JSON object a line; the last one is the build.",
-        "BuildEvent",
-        lines=True,
-        errors=(503,),
-    ),
-    Operation(
-        "dismiss_build",
-        "DELETE /apps/{app}/builds/{build}",
-        "Cancel a build, or delete the record of one that has ended; its release is kept.",
-        status=204,
-    ),
-    Operation(
-        "list_copies",
-        "GET /apps/{app}/copies",
-        "Copies of an app and its data from before updates and rollbacks, newest first.",
-        "KeptCopyList",
-        role=Role.VIEWER,
-        errors=(503,),
-    ),
-    Operation(
-        "rollback_app",
-        "POST /apps/{app}/rollback",
-        "Return to an earlier release without interruption.",
-        "ChangedStatus",
-        body="Rollback",
-        errors=(409, 502),
-    ),
-    Operation(
-        "list_deaths",
-        "GET /apps/{app}/deaths",
-        "The last deaths of an app's workers, newest first, with their causes.",
-        "DeathList",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "get_history",
-        "GET /apps/{app}/history",
-        "Statistics of an app over hours and days: requests, errors, latency, memory.",
-        "History",
-        role=Role.VIEWER,
-        query=HISTORY_QUERY,
-        errors=(503,),
-    ),
-    Operation(
-        "read_log",
-        "GET /apps/{app}/log",
-        "An app's last log lines; with follow, also new ones.",
-        "Log",
-        role=Role.VIEWER,
-        query=LOG_QUERY,
-        errors=(503,),
-    ),
-    Operation(
-        "search_log",
-        "GET /apps/{app}/log/search",
-        "The last matching lines of an app's log files, in a cluster on all machines.",
-        "Log",
-        role=Role.VIEWER,
-        query=SEARCH_QUERY,
-        errors=(503,),
-    ),
+_NO_NUMBER = "is missing or not a number"
+_INSTANCES = {
+    "type": ["string", "integer"],
+    "pattern": r"^([+-]?[0-9]{1,3}|max|[0-9]{1,3}-([0-9]{1,3}|max))$",
+    "minimum": 1,
+    "maximum": INSTANCES_MAX,
+    "description": "N, +N, -N, max or a range such as 0-4.",
+}
+SCALE = Body(
+    "Scale",
+    {"instances": typed(_INSTANCES, "N, +N, -N, max or a range such as 0-4", _NO_NUMBER)},
+    ("instances",),
+    _NO_NUMBER,
 )
+
+SIGNAL = Body("Signal", {"signal": NOTICE}, ("signal",))
+
+_NO_BOOLEAN = "is missing or not a boolean"
+_ON = described("boolean", "Whether to start or end maintenance.")
+_MESSAGE = text("Message for visitors; a default if empty or absent.", maxLength=MESSAGE_LENGTH_MAX)
+_HOLD = {
+    "type": ["integer", "string"],
+    "minimum": 0,
+    "maximum": HOLD_MS_MAX,
+    "description": "How long a request waits for the end of maintenance: milliseconds, "
+    "or a string such as 30s.",
+}
+MAINTAIN = Body(
+    "Maintain",
+    {
+        "on": typed(_ON, "true, false", _NO_BOOLEAN),
+        # The type of the setting checks these two together.
+        "message": ValueType(lambda value: value, "", _MESSAGE),
+        "hold": ValueType(lambda value: value, "", _HOLD),
+    },
+    ("on",),
+    _NO_BOOLEAN,
+)
+
+
+class AppCommands(Handlers):
+    """Base of operations that report whether they have changed an app."""
+
+    def __init__(self, controller: IController) -> None:
+        super().__init__()
+        self._controller = controller
+
+    def _comparison(self, app: str) -> Callable[[], bool]:
+        """Return a predicate for a change of the app's configuration."""
+
+        def configuration() -> Mapping[str, Any] | None:
+            try:
+                return self._controller.configuration(app)
+            except NotFoundError:
+                return None
+
+        before = configuration()
+        return lambda: configuration() != before
+
+    async def _change(self, app: str, begin: Callable[[], Deferred[AppStatus]]) -> object:
+        changed = self._comparison(app)
+        return {**msgspec.to_builtins(await self._run(begin)), "changed": changed()}
+
+
+class AppHandlers(AppCommands):
+    @operation("POST /apps", "App", status=201, body="NewApp", errors=(409,))
+    async def init_app(self, request: WebRequest) -> object:
+        """Add an app; a port is assigned by default."""
+        values = dict(json_body(request))
+        name = values.pop("name", None)
+        if not isinstance(name, str):
+            raise InvalidError([Fault("name", "is missing or not a string", "the new app's name")])
+        with suppress(ValueError):  # the controller names every fault at once
+            name = parse_app_name(name)
+        configuration = await self._run(lambda: self._controller.init(name, values))
+        request.setHeader("Location", f"{PREFIX}/apps/{quote(name, safe='')}")
+        return configuration
+
+    @operation("PATCH /apps/{app}", "App", body="AppChanges", errors=(409,))
+    async def change_app(self, request: WebRequest, app: str) -> object:
+        """Change keys of an app's configuration, all or none of them; null restores a default."""
+        changes = json_body(request)
+        return await self._run(lambda: self._controller.configure(app, changes))
+
+    @operation("DELETE /apps/{app}", status=204, query=PURGE_QUERY, errors=(409, 502))
+    async def delete_app(self, request: WebRequest, app: str) -> None:
+        """Stop and delete an app; its own directory is kept, and its releases and data unless they
+        are purged.
+        """
+        purge = read_query(request, PURGE_QUERY)["purge"]
+        await self._run(lambda: self._controller.delete(app, purge=purge))
+
+    @operation("GET /apps/{app}/config", "App")
+    async def get_app_config(self, _request: WebRequest, app: str) -> object:
+        """An app's configuration, including defaults."""
+        return self._controller.configuration(app)
+
+    @operation("POST /apps/{app}/start", "ChangedStatus", errors=(409, 502))
+    async def start_app(self, _request: WebRequest, app: str) -> object:
+        """Start an app; responds when all its workers are online."""
+        return await self._change(app, lambda: self._controller.start(app))
+
+    @operation("POST /apps/{app}/stop", "ChangedStatus", errors=(409, 502))
+    async def stop_app(self, _request: WebRequest, app: str) -> object:
+        """Stop an app; responds when its processes have exited."""
+        return await self._change(app, lambda: self._controller.stop(app))
+
+    @operation("POST /apps/{app}/restart", "ChangedStatus", errors=(409, 502))
+    async def restart_app(self, _request: WebRequest, app: str) -> object:
+        """Replace an app's workers without interruption."""
+        status = await self._run(lambda: self._controller.restart(app))
+        return {**msgspec.to_builtins(status), "changed": True}
+
+    @operation("POST /apps/{app}/signal", "ChangedStatus", body=SIGNAL, errors=(409, 502))
+    async def signal_app(self, request: WebRequest, app: str) -> object:
+        """Send a signal to the program of each worker, not to npm or shells above it."""
+        signal = SIGNAL.read(request)["signal"]
+        status = await self._run(lambda: self._controller.notify(app, signal))
+        return {**msgspec.to_builtins(status), "changed": False}
+
+    @operation("POST /apps/{app}/scale", "ChangedStatus", body=SCALE, errors=(409, 502))
+    async def scale_app(self, request: WebRequest, app: str) -> object:
+        """Set the number of an app's workers."""
+        instances = str(SCALE.read(request)["instances"])
+        return await self._change(app, lambda: self._controller.scale(app, instances))
+
+    @operation("POST /apps/{app}/maintenance", "ChangedStatus", body=MAINTAIN, errors=(409,))
+    async def maintain_app(self, request: WebRequest, app: str) -> object:
+        """Start or end an app's maintenance, during which ood responds with 503."""
+        body, wanted, faults = json_body(request), None, []
+        try:
+            wanted = MAINTENANCE.parse(
+                {key: body[key] for key in body.keys() & {"message", "hold"}}
+            )
+        except ValueError as error:
+            allowed = f"a short message; a hold of up to {HOLD_MS_MAX // 1000}s"
+            faults.append(Fault("maintenance", str(error), allowed))
+        if not MAINTAIN.parse(body, faults)["on"]:
+            wanted = None
+        return await self._change(app, lambda: self._controller.maintenance(app, wanted))
+
+    @operation("DELETE /apps/{app}/cache", "AppStatus", query=PATH_QUERY, errors=(409, 502))
+    async def clear_cache(self, request: WebRequest, app: str) -> object:
+        """Clear an app's stored responses."""
+        path = read_query(request, PATH_QUERY)["path"]
+        return await self._run(lambda: self._controller.clear_cache(app, path))

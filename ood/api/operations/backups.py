@@ -2,83 +2,132 @@
 
 from __future__ import annotations
 
-from ood.api.operations.operation import Operation, Role
+from collections.abc import Callable
+from typing import TypeVar
 
-BACKUPS = (
-    Operation(
-        "get_backups",
-        "GET /backups",
-        "State of the backups, and time of the next one.",
-        "BackupStatus",
-        role=Role.VIEWER,
-        errors=(503,),
-    ),
-    Operation(
-        "make_backup",
-        "POST /backups",
-        "Create a backup of everything now; continues if the client disconnects.",
-        "BackupEvent",
-        lines=True,
-        errors=(404, 409, 415, 507),
-    ),
-    Operation(
-        "check_backup",
-        "POST /backups/check",
-        "Restore the newest backup into a temporary directory, and test it.",
-        "BackupEvent",
-        lines=True,
-        errors=(404, 409, 415, 507),
-    ),
-    Operation(
-        "set_backup_place",
-        "PUT /backups/place",
-        "Change the place of backups, which is initialized if necessary.",
-        "BackupStatus",
-        body="BackupPlace",
-        errors=(404, 409, 507),
-    ),
-    Operation(
-        "list_backups",
-        "GET /backups/saved",
-        "This machine's backups, newest first.",
-        "BackupList",
-        role=Role.VIEWER,
-        errors=(404, 409, 503),
-    ),
-    Operation(
-        "find_backups",
-        "POST /backups/saved",
-        "The backups at another place.",
-        "BackupList",
-        body="BackupPlace",
-        errors=(404, 409, 507),
-    ),
-    Operation(
-        "restore_backup",
+import msgspec
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.python.failure import Failure
+
+from ood.api.follow import ProgressStream
+from ood.api.operation import Handlers, Role, available, operation, stopping
+from ood.api.problems import WebRequest
+from ood.api.requests import json_body, parse_order
+from ood.errors import Fault, InvalidError
+from ood.interfaces.backups import IBackups, IMoves, Told
+from ood.model.backups import PLACE, BackupPlace, RestoreOrder
+from ood.model.moves import MoveOrder, MoveState, MoveStep
+
+T = TypeVar("T")
+
+
+class BackupHandlers(Handlers):
+    def __init__(self, backups: IBackups | None) -> None:
+        super().__init__()
+        self._known = backups
+
+    @property
+    def _backups(self) -> IBackups:
+        return available(self._known, "makes no backups")
+
+    @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,))
+    async def get_backups(self, _request: WebRequest) -> object:
+        """State of the backups, and time of the next one."""
+        return self._backups.status()
+
+    @operation("POST /backups", "BackupEvent", lines=True, errors=(404, 409, 415, 507))
+    async def make_backup(self, request: WebRequest) -> object:
+        """Create a backup of everything now; continues if the client disconnects."""
+        return await self._follow(request, self._backups.make)
+
+    @operation("POST /backups/check", "BackupEvent", lines=True, errors=(404, 409, 415, 507))
+    async def check_backup(self, request: WebRequest) -> object:
+        """Restore the newest backup into a temporary directory, and test it."""
+        return await self._follow(request, self._backups.check)
+
+    @operation("PUT /backups/place", "BackupStatus", body="BackupPlace", errors=(404, 409, 507))
+    async def set_backup_place(self, request: WebRequest) -> object:
+        """Change the place of backups, which is initialized if necessary."""
+        order = _place_of(request)
+        return await self._backups.use(order.place, order.key)
+
+    @operation("GET /backups/saved", "BackupList", role=Role.VIEWER, errors=(404, 409, 503))
+    async def list_backups(self, _request: WebRequest) -> object:
+        """This machine's backups, newest first."""
+        return {"backups": await self._backups.saved("", "")}
+
+    @operation("POST /backups/saved", "BackupList", body="BackupPlace", errors=(404, 409, 507))
+    async def find_backups(self, request: WebRequest) -> object:
+        """The backups at another place."""
+        order = _place_of(request)
+        return {"backups": await self._backups.saved(order.place, order.key)}
+
+    @operation(
         "POST /backups/restore",
-        "Restore sites, after copying their present data; continues if the client disconnects.",
         "BackupEvent",
         body="RestoreOrder",
         lines=True,
         errors=(404, 409, 507),
-    ),
-)
-MOVES = (
-    Operation(
-        "move_app",
-        "POST /apps/{app}/move",
-        "Start moving an app from or to this machine; undone if the client disconnects.",
-        "MoveEvent",
-        body="MoveOrder",
-        lines=True,
-        errors=(409,),
-    ),
-    Operation(
-        "continue_move",
-        "POST /apps/{app}/move/step",
-        "Execute the next step of an app's move, while the response to the first request is open.",
-        "MoveState",
-        body="MoveStep",
-        errors=(409, 502, 507),
-    ),
-)
+    )
+    async def restore_backup(self, request: WebRequest) -> object:
+        """Restore sites, after copying their present data; continues if the client disconnects."""
+        order = parse_order(json_body(request), RestoreOrder)
+        order = msgspec.structs.replace(order, place=_checked(order.place))
+        return await self._follow(request, lambda told: self._backups.restore(order, told))
+
+    async def _follow(self, request: WebRequest, begin: Callable[[Told], Deferred[T]]) -> bytes:
+        stream: ProgressStream[T] = ProgressStream(request, detached=True)
+        with self._open(stream.follower):
+            await stream.carry_out(
+                lambda told: begin(told).addErrback(tell_end), lambda result: {"result": result}
+            )
+        return b""
+
+
+def tell_end(failure: Failure) -> Failure:
+    """Add the reason to an error of cancelled work: only the end of the service cancels it."""
+    if isinstance(failure.value, CancelledError):
+        raise stopping()
+    return failure
+
+
+def _place_of(request: WebRequest) -> BackupPlace:
+    order = parse_order(json_body(request), BackupPlace)
+    return msgspec.structs.replace(order, place=_checked(order.place))
+
+
+def _checked(place: str) -> str:
+    """:raises InvalidError: the place is invalid; an empty one means the current place."""
+    try:
+        return str(PLACE.parse(place)) if place else ""
+    except ValueError as error:
+        raise InvalidError([Fault("place", str(error), PLACE.allowed)]) from None
+
+
+class MoveHandlers(Handlers):
+    def __init__(self, moves: IMoves | None) -> None:
+        super().__init__()
+        self._known = moves
+
+    @property
+    def _moves(self) -> IMoves:
+        return available(self._known, "moves no sites")
+
+    @operation("POST /apps/{app}/move", "MoveEvent", body="MoveOrder", lines=True, errors=(409,))
+    async def move_app(self, request: WebRequest, app: str) -> bytes:
+        """Start moving an app from or to this machine; undone if the client disconnects."""
+        moves, order = self._moves, parse_order(json_body(request), MoveOrder)
+        stream: ProgressStream[MoveState] = ProgressStream(request)
+        await stream.carry_out(
+            lambda told: moves.begin(app, order, told).addErrback(tell_end),
+            lambda state: {"result": state},
+        )
+        return b""
+
+    @operation("POST /apps/{app}/move/step", "MoveState", body="MoveStep", errors=(409, 502, 507))
+    async def continue_move(self, request: WebRequest, app: str) -> object:
+        """Execute the next step of an app's move, while the response to the first request is
+        open.
+        """
+        step = parse_order(json_body(request), MoveStep)
+        return await self._moves.take(app, step)

@@ -2,58 +2,115 @@
 
 from __future__ import annotations
 
-from ood.api.operations.operation import Operation, Role
+from collections.abc import Iterable
+from typing import Any
+from urllib.parse import quote
 
-CERTIFICATES = (
-    Operation(
-        "list_certificates",
-        "GET /certificates",
-        "All certificates, and missing ones; never a key.",
-        "CertificateList",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "add_certificate",
-        "POST /certificates",
-        "Use a certificate from files on this machine, which are read again when they change.",
-        "CertificateStatus",
-        status=201,
-        body="NewCertificate",
-        errors=(409,),
-    ),
-    Operation(
-        "get_certificate",
-        "GET /certificates/{certificate}",
-        "A certificate by its name, or by a host name for which it is valid.",
-        "CertificateStatus",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "renew_certificate",
-        "POST /certificates/{certificate}/renew",
-        "Renew a certificate; responds when the new one is in use.",
-        "CertificateStatus",
-        errors=(409, 502),
-    ),
-    Operation(
-        "revoke_certificate",
-        "POST /certificates/{certificate}/revoke",
-        "Get a certificate with a new key, then have the CA revoke the old one.",
-        "CertificateStatus",
-        errors=(409, 502),
-    ),
-    Operation(
-        "remove_certificate",
-        "DELETE /certificates/{certificate}",
-        "Remove a certificate; files that a user has provided are kept.",
-        status=204,
-        errors=(409,),
-    ),
-    Operation(
-        "get_terms",
-        "GET /terms",
-        "URL of the CA's terms that acmeAgreeTos accepts.",
-        "Terms",
-        role=Role.VIEWER,
-    ),
+from ood.api.jsonschema import text
+from ood.api.operation import Handlers, Role, available, operation
+from ood.api.problems import WebRequest
+from ood.api.requests import Body
+from ood.api.types import PREFIX
+from ood.api.uploads import Uploads
+from ood.errors import OodError
+from ood.interfaces import ICertificateAdmin
+from ood.model.valuetypes import ValueType
+
+
+def _file(description: str, *, required: bool = False) -> ValueType:
+    def parse(value: Any) -> str:
+        if not value and required:
+            raise ValueError("is missing")
+        if value and not isinstance(value, str):
+            raise ValueError("is no text")
+        if value and not value.startswith("/"):
+            raise ValueError(f"{value} is not an absolute path")
+        return value or ""
+
+    return ValueType(parse, "an absolute path", text(description, pattern="^/"))
+
+
+NEW_CERTIFICATE = Body(
+    "NewCertificate",
+    {
+        "cert": _file(
+            "The certificate (PEM, DER, PKCS#7 or PKCS#12), and those between it and a root.",
+            required=True,
+        ),
+        "key": _file("Its private key; it may be in the same file.", required=True),
+        "chain": _file("Those between it and a root, if they are in a file of their own."),
+        "passwordFile": _file("Its first line opens the others, if they have a password."),
+    },
+    ("cert", "key"),
 )
+
+
+class CertificateHandlers(Handlers):
+    def __init__(self, certificates: ICertificateAdmin | None, uploads: Uploads) -> None:
+        super().__init__()
+        self._certificates = certificates
+        self._uploads = uploads
+
+    @property
+    def _admin(self) -> ICertificateAdmin:
+        return available(self._certificates, "keeps no certificates")
+
+    @operation("GET /certificates", "CertificateList", role=Role.VIEWER)
+    async def list_certificates(self, _request: WebRequest) -> object:
+        """All certificates, and missing ones; never a key."""
+        return {"certificates": self._admin.certificates()}
+
+    @operation("GET /certificates/{certificate}", "CertificateStatus", role=Role.VIEWER)
+    async def get_certificate(self, _request: WebRequest, certificate: str) -> object:
+        """A certificate by its name, or by a host name for which it is valid."""
+        return self._admin.certificate(certificate)
+
+    @operation(
+        "POST /certificates", "CertificateStatus", status=201, body=NEW_CERTIFICATE, errors=(409,)
+    )
+    async def add_certificate(self, request: WebRequest) -> object:
+        """Use a certificate from files on this machine, which are read again when they change."""
+        body = NEW_CERTIFICATE.read(request)
+        given = [body.get(key, "") for key in NEW_CERTIFICATE.keys]
+        admin = self._admin
+        places = {path: self._uploads.keep(path) for path in set(given)}
+        values = tuple(places[path] for path in given)
+        before = {one.name: one.files for one in admin.certificates()}
+        try:
+            added = await self._run(lambda: admin.add_certificate(*values))
+        except OodError:
+            self._discard_unused(values)
+            raise
+        self._discard_unused(before.get(added.name, ()))
+        request.setHeader("Location", f"{PREFIX}/certificates/{quote(added.name, safe='')}")
+        return added
+
+    @operation("POST /certificates/{certificate}/renew", "CertificateStatus", errors=(409, 502))
+    async def renew_certificate(self, _request: WebRequest, certificate: str) -> object:
+        """Renew a certificate; responds when the new one is in use."""
+        admin = self._admin
+        return await self._run(lambda: admin.renew_certificate(certificate))
+
+    @operation("POST /certificates/{certificate}/revoke", "CertificateStatus", errors=(409, 502))
+    async def revoke_certificate(self, _request: WebRequest, certificate: str) -> object:
+        """Get a certificate with a new key, then have the CA revoke the old one."""
+        admin = self._admin
+        return await self._run(lambda: admin.revoke_certificate(certificate))
+
+    @operation("DELETE /certificates/{certificate}", status=204, errors=(409,))
+    async def remove_certificate(self, _request: WebRequest, certificate: str) -> None:
+        """Remove a certificate; files that a user has provided are kept."""
+        admin = self._admin
+        files = admin.certificate(certificate).files
+        await self._run(lambda: admin.remove_certificate(certificate))
+        self._discard_unused(files)
+
+    def _discard_unused(self, files: Iterable[str]) -> None:
+        """Remove uploaded files, except those of present certificates."""
+        used = {path for one in self._admin.certificates() for path in one.files}
+        self._uploads.discard(set(files) - used)
+
+    @operation("GET /terms", "Terms", role=Role.VIEWER)
+    async def get_terms(self, _request: WebRequest) -> object:
+        """URL of the CA's terms that acmeAgreeTos accepts."""
+        return {"url": await self._admin.terms()}

@@ -1,103 +1,172 @@
-"""Operations for clusters."""
+"""Operations for clusters and their floating addresses."""
 
 from __future__ import annotations
 
-from ood.api.operations.operation import YES_OR_NO, Operation, QueryParameter, Role
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from twisted.internet.defer import Deferred
+
+from ood.api.operation import Handlers, Role, operation
+from ood.api.problems import WebRequest
+from ood.api.requests import FLAG, Parameter, json_body, parse_order, read_query
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, UnavailableError
+from ood.interfaces import IClusterAdmin, IClusterFounder, IFloatingAddresses
+from ood.model.cluster import Backup, ClusterStatus, NewCluster, Newcomer, NewMember
 
 FORCE_QUERY = (
-    QueryParameter(
+    Parameter(
         "force",
+        FLAG,
         "Leave without a majority of the machines, which then still count this machine.",
-        YES_OR_NO,
+        False,
     ),
 )
 
-CLUSTER = (
-    Operation(
-        "get_cluster",
-        "GET /cluster",
-        "The machines of this machine's cluster.",
-        "ClusterStatus",
-        role=Role.VIEWER,
-        errors=(404,),
-    ),
-    Operation(
-        "create_cluster",
-        "POST /cluster",
-        "Create a cluster of this machine, which others can join.",
-        "MembershipChange",
-        status=201,
-        body="NewCluster",
-        errors=(409, 502),
-    ),
-    Operation(
-        "join_cluster",
-        "POST /cluster/join",
-        "Join a cluster with an invitation.",
-        "MembershipChange",
-        body="NewMember",
-        errors=(409, 502),
-    ),
-    Operation(
-        "restore_cluster",
+
+def _no_founder() -> IClusterFounder:
+    raise UnavailableError("this service makes no clusters")
+
+
+@dataclass(frozen=True)
+class ClusterAccess:
+    """:ivar admin: the cluster of this machine, if any.
+    :ivar founder: returns the object that creates or joins one; its import is expensive.
+    """
+
+    admin: IClusterAdmin | None = None
+    founder: Callable[[], IClusterFounder] = _no_founder
+
+
+async def _as_known(status: ClusterStatus) -> ClusterStatus:
+    return status
+
+
+class ClusterHandlers(Handlers):
+    """:ivar refreshed: queries the other machines; returns the current state of the cluster."""
+
+    def __init__(self, access: ClusterAccess) -> None:
+        super().__init__()
+        self._access = access
+        self.refreshed: Callable[[ClusterStatus], Awaitable[ClusterStatus]] = _as_known
+        self._changing = False
+
+    @property
+    def _admin(self) -> IClusterAdmin:
+        if self._access.admin is None:
+            raise NotFoundError(
+                "this machine is in no cluster",
+                "to make one: ood cluster create; to join one: ood cluster join",
+            )
+        return self._access.admin
+
+    @property
+    def _founder(self) -> IClusterFounder:
+        if self._access.admin is not None:
+            raise ConflictError(
+                "this machine is in a cluster already", "to leave it first: ood cluster leave"
+            )
+        return self._access.founder()
+
+    @operation("GET /cluster", "ClusterStatus", role=Role.VIEWER, errors=(404,))
+    async def get_cluster(self, _request: WebRequest) -> object:
+        """The machines of this machine's cluster."""
+        return await self.refreshed(self._admin.status())
+
+    @operation(
+        "POST /cluster", "MembershipChange", status=201, body="NewCluster", errors=(409, 502)
+    )
+    async def create_cluster(self, request: WebRequest) -> object:
+        """Create a cluster of this machine, which others can join."""
+        founder, order = self._founder, parse_order(json_body(request), NewCluster)
+        return await self._change(lambda: founder.create(order))
+
+    @operation("POST /cluster/join", "MembershipChange", body="NewMember", errors=(409, 502))
+    async def join_cluster(self, request: WebRequest) -> object:
+        """Join a cluster with an invitation."""
+        founder, order = self._founder, parse_order(json_body(request), NewMember)
+        return await self._change(lambda: founder.join(order))
+
+    @operation(
         "POST /cluster/restore",
-        "Create a cluster of this machine from a backup.",
         "MembershipChange",
         status=201,
         body="Restoration",
         errors=(409, 502),
-    ),
-    Operation(
-        "invite_machine",
-        "POST /cluster/invitations",
-        "Create an invitation for another machine.",
-        "Invitation",
-        status=201,
-        errors=(404,),
-    ),
-    Operation(
-        "leave_cluster",
-        "POST /cluster/leave",
-        "Leave the cluster; this machine's apps keep running.",
-        "MembershipChange",
-        query=FORCE_QUERY,
-        errors=(404, 409),
-    ),
-    Operation(
-        "remove_machine",
-        "DELETE /cluster/machines/{machine}",
-        "Remove a machine that won't return.",
-        status=204,
-        errors=(409,),
-    ),
-    Operation(
-        "list_addresses",
-        "GET /cluster/addresses",
-        "The floating addresses, each of which is assigned to one machine at a time.",
-        "AddressList",
-        role=Role.VIEWER,
-        errors=(404,),
-    ),
-    Operation(
-        "add_address",
-        "POST /cluster/addresses",
-        "Add a floating address; responds when a machine has it.",
-        "AddressStatus",
-        status=201,
-        body="NewAddress",
-        errors=(404, 409),
-    ),
-    Operation(
-        "remove_address",
-        "DELETE /cluster/addresses/{address}",
-        "Remove a floating address; responds when no machine has it.",
-        status=204,
-    ),
-    Operation(
-        "get_cluster_backup",
-        "GET /cluster/backup",
-        "Everything that the machines share, including the keys of certificates.",
-        "Backup",
-        errors=(404, 503),
-    ),
-)
+    )
+    async def restore_cluster(self, request: WebRequest) -> object:
+        """Create a cluster of this machine from a backup."""
+        founder, body = self._founder, dict(json_body(request))
+        backup = body.pop("backup", None)
+        if not isinstance(backup, dict):
+            raise InvalidError([Fault("backup", "is missing", "what ood cluster backup writes")])
+        order, content = parse_order(body, Newcomer), parse_order(backup, Backup)
+        return await self._change(lambda: founder.restore(order, content))
+
+    @operation("POST /cluster/leave", "MembershipChange", query=FORCE_QUERY, errors=(404, 409))
+    async def leave_cluster(self, request: WebRequest) -> object:
+        """Leave the cluster; this machine's apps keep running."""
+        force, admin = read_query(request, FORCE_QUERY)["force"], self._admin
+        return await self._change(lambda: admin.leave(force=force))
+
+    async def _change(self, begin: Callable[[], Deferred[bool]]) -> object:
+        """Change whether this machine is in a cluster: one such change at a time."""
+        if self._changing:
+            raise ConflictError(
+                "this machine is about to join or leave a cluster", "see: ood cluster status"
+            )
+        self._changing = True
+        try:
+            return {"renewed": await begin()}
+        finally:
+            self._changing = False
+
+    @operation("POST /cluster/invitations", "Invitation", status=201, errors=(404,))
+    async def invite_machine(self, _request: WebRequest) -> object:
+        """Create an invitation for another machine."""
+        return await self._admin.invite()
+
+    @operation("DELETE /cluster/machines/{machine}", status=204, errors=(409,))
+    async def remove_machine(self, _request: WebRequest, machine: str) -> None:
+        """Remove a machine that won't return."""
+        await self._admin.remove(machine)
+
+    @operation("GET /cluster/backup", "Backup", errors=(404, 503))
+    async def get_cluster_backup(self, _request: WebRequest) -> object:
+        """Everything that the machines share, including the keys of certificates."""
+        return await self._admin.backup()
+
+
+class AddressHandlers(Handlers):
+    """:ivar addresses: None: this machine is in no cluster."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.addresses: IFloatingAddresses | None = None
+
+    @property
+    def _floating(self) -> IFloatingAddresses:
+        if self.addresses is None:
+            raise NotFoundError("this machine is in no cluster", "to make one: ood cluster create")
+        return self.addresses
+
+    @operation("GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,))
+    async def list_addresses(self, _request: WebRequest) -> object:
+        """The floating addresses, each of which is assigned to one machine at a time."""
+        return {"addresses": await self._floating.addresses()}
+
+    @operation(
+        "POST /cluster/addresses", "AddressStatus", status=201, body="NewAddress", errors=(404, 409)
+    )
+    async def add_address(self, request: WebRequest) -> object:
+        """Add a floating address; responds when a machine has it."""
+        floating, body = self._floating, json_body(request)
+        address = body.get("address")
+        if not isinstance(address, str) or len(body) != 1:
+            raise InvalidError([Fault("address", "is missing", "one IP address, and nothing else")])
+        return await floating.add_address(address)
+
+    @operation("DELETE /cluster/addresses/{address}", status=204)
+    async def remove_address(self, _request: WebRequest, address: str) -> None:
+        """Remove a floating address; responds when no machine has it."""
+        await self._floating.remove_address(address)

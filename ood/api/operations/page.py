@@ -2,70 +2,89 @@
 
 from __future__ import annotations
 
-from ood.api.operations.operation import Operation, QueryParameter, Role
-from ood.api.types import UPLOAD_BYTES_MAX
+from ood.api.browser import who_asks
+from ood.api.jsonschema import described, text
+from ood.api.operation import Handlers, Role, operation
+from ood.api.problems import WebRequest
+from ood.api.requests import ANY_TEXT, Body, Parameter, read_query, typed, whole_number
+from ood.api.sessions import CODE_SECONDS, Sessions
+from ood.api.types import UI_PATH, UPLOAD_BYTES_MAX
+from ood.api.uploads import Uploads
+from ood.api.users import PASSWORD_BYTES, Users
+
+PASSWORD = Body("Password", {"password": ANY_TEXT}, ("password",))
+
+_PASSWORD = text("Needed for a new user.", minLength=PASSWORD_BYTES[0])
+_READ_ONLY = described("boolean", "Whether the user has read-only access.")
+USER_CHANGES = Body(
+    "UserChanges",
+    {"password": typed(_PASSWORD, "a string"), "readOnly": typed(_READ_ONLY, "true or false")},
+)
+
+_NAME = typed(text("Name of the file; its suffix may indicate the type."), "a string")
+_SIZE = typed({"type": "integer", "minimum": 1, "maximum": UPLOAD_BYTES_MAX}, "a whole number")
+NEW_UPLOAD = Body("NewUpload", {"name": _NAME, "size": _SIZE}, ("name", "size"))
 
 UPLOAD_QUERY = (
-    QueryParameter(
-        "offset",
-        "Number of bytes that were sent before.",
-        {"type": "integer", "minimum": 0, "maximum": UPLOAD_BYTES_MAX},
+    Parameter(
+        "offset", whole_number(0, UPLOAD_BYTES_MAX), "Number of bytes that were sent before.", 0
     ),
 )
 
-PAGE = (
-    Operation(
-        "make_login_code",
-        "POST /login-code",
-        "Create a code with which one browser can log in to the web page, once and within a "
-        "short time.",
-        "LoginCode",
-        status=201,
-    ),
-    Operation(
-        "get_session",
-        "GET /session",
-        "The user of the session, and whether the access is read-only.",
-        "Who",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "list_users", "GET /users", "Who may log in to the web page.", "UserList", role=Role.VIEWER
-    ),
-    Operation(
-        "put_user",
-        "PUT /users/{user}",
-        "Add a user of the web page, or change one.",
-        "User",
-        body="UserChanges",
-        errors=(409,),
-    ),
-    Operation(
-        "remove_user",
-        "DELETE /users/{user}",
-        "Remove a user, and end the user's sessions.",
-        status=204,
-    ),
-    Operation(
-        "hash_password",
-        "POST /password-hash",
-        "Hash a password for the setting basicAuth; nothing is stored.",
-        "PasswordHash",
-        body="Password",
-    ),
-    Operation(
-        "begin_upload",
-        "POST /uploads",
-        "Start the upload of an archive; its path can be used as a source for an hour.",
-        "Upload",
-        status=201,
-        body="NewUpload",
-    ),
-    Operation(
-        "add_to_upload",
-        "PUT /uploads/{upload}",
-        "Send the next part of an archive, at most 1 MiB.",
-        "UploadProgress",
-        query=UPLOAD_QUERY,
-    ),
-)
+
+class PageHandlers(Handlers):
+    def __init__(self, sessions: Sessions, users: Users, uploads: Uploads) -> None:
+        super().__init__()
+        self._sessions = sessions
+        self._users = users
+        self._uploads = uploads
+
+    @operation("POST /login-code", "LoginCode", status=201)
+    async def make_login_code(self, _request: WebRequest) -> object:
+        """Create a code with which one browser can log in to the web page, once and within a short
+        time.
+        """
+        code = self._sessions.make_code()
+        path = f"{UI_PATH}login?code={code}"
+        return {"code": code, "path": path, "seconds": CODE_SECONDS}
+
+    @operation("GET /session", "Who", role=Role.VIEWER)
+    async def get_session(self, request: WebRequest) -> object:
+        """The user of the session, and whether the access is read-only."""
+        return who_asks(request)
+
+    @operation("GET /users", "UserList", role=Role.VIEWER)
+    async def list_users(self, _request: WebRequest) -> object:
+        """Who may log in to the web page."""
+        return {"users": self._users.listed()}
+
+    @operation("PUT /users/{user}", "User", body=USER_CHANGES, errors=(409,))
+    async def put_user(self, request: WebRequest, user: str) -> object:
+        """Add a user of the web page, or change one."""
+        values = USER_CHANGES.read(request)
+        changed = await self._users.put(user, values.get("password"), values.get("readOnly"))
+        self._sessions.end_all_of(user)
+        return changed
+
+    @operation("DELETE /users/{user}", status=204)
+    async def remove_user(self, _request: WebRequest, user: str) -> None:
+        """Remove a user, and end the user's sessions."""
+        self._users.remove(user)
+        self._sessions.end_all_of(user)
+
+    @operation("POST /password-hash", "PasswordHash", body=PASSWORD)
+    async def hash_password(self, request: WebRequest) -> object:
+        """Hash a password for the setting basicAuth; nothing is stored."""
+        return {"hash": await self._users.hashed(PASSWORD.read(request)["password"])}
+
+    @operation("POST /uploads", "Upload", status=201, body=NEW_UPLOAD)
+    async def begin_upload(self, request: WebRequest) -> object:
+        """Start the upload of an archive; its path can be used as a source for an hour."""
+        key, path = self._uploads.begin(**NEW_UPLOAD.read(request))
+        return {"upload": key, "path": str(path)}
+
+    @operation("PUT /uploads/{upload}", "UploadProgress", query=UPLOAD_QUERY)
+    async def add_to_upload(self, request: WebRequest, upload: str) -> object:
+        """Send the next part of an archive, at most 1 MiB."""
+        offset = read_query(request, UPLOAD_QUERY)["offset"]
+        return {"received": self._uploads.add(upload, offset, request.content.read())}

@@ -2,109 +2,88 @@
 
 from __future__ import annotations
 
-from ood.api.operations.operation import Operation, QueryParameter, Role
-from ood.api.types import EVENT_STREAM_TYPE, EVENTS_LAST_MAX, EVENTS_SECONDS_MAX, KEY_QUERY
-from ood.events import KINDS
+import platform
+from collections.abc import Callable
 
-_KIND = "|".join((*KINDS, "status"))
+import twisted
 
-EVENTS_QUERY = (
-    QueryParameter(
-        "kinds",
-        f"Only these kinds, with commas between them: {', '.join(KINDS)}, status.",
-        {"type": "string", "pattern": f"^({_KIND})(,({_KIND}))*$"},
-    ),
-    QueryParameter("app", "Only events about this app.", {"type": "string"}),
-    QueryParameter(
-        "last",
-        "Number of past events to start with; 0 by default.",
-        {"type": "integer", "minimum": 0, "maximum": EVENTS_LAST_MAX},
-    ),
-    QueryParameter(
-        "seconds",
-        "End the response after this number of seconds; endless by default.",
-        {"type": "integer", "minimum": 0, "maximum": EVENTS_SECONDS_MAX},
-    ),
-    QueryParameter(KEY_QUERY, "The key of the web page's session.", {"type": "string"}),
-)
+import ood
+from ood.api.jsonschema import Schema, nullable, text
+from ood.api.operation import Handlers, Role, operation
+from ood.api.problems import WebRequest
+from ood.api.requests import Body, json_body, typed
+from ood.errors import UnavailableError
+from ood.interfaces import IController
 
-SERVICE = (
-    Operation(
-        "watch_events",
-        "GET /events",
-        "Events and the state of all apps, as server-sent events: first the complete state, then "
-        "its changes each second. Last-Event-ID resumes the stream; after the event reset, read "
-        "everything again.",
-        "EventStream",
-        role=Role.VIEWER,
-        media=EVENT_STREAM_TYPE,
-        query=EVENTS_QUERY,
-        errors=(404, 503),
-    ),
-    Operation(
-        "get_settings",
-        "GET /settings",
-        "The service's settings, including defaults.",
-        "Settings",
-    ),
-    Operation(
-        "change_settings",
-        "PATCH /settings",
-        "Change settings, all or none of them; null restores a default.",
-        "Settings",
-        body="SettingsChanges",
-        errors=(409,),
-    ),
-    Operation(
-        "reload_settings",
-        "POST /settings/reload",
-        "Apply edits of config.json: settings, apps and services.",
-        "Reloaded",
-    ),
-    Operation(
-        "renew_service",
-        "POST /renew",
-        "Replace the service by the installed version of ood. Apps keep running.",
-        status=204,
-        errors=(409,),
-    ),
-    Operation(
-        "test_notifications",
-        "POST /notify/test",
-        "Send a test message to every target of the setting notify.",
-        "NotifiedList",
-    ),
-    Operation(
-        "list_node_versions",
-        "GET /node",
-        "The installed versions of Node, and the apps that use them.",
-        "NodeList",
-        role=Role.VIEWER,
-    ),
-    Operation(
-        "update_node",
-        "POST /node/update",
-        "Update an app's Node, or that of all apps, to the newest version of the same major, "
-        "without interruption.",
-        "NodeUpdateList",
-        body="UpdateNode",
-        errors=(404, 409, 502),
-    ),
-    Operation("get_version", "GET /version", "What runs here.", "Version", role=Role.VIEWER),
-    Operation(
-        "get_health",
-        "GET /health",
-        "Whether ood is running and accepts visitors' connections.",
-        "Health",
-        role=Role.ANYBODY,
-        errors=(503,),
-    ),
-    Operation(
-        "get_openapi",
-        "GET /openapi.json",
-        "This document.",
-        "OpenApi",
-        role=Role.ANYBODY,
-        prefix="",
-    ),
-)
+_APP = typed(nullable(text("An app; all apps if absent.")), "an app's name; all apps if absent")
+UPDATE_NODE = Body("UpdateNode", {"app": _APP})
+
+
+class ServiceHandlers(Handlers):
+    """:param document: returns the OpenAPI document."""
+
+    def __init__(self, controller: IController, document: Callable[[], Schema]) -> None:
+        super().__init__()
+        self._controller = controller
+        self._document = document
+
+    @operation("GET /settings", "Settings")
+    async def get_settings(self, _request: WebRequest) -> object:
+        """The service's settings, including defaults."""
+        return self._controller.configuration(None)
+
+    @operation("PATCH /settings", "Settings", body="SettingsChanges", errors=(409,))
+    async def change_settings(self, request: WebRequest) -> object:
+        """Change settings, all or none of them; null restores a default."""
+        changes = json_body(request)
+        return await self._run(lambda: self._controller.configure(None, changes))
+
+    @operation("POST /settings/reload", "Reloaded")
+    async def reload_settings(self, _request: WebRequest) -> object:
+        """Apply edits of config.json: settings, apps and services."""
+        return await self._run(self._controller.reload)
+
+    @operation("POST /notify/test", "NotifiedList")
+    async def test_notifications(self, _request: WebRequest) -> object:
+        """Send a test message to every target of the setting notify."""
+        return {"results": await self._run(self._controller.test_notifications)}
+
+    @operation("POST /renew", status=204, errors=(409,))
+    async def renew_service(self, _request: WebRequest) -> None:
+        """Replace the service by the installed version of ood. Apps keep running."""
+        await self._run(self._controller.renew)
+
+    @operation("GET /node", "NodeList", role=Role.VIEWER)
+    async def list_node_versions(self, _request: WebRequest) -> object:
+        """The installed versions of Node, and the apps that use them."""
+        return {"versions": self._controller.node_versions()}
+
+    @operation("POST /node/update", "NodeUpdateList", body=UPDATE_NODE, errors=(404, 409, 502))
+    async def update_node(self, request: WebRequest) -> object:
+        """Update an app's Node, or that of all apps, to the newest version of the same major,
+        without interruption.
+        """
+        app = UPDATE_NODE.read(request).get("app")
+        return {"updates": await self._run(lambda: self._controller.update_node(app))}
+
+    @operation("GET /version", "Version", role=Role.VIEWER)
+    async def get_version(self, _request: WebRequest) -> object:
+        """What runs here."""
+        return {
+            "ood": ood.__version__,
+            "python": platform.python_version(),
+            "twisted": twisted.__version__,
+        }
+
+    @operation("GET /health", "Health", role=Role.ANYBODY, errors=(503,))
+    async def get_health(self, _request: WebRequest) -> object:
+        """Whether ood is running and accepts visitors' connections."""
+        obstacle = self._controller.obstacle()
+        if obstacle:
+            raise UnavailableError(obstacle, "see the log of ood: journalctl -u ood -n 30")
+        return {"status": "ok"}
+
+    @operation("GET /openapi.json", "OpenApi", role=Role.ANYBODY, prefix="")
+    async def get_openapi(self, _request: WebRequest) -> object:
+        """This document."""
+        return self._document()

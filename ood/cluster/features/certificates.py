@@ -9,7 +9,7 @@ from urllib.parse import quote
 import msgspec
 from twisted.internet.defer import Deferred
 
-from ood.api.cluster import AddressHandlers
+from ood.api.operations.cluster import AddressHandlers
 from ood.api.types import PREFIX
 from ood.certs.sharing.sharing import Others
 from ood.cluster.features.parts import Cluster, Parts

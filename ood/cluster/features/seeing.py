@@ -9,10 +9,10 @@ from twisted.application.service import Service
 from twisted.web.resource import IResource
 
 from ood.api.eventstream import EventStreams
-from ood.api.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.metrics import MetricsResource
-from ood.api.openapi import openapi_document
-from ood.api.operations import OPERATIONS, Operation
+from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
+from ood.api.operation import Operation
+from ood.api.operations import OPERATIONS
 from ood.api.problems import WebRequest
 from ood.api.router import Handler, Route, Router
 from ood.cluster.features.parts import Cluster, Parts
@@ -88,7 +88,6 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     )
     handlers = ClusterHandlers(
         controller,
-        openapi_document,
         streams,
         parts.api.sessions,
         clock=clock,

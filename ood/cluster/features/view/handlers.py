@@ -9,8 +9,7 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.api.follow import Follower
-from ood.api.handlers import Handlers
-from ood.api.pagehandlers import hours_of
+from ood.api.operations.monitoring import MonitoringHandlers, hours_of
 from ood.api.problems import WebRequest, answer
 from ood.api.types import app_path
 from ood.cluster.features.view.logs import ClusterLogs
@@ -57,10 +56,10 @@ class AppStates:
         return [name for name in self._others.names() if name not in told]
 
 
-class ClusterHandlers(Handlers):
+class ClusterHandlers(MonitoringHandlers):
     """One method for each operation that differs in a cluster.
 
-    :param given: arguments of :class:`~ood.api.handlers.Handlers` besides the controller.
+    :param given: arguments of the base class besides the controller.
     """
 
     def __init__(

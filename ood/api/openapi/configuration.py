@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from ood.api.schemas.jsonschema import CHANGED, Schema, nullable, object_of
+from ood.api.jsonschema import CHANGED, Schema, nullable, object_of
 from ood.model import appvalues
 from ood.model.document import App, Settings
 from ood.model.names import APP_NAME_ALLOWED

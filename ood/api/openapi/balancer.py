@@ -7,14 +7,12 @@ aren't ordinary operations.
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import Any
 
 import msgspec
 
+from ood.api.jsonschema import TEXT, Schema, array_of, object_of, reference, text
 from ood.api.types import JSON_TYPE
 from ood.model.services import CHECK_TYPES, FORWARDERS, SCHEDULERS, TYPES, Service
-
-Schema = dict[str, Any]
 
 SERVICE_PATH = "/services/{service}"
 SERVER_PATH = f"{SERVICE_PATH}/servers/{{server}}"
@@ -51,8 +49,8 @@ CHOICES: dict[str, dict[str, tuple[str, ...]]] = {
 
 def _schema(name: str) -> Schema:
     if name.startswith("["):
-        return {"type": "array", "items": _schema(name.strip("[]"))}
-    return {"$ref": f"#/components/schemas/{name}"}
+        return array_of(_schema(name.strip("[]")))
+    return reference(name)
 
 
 def _content(name: str) -> Schema:
@@ -120,9 +118,8 @@ def layer4_schemas() -> Schema:
     for name, choices in CHOICES.items():
         for field, allowed in choices.items():
             schemas[name]["properties"][field]["enum"] = list(allowed)
-    del schemas["L4Server"]["properties"]["forwarder"][
-        "default"
-    ]  # ood chooses it for requests without it
+    # ood chooses it for requests without it
+    del schemas["L4Server"]["properties"]["forwarder"]["default"]
     for schema in schemas.values():
         schema["description"] = schema["description"].partition("\n\n")[0].replace("\n", " ")
     for name in ("L4Service", "L4Server"):
@@ -130,17 +127,10 @@ def layer4_schemas() -> Schema:
         properties["id"] = {"type": "string", "readOnly": True}
         properties["statistics"] = {"type": "object", "readOnly": True}
     interface = "In place of host: a network interface, whose IPv4 address it is."
-    schemas["L4Service"]["properties"]["interface"] = {
-        "type": "string",
-        "description": interface,
-        "writeOnly": True,
-    }
+    schemas["L4Service"]["properties"]["interface"] = text(interface, writeOnly=True)
     # a firewall mark has neither host nor port
     schemas["L4Service"]["required"] = []
-    text: Schema = {"type": "string"}
-    number: Schema = {"type": "integer"}
-    draining = {"service": text, "server": text, "connections": number, "seconds_left": number}
-    schemas["L4Draining"] = {"type": "object", "properties": draining, "required": [*draining]}
-    for name, key in (("L4Error", "error"), ("L4Success", "msg")):
-        schemas[name] = {"type": "object", "properties": {key: text}, "required": [key]}
-    return schemas
+    number = {"type": "integer"}
+    draining = {"service": TEXT, "server": TEXT, "connections": number, "seconds_left": number}
+    schemas["L4Draining"] = object_of(draining)
+    return {**schemas, "L4Error": object_of({"error": TEXT}), "L4Success": object_of({"msg": TEXT})}

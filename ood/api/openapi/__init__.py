@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any
 
 import ood
-from ood.api.layer4 import layer4_paths, layer4_schemas, layer4_security
-from ood.api.machines import OPERATIONS as CLUSTER_OPERATIONS
-from ood.api.machines import with_machines
-from ood.api.operations import OPERATIONS, Operation, Role
-from ood.api.schemas import Schema, reference, schemas
+from ood.api.jsonschema import Schema, reference
+from ood.api.openapi.answers import answers
+from ood.api.openapi.balancer import layer4_paths, layer4_schemas, layer4_security
+from ood.api.openapi.configuration import configurations
+from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
+from ood.api.openapi.machines import with_machines
+from ood.api.openapi.values import values
+from ood.api.operation import Operation, Role
+from ood.api.operations import OPERATIONS
+from ood.api.requests import Body
 from ood.api.types import JSON_TYPE, LINES_TYPE
 
 
@@ -27,18 +33,16 @@ def _content(operation: Operation) -> Schema:
     return content
 
 
+def _refusals(statuses: Iterable[int]) -> Schema:
+    error = {JSON_TYPE: {"schema": reference("Error")}}
+    return {str(one): {"description": HTTPStatus(one).phrase, "content": error} for one in statuses}
+
+
 def _responses(operation: Operation) -> Schema:
     answer: Schema = {"description": HTTPStatus(operation.status).phrase}
     if operation.answer:
         answer["content"] = _content(operation)
-    refusals = {
-        str(status): {
-            "description": HTTPStatus(status).phrase,
-            "content": {JSON_TYPE: {"schema": reference("Error")}},
-        }
-        for status in sorted(operation.statuses)
-    }
-    return {str(operation.status): answer, **refusals}
+    return {str(operation.status): answer, **_refusals(sorted(operation.statuses))}
 
 
 def _parameters(operation: Operation) -> list[Schema]:
@@ -47,8 +51,8 @@ def _parameters(operation: Operation) -> list[Schema]:
         for name in re.findall(r"\{(\w+)\}", operation.path)
     ]
     parameters += [
-        {"name": query.name, "in": "query", "description": query.doc, "schema": query.schema}
-        for query in operation.query
+        {"name": one.name, "in": "query", "description": one.doc, "schema": one.kind.json_schema}
+        for one in operation.query
     ]
     return parameters
 
@@ -61,7 +65,8 @@ def _operation(operation: Operation) -> Schema:
         "responses": _responses(operation),
     }
     if operation.body:
-        content = {JSON_TYPE: {"schema": reference(operation.body)}}
+        name = operation.body.name if isinstance(operation.body, Body) else operation.body
+        content = {JSON_TYPE: {"schema": reference(name)}}
         described["requestBody"] = {"required": True, "content": content}
     if operation.role == Role.ANYBODY:
         described["security"] = []
@@ -69,11 +74,7 @@ def _operation(operation: Operation) -> Schema:
 
 
 def _metrics_paths() -> Schema:
-    error = {JSON_TYPE: {"schema": reference("Error")}}
-    refusals = {
-        str(status): {"description": HTTPStatus(status).phrase, "content": error}
-        for status in (400, 401, 403, 413, 500)
-    }
+    refusals = _refusals((400, 401, 403, 413, 500))
     text = {"text/plain": {"schema": {"type": "string"}}}
     return {
         "/metrics": {
@@ -94,6 +95,8 @@ def openapi_document() -> dict[str, Any]:
     paths: dict[str, Schema] = {}
     for operation in (*OPERATIONS, *CLUSTER_OPERATIONS):
         paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(operation)
+    bodies = {one.body.name: one.body.schema() for one in OPERATIONS if isinstance(one.body, Body)}
+    schemas = {**values(), **configurations(), **bodies, **answers()}
     return {
         "openapi": "3.1.0",
         "info": {
@@ -104,7 +107,7 @@ def openapi_document() -> dict[str, Any]:
         },
         "paths": {**paths, **_metrics_paths(), **layer4_paths()},
         "components": {
-            "schemas": {**with_machines(schemas()), **layer4_schemas()},
+            "schemas": {**with_machines(schemas), **layer4_schemas()},
             "securitySchemes": {
                 "token": {"type": "http", "scheme": "bearer"},
                 **layer4_security(),

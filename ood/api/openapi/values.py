@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from ood.api.schemas.jsonschema import Schema, reference
+from ood.api.jsonschema import Schema, reference
 from ood.api.sessions import Who
 from ood.api.users import User
 from ood.events import KINDS, Event

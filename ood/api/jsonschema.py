@@ -1,0 +1,41 @@
+"""Building blocks of JSON schemas."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+Schema = dict[str, Any]
+
+TEXT: Schema = {"type": "string"}
+
+CHANGED: Schema = {
+    "type": "boolean",
+    "description": "Whether anything has changed; false if the request is repeated.",
+}
+
+
+def text(description: str, **more: Any) -> Schema:
+    return described("string", description, **more)
+
+
+def reference(name: str) -> Schema:
+    return {"$ref": f"#/components/schemas/{name}"}
+
+
+def described(kind: str, description: str, **more: Any) -> Schema:
+    return {"type": kind, "description": description, **more}
+
+
+def array_of(items: Schema, **more: Any) -> Schema:
+    return {"type": "array", "items": items, **more}
+
+
+def object_of(properties: Schema, required: Iterable[str] | None = None, **more: Any) -> Schema:
+    """:param required: by default all ``properties``."""
+    names = list(properties if required is None else required)
+    return {"type": "object", "properties": properties, "required": names, **more}
+
+
+def nullable(schema: Schema) -> Schema:
+    return {"anyOf": [schema, {"type": "null"}]}

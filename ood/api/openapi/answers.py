@@ -1,0 +1,153 @@
+"""Schemas that are written by hand, because no type describes them."""
+
+from __future__ import annotations
+
+from ood.api.jsonschema import (
+    CHANGED,
+    TEXT,
+    Schema,
+    array_of,
+    described,
+    object_of,
+    reference,
+    text,
+)
+from ood.api.types import JSON_TYPE, STATUS_EVENT
+from ood.events import KINDS
+
+_APPS = {
+    "type": "object",
+    "description": "By name: with full an AppStatus each, otherwise the changed fields; workers "
+    "is a list if workers were added or removed, otherwise an object that maps the index in the "
+    "last list to the changed fields. A change of uptimeMs alone isn't reported.",
+    "additionalProperties": {"type": "object"},
+}
+
+
+LISTS = {
+    "AppList": ("apps", "AppStatus"),
+    "AddressList": ("addresses", "AddressStatus"),
+    "BackupList": ("backups", "BackupSet"),
+    "BuildList": ("builds", "Build"),
+    "CertificateList": ("certificates", "CertificateStatus"),
+    "DatabaseList": ("databases", "Database"),
+    "UserList": ("users", "User"),
+    "Log": ("lines", "LogLine"),
+    "NodeList": ("versions", "NodeUse"),
+    "NodeUpdateList": ("updates", "NodeUpdate"),
+    "KeptCopyList": ("copies", "KeptCopy"),
+    "ReleaseList": ("releases", "Release"),
+}
+"""Objects that have only a list: its key, and the schema of its items."""
+
+
+def answers() -> Schema:
+    restarts = "Whether this ood restarts itself in a moment; otherwise the user has to restart it."
+    return {
+        **{name: object_of({key: array_of(reference(of))}) for name, (key, of) in LISTS.items()},
+        "NotifiedList": object_of(
+            {"results": array_of(object_of({"target": TEXT, "error": TEXT}))}
+        ),
+        "DeployEvent": _steps(
+            "the app's state or an error", app=reference("AppStatus"), changed=CHANGED
+        ),
+        "BackupEvent": _steps(
+            "the state of the backups, the restored sites, or an error",
+            result=_any_of("BackupStatus", "Restored"),
+        ),
+        "MoveEvent": _steps("the result or an error", result=reference("MoveState")),
+        "BuildEvent": _any_of("Step", "Build"),
+        "ChangedStatus": {"allOf": [reference("AppStatus"), object_of({"changed": CHANGED})]},
+        "Reloaded": object_of({"changed": CHANGED, "atNextStart": array_of(TEXT)}),
+        "Terms": object_of({"url": text("Empty if the CA doesn't specify it.")}),
+        "Version": object_of({"ood": TEXT, "python": TEXT, "twisted": TEXT}),
+        "MembershipChange": object_of({"renewed": described("boolean", restarts)}),
+        "NewAddress": object_of(
+            {"address": text("Such as 203.0.113.10, or with /24.")}, additionalProperties=False
+        ),
+        "Restoration": {
+            "allOf": [reference("Newcomer"), object_of({"backup": reference("Backup")})]
+        },
+        "PushHook": object_of(
+            {
+                "url": text("URL of the webhook."),
+                "secret": text("Secret for signing it."),
+                "branch": text("Branch whose pushes are deployed; empty for the default branch."),
+            }
+        ),
+        "LoginCode": object_of(
+            {
+                "code": TEXT,
+                "path": text("URL path for the login."),
+                "seconds": described("integer", "Lifetime of the code in seconds."),
+            }
+        ),
+        "PasswordHash": object_of({"hash": TEXT}),
+        "Upload": object_of(
+            {"upload": TEXT, "path": text("Path of the uploaded file, for use as a source.")}
+        ),
+        "UploadProgress": object_of(
+            {"received": described("integer", "Number of received bytes.")}
+        ),
+        "Health": object_of({"status": {"const": "ok"}}),
+        "OpenApi": described("object", "An OpenAPI 3.1 document."),
+        "Error": _error(),
+        **_events(),
+    }
+
+
+def _any_of(*names: str) -> Schema:
+    return {"anyOf": [reference(name) for name in names]}
+
+
+def _steps(end: str, **last: Schema) -> Schema:
+    """Return the schema of the lines of a :class:`~ood.api.follow.ProgressStream`."""
+    lines = [reference("Step"), object_of(last), reference("Error")]
+    return {"description": f"Steps, and finally {end}.", "anyOf": lines}
+
+
+def _error() -> Schema:
+    fault = object_of({"key": TEXT, "problem": TEXT, "allowed": TEXT})
+    packages = "With code missing_packages: Debian packages, one of which has to be installed."
+    choices = "With code question: suggested answers, the best one first."
+    fields = {
+        "code": text("A stable word for programs."),
+        "message": text("The error."),
+        "hint": text("What to do about it; may be empty."),
+        "faults": array_of(fault, description="With code invalid: all errors."),
+        "log": array_of(TEXT, description="With code worker: the app's last log lines."),
+        "packages": array_of(TEXT, description=packages),
+        "option": text("With code question: name of the option for the answer."),
+        "choices": array_of(object_of({"value": TEXT, "text": TEXT}), description=choices),
+    }
+    return object_of({"error": object_of(fields, ["code", "message", "hint"])})
+
+
+def _events() -> Schema:
+    change = {
+        "full": described("boolean", "Whether this is the complete state."),
+        "apps": _APPS,
+        "removed": array_of(TEXT),
+        "builds": array_of(
+            reference("Build"),
+            description="Running builds, and failed ones of apps that don't exist yet; absent if "
+            "nothing has changed.",
+        ),
+    }
+    data = {"contentMediaType": JSON_TYPE, "contentSchema": _any_of("Event", "StatusChange")}
+    return {
+        "StatusChange": object_of(
+            change, ["full", "apps", "removed"], description="The data of the event status."
+        ),
+        "EventStream": described(
+            "object",
+            "Server-sent events, each with these fields. The data of status is a StatusChange, "
+            "that of other events an Event; reset means that events were missed.",
+            properties={
+                "event": {**TEXT, "enum": [*KINDS, STATUS_EVENT, "reset"]},
+                "id": text("For Last-Event-ID."),
+                "data": {**TEXT, **data},
+                "retry": described("integer", "Delay before reconnecting, in milliseconds."),
+            },
+        ),
+    }

@@ -1,0 +1,91 @@
+"""Operations and fields that the API only has in a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ood.api.jsonschema import TEXT, Schema, array_of, described, object_of, reference, text
+from ood.api.operation import Operation, Role
+
+OPERATIONS = (
+    Operation(
+        "list_machines",
+        "GET /machines",
+        "The machines of a cluster with their clocks, certificates and addresses; there is no such "
+        "route on a machine that stands alone.",
+        "MachineList",
+        role=Role.VIEWER,
+        errors=(404,),
+    ),
+)
+
+
+def _list_of(items: Schema, text: str) -> Schema:
+    return array_of(items, description=f"In a cluster: {text}")
+
+
+_MACHINE: Schema = text("In a cluster: the name of the machine.")
+_WHOLE: Schema = {
+    "machines": _list_of(reference("ClusterMachine"), "its machines, by name."),
+    "majority": described(
+        "boolean",
+        "In a cluster: whether a majority of its machines responds; without one, "
+        "nothing can be changed.",
+    ),
+}
+_APP_ON_MACHINE = object_of(
+    {
+        "name": TEXT,
+        "state": text("State of the app on this machine; unknown if the machine doesn't respond."),
+        "online": described("integer", "Number of workers that are online."),
+        "wanted": described("integer", "Desired number of workers."),
+    }
+)
+
+FIELDS: Mapping[str, Schema] = {
+    "AppList": _WHOLE,
+    "StatusChange": _WHOLE,
+    "AppStatus": {"machines": _list_of(_APP_ON_MACHINE, "the machines that should run it.")},
+    "WorkerStatus": {"machine": _MACHINE},
+    "LogLine": {"machine": _MACHINE},
+    "DeathReport": {"machine": _MACHINE},
+    "DeathList": {"silent": _list_of(TEXT, "machines that don't answer; theirs are missing.")},
+}
+"""Additional properties of responses in a cluster, by schema."""
+
+_KNOWN: Schema = {
+    "name": TEXT,
+    "address": text("Address for the other machines."),
+    "witness": described("boolean", "Whether it only votes, and runs no apps."),
+    "version": text("Version of ood."),
+    "answers": described("boolean", "Whether it is known to respond."),
+    "here": described("boolean", "Whether it is the machine that responds."),
+    "troubles": array_of(TEXT, description="Problems of the machine, except those of apps."),
+}
+_TOLD: Schema = {
+    "time": text("Time of its clock, RFC 3339 in UTC."),
+    "clockAheadMs": described("integer", "Difference to this machine's clock in milliseconds."),
+    "certificateNotAfter": text(
+        "Expiry of its certificate for the other machines, RFC 3339 in UTC."
+    ),
+    "addresses": array_of(TEXT, description="Its IP addresses."),
+}
+_CHECKED = object_of(
+    {**_KNOWN, **_TOLD},
+    _KNOWN,
+    description="A machine; some fields are missing if it doesn't respond.",
+)
+
+
+def with_machines(schemas: Schema) -> Schema:
+    """Add the cluster's properties to the API's schemas."""
+    more = {
+        name: {**schemas[name], "properties": {**schemas[name]["properties"], **fields}}
+        for name, fields in FIELDS.items()
+    }
+    return {
+        **schemas,
+        **more,
+        "ClusterMachine": object_of(_KNOWN),
+        "MachineList": object_of({**_WHOLE, "machines": array_of(_CHECKED)}),
+    }

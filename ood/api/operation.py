@@ -1,0 +1,157 @@
+"""How operations are declared, and what their handlers share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import IntEnum
+from functools import cached_property
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred
+
+from ood.api.follow import Follower
+from ood.api.requests import Body, Parameter
+from ood.api.types import PREFIX
+from ood.errors import UnavailableError
+
+T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class Role(IntEnum):
+    """Roles of clients; a higher role includes the lower ones."""
+
+    ANYBODY = 0
+    """Without a token: responses reveal nothing about this server."""
+    VIEWER = 1
+    """Users with read-only access: responses contain no settings, which may include passwords."""
+    ADMIN = 2
+
+
+@dataclass(frozen=True)
+class Operation:
+    """:ivar name: the operation's id, and the handler's method name.
+    :ivar route: method and path; ``{app}`` is a placeholder for an app's name.
+    :ivar answer: name of the response's schema; empty without a body.
+    :ivar role: the lowest role that may use it.
+    :ivar status: status of the response.
+    :ivar lines: whether the response is a stream of objects, one a line.
+    :ivar media: the response's media type, if it is neither JSON nor JSON lines.
+    :ivar body: the request's body, or the name of its schema; empty without a body.
+    :ivar errors: error statuses besides those that follow from the rest.
+    """
+
+    name: str
+    route: str
+    summary: str
+    answer: str = ""
+    role: Role = Role.ADMIN
+    status: int = 200
+    body: Body | str = ""
+    lines: bool = False
+    media: str = ""
+    query: tuple[Parameter, ...] = ()
+    errors: tuple[int, ...] = ()
+    prefix: str = PREFIX
+
+    @cached_property
+    def method(self) -> str:
+        return self.route.partition(" ")[0]
+
+    @cached_property
+    def path(self) -> str:
+        return self.prefix + self.route.partition(" ")[2]
+
+    @property
+    def statuses(self) -> set[int]:
+        found = {*self.errors, 400, 403, 413, 500}
+        if self.role > Role.ANYBODY:
+            found.add(401)
+        if self.method not in {"GET", "HEAD"}:
+            found.add(503)
+        if self.body:
+            found.add(415)
+        if "{" in self.path:
+            found.add(404)
+        return found
+
+
+def operation(route: str, answer: str = "", **fields: Any) -> Callable[[F], F]:
+    """Declare a method of :class:`Handlers` an :class:`Operation`; its docstring is the summary.
+
+    The method takes the request and the parameters in the path. It returns the value to respond
+    with, or ``b""`` after it has streamed the response.
+    """
+
+    def declare(method: Any) -> Any:
+        summary = " ".join((method.__doc__ or "").split())
+        method.operation = Operation(method.__name__, route, summary, answer, **fields)
+        return method
+
+    return declare
+
+
+def available(part: T | None, lacking: str) -> T:
+    """Return a part that a service may be composed without."""
+    if part is None:
+        raise UnavailableError(f"this service {lacking}")
+    return part
+
+
+def stopping() -> UnavailableError:
+    return UnavailableError("ood is stopping", "try again when it is running")
+
+
+class Handlers:
+    """A group of operations, with their open responses."""
+
+    def __init__(self) -> None:
+        self._followers: set[Follower] = set()
+        self._waiting: set[Deferred[Any]] = set()
+        self._stopping = False
+
+    @classmethod
+    def operations(cls) -> list[Operation]:
+        return [one.operation for one in vars(cls).values() if hasattr(one, "operation")]
+
+    def stop(self) -> None:
+        """End all open responses: streams end, commands get 503."""
+        self._stopping = True
+        for follower in tuple(self._followers):
+            follower.finish()
+        for waiting in tuple(self._waiting):
+            waiting.errback(stopping())
+
+    async def _run(self, begin: Callable[[], Deferred[T]]) -> T:
+        """Wait for a command of the controller, which continues if the client disconnects.
+
+        A closed terminal must not leave a command half done. So its Deferred isn't the one that the
+        request's end cancels.
+        """
+        if self._stopping:
+            raise stopping()
+        command = begin()
+        waiting: Deferred[T] = Deferred()
+        self._waiting.add(waiting)
+
+        def ended(result: Any) -> None:
+            self._waiting.discard(waiting)
+            if not waiting.called:
+                waiting.callback(result)
+
+        _ = command.addBoth(ended)
+        try:
+            return await waiting
+        finally:
+            self._waiting.discard(waiting)
+
+    @contextmanager
+    def _open(self, follower: Follower) -> Iterator[None]:
+        """Keep a stream among those that :meth:`stop` ends."""
+        self._followers.add(follower)
+        try:
+            yield
+        finally:
+            self._followers.discard(follower)

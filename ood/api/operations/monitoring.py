@@ -1,0 +1,259 @@
+"""Operations that show what apps do: state, deaths, statistics, logs and events.
+
+In a cluster, a subclass answers for all machines.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+
+from twisted.internet.interfaces import IReactorTime
+
+from ood.api.browser import cookie_of
+from ood.api.eventstream import EventFilter, EventStreams
+from ood.api.follow import Follower
+from ood.api.jsonschema import TEXT
+from ood.api.operation import Handlers, Role, available, operation
+from ood.api.problems import WebRequest
+from ood.api.requests import ANY_TEXT, FLAG, WRONG, Parameter, one_of, read_query, whole_number
+from ood.api.sessions import Sessions
+from ood.api.types import (
+    EVENT_STREAM_TYPE,
+    EVENTS_LAST_MAX,
+    EVENTS_SECONDS_MAX,
+    KEY_QUERY,
+    LOG_LINES_DEFAULT,
+    LOG_LINES_MAX,
+    LOG_STREAMS,
+    SEARCH_SECONDS_MAX,
+    STATUS_EVENT,
+)
+from ood.common.background import in_slices
+from ood.common.clock import stamp, wall_time
+from ood.errors import UnavailableError
+from ood.events import KINDS
+from ood.interfaces import IController, IHistory
+from ood.model.status import HOURS_MAX, LogLine
+from ood.model.valuetypes import ValueType
+
+FOLLOWERS_MAX = 64
+"""Maximum number of followed logs: each keeps a connection and a backlog in memory."""
+
+
+HOURS_DEFAULT = 24
+
+_LINES = Parameter(
+    "lines",
+    whole_number(0, LOG_LINES_MAX),
+    f"How many of the last lines; {LOG_LINES_DEFAULT} if absent.",
+    LOG_LINES_DEFAULT,
+)
+_STREAM = Parameter("stream", one_of(*LOG_STREAMS), "Only lines of this stream.")
+LOG_QUERY = (
+    _LINES,
+    _STREAM,
+    Parameter("follow", FLAG, "Keep the response open and send new lines, one JSON object a line."),
+)
+
+SEARCH_QUERY = (
+    _LINES,
+    _STREAM,
+    Parameter("since", ANY_TEXT, "Only lines since this time, RFC 3339 in UTC."),
+    Parameter("until", ANY_TEXT, "Only lines before this time."),
+    Parameter(
+        "worker",
+        ValueType(int, "", {"type": "integer"}),
+        "Only lines of the workers with this number.",
+    ),
+    Parameter("grep", ANY_TEXT, "Only lines that match this regular expression, as in Python."),
+    Parameter("ignoreCase", FLAG, "Whether the expression ignores case."),
+    Parameter("invert", FLAG, "Only lines that don't match it."),
+    Parameter(
+        "seconds",
+        whole_number(1, SEARCH_SECONDS_MAX),
+        f"How long the search may take; {SEARCH_SECONDS_MAX} if absent.",
+    ),
+)
+
+HISTORY_QUERY = (
+    Parameter(
+        "hours",
+        whole_number(1, HOURS_MAX),
+        f"Number of past hours; {HOURS_DEFAULT} by default.",
+        HOURS_DEFAULT,
+    ),
+)
+
+_KINDS = (*KINDS, STATUS_EVENT)
+
+
+def _kinds(text: str) -> frozenset[str]:
+    kinds = frozenset(filter(None, text.split(",")))
+    if not kinds or not kinds.issubset(_KINDS):
+        raise ValueError(WRONG)
+    return kinds
+
+
+_SOME_KINDS = ValueType(
+    _kinds,
+    f"some of {', '.join(sorted(_KINDS))}",
+    {**TEXT, "pattern": "^({0})(,({0}))*$".format("|".join(_KINDS))},
+)
+EVENTS_QUERY = (
+    Parameter(
+        "kinds",
+        _SOME_KINDS,
+        f"Only these kinds, with commas between them: {', '.join(_KINDS)}.",
+        frozenset(),
+    ),
+    Parameter("app", ANY_TEXT, "Only events about this app."),
+    Parameter(
+        "last",
+        whole_number(0, EVENTS_LAST_MAX),
+        "Number of past events to start with; 0 by default.",
+        0,
+    ),
+    Parameter(
+        "seconds",
+        whole_number(0, EVENTS_SECONDS_MAX),
+        "End the response after this number of seconds; endless by default.",
+    ),
+    Parameter(KEY_QUERY, ANY_TEXT, "The key of the web page's session."),
+)
+
+
+SearchLog = Callable[[WebRequest, str], Awaitable[bytes]]
+"""Responds to a request with matching lines of an app's log."""
+
+
+def hours_of(request: WebRequest) -> int:
+    return int(read_query(request, HISTORY_QUERY)["hours"])
+
+
+class MonitoringHandlers(Handlers):
+    def __init__(
+        self,
+        controller: IController,
+        streams: EventStreams,
+        sessions: Sessions,
+        *,
+        clock: IReactorTime,
+        history: IHistory | None = None,
+        search: SearchLog | None = None,
+    ) -> None:
+        super().__init__()
+        self._controller = controller
+        self._streams = streams
+        self._sessions = sessions
+        self._clock = clock
+        self._local_history = history
+        self._search = search
+
+    def stop(self) -> None:
+        self._streams.stop()
+        super().stop()
+
+    @operation("GET /apps", "AppList", role=Role.VIEWER)
+    async def list_apps(self, _request: WebRequest) -> object:
+        """State of all apps."""
+        return {"apps": await in_slices(self._clock, self._controller.statuses())}
+
+    @operation("GET /apps/{app}", "AppStatus", role=Role.VIEWER)
+    async def get_app(self, _request: WebRequest, app: str) -> object:
+        """Live state of an app."""
+        return self._controller.status(app)[0]
+
+    @operation("GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER)
+    async def list_deaths(self, _request: WebRequest, app: str) -> object:
+        """The last deaths of an app's workers, newest first, with their causes."""
+        return self._controller.deaths(app)
+
+    @operation(
+        "GET /apps/{app}/history", "History", role=Role.VIEWER, query=HISTORY_QUERY, errors=(503,)
+    )
+    async def get_history(self, request: WebRequest, app: str) -> object:
+        """Statistics of an app over hours and days: requests, errors, latency, memory."""
+        hours = hours_of(request)
+        self._controller.status(app)  # reports that there is no such app
+        return await available(self._local_history, "keeps no history").history(app, hours)
+
+    @operation(
+        "GET /apps/{app}/log/search", "Log", role=Role.VIEWER, query=SEARCH_QUERY, errors=(503,)
+    )
+    async def search_log(self, request: WebRequest, app: str) -> object:
+        """The last matching lines of an app's log files, in a cluster on all machines."""
+        if self._search is None:
+            self._controller.status(app)
+        return await available(self._search, "searches no logs")(request, app)
+
+    @operation("GET /apps/{app}/log", "Log", role=Role.VIEWER, query=LOG_QUERY, errors=(503,))
+    async def read_log(self, request: WebRequest, app: str) -> object:
+        """An app's last log lines; with follow, also new ones."""
+        lines, stream, follow = read_query(request, LOG_QUERY).values()
+        if not follow or request.method == b"HEAD":
+            return {"lines": await self.tail(app, lines, stream)}
+        if self._stopping or len(self._followers) >= FOLLOWERS_MAX:
+            raise UnavailableError(
+                f"{len(self._followers)} logs are being followed already", "end one of them first"
+            )
+        follower = Follower(request, apology=_missed)
+        with self._open(follower):
+            await self.show_log(app, lines, stream, follower)
+        return b""
+
+    async def tail(self, app: str, lines: int, stream: str | None) -> Sequence[object]:
+        """Return the last lines of an app's log."""
+        return await self._controller.tail(app, lines, stream)
+
+    async def show_log(self, app: str, lines: int, stream: str | None, follower: Follower) -> None:
+        """Send the last lines of an app's log, and new ones until the client disconnects."""
+        early: deque[LogLine] = deque(maxlen=LOG_LINES_MAX)
+        take = early.append
+
+        def arrived(line: LogLine) -> None:
+            if stream is None or line.stream == stream:
+                take(line)
+
+        end = self._controller.follow(app, arrived, stream)
+        try:
+            last = await self._controller.tail(app, lines, stream)
+            take = follower.send
+            follower.start([*last, *early])
+            await follower.done
+        finally:
+            end()
+
+    @operation(
+        "GET /events",
+        "EventStream",
+        role=Role.VIEWER,
+        media=EVENT_STREAM_TYPE,
+        query=EVENTS_QUERY,
+        errors=(404, 503),
+    )
+    async def watch_events(self, request: WebRequest) -> bytes:
+        """Events and the state of all apps, as server-sent events: first the complete state, then
+        its changes each second. Last-Event-ID resumes the stream; after the event reset, read
+        everything again.
+        """
+        query = read_query(request, EVENTS_QUERY)
+        wanted = EventFilter(query["kinds"], query["app"], query["last"], query["seconds"])
+        if request.method == b"HEAD":
+            request.setHeader("Content-Type", EVENT_STREAM_TYPE)
+        else:
+            await self._streams.serve(request, wanted, self._session_of(request))
+        return b""
+
+    def _session_of(self, request: WebRequest) -> Callable[[], bool]:
+        """Return a predicate for the existence of the request's session."""
+        cookie = cookie_of(request)
+        if cookie is None or request.getHeader("authorization") is not None:
+            return lambda: True
+        return lambda: self._sessions.touch(cookie)
+
+
+def _missed(count: int) -> LogLine:
+    """Return the line that replaces those that a slow client missed."""
+    text = f"{count} lines came faster than they were read; the log has them"
+    return LogLine(time=stamp(wall_time()), instance=-1, stream="ood", text=text)

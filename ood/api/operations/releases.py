@@ -1,0 +1,233 @@
+"""Operations that deploy and roll back releases, and that show their builds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import Deferred
+
+from ood.api.browser import who_asks
+from ood.api.follow import Follower, ProgressStream
+from ood.api.jsonschema import TEXT, nullable, text
+from ood.api.operation import Handlers, Role, available, operation, stopping
+from ood.api.operations.apps import AppCommands
+from ood.api.problems import WebRequest, encode
+from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query, typed
+from ood.api.snapshot import Plain
+from ood.errors import Fault, InvalidError, OodError, UnavailableError
+from ood.interfaces import IBuilds, IController
+from ood.model.release import Order, Step
+from ood.model.status import AppStatus
+
+FOLLOWERS_MAX = 64
+"""Maximum number of followed builds: each keeps a connection and a backlog in memory."""
+
+
+Begin = Callable[[Callable[[Step], None]], "Deferred[AppStatus]"]
+"""``begin(told)`` starts a deployment."""
+
+
+DETACHED_QUERY = (
+    Parameter(
+        "detached",
+        FLAG,
+        "Continue if the connection is closed, which cancels the operation by default.",
+        False,
+    ),
+)
+
+_NAME = typed(nullable(TEXT), "a string", valid=lambda value: value != "")
+_SWITCH = typed({"type": "boolean"}, "true or false")
+_ANSWERS = typed(
+    nullable({"type": "object"}),
+    "an object with strings",
+    valid=lambda answers: all(isinstance(one, str) for one in (answers or {}).values()),
+)
+_ORDER = Body(
+    "Order",
+    {
+        "source": _NAME,
+        "ref": _NAME,
+        "build": _SWITCH,
+        "script": _NAME,
+        "answers": _ANSWERS,
+        "ifNew": _SWITCH,
+    },
+)
+"""Only validates: the schema is generated from :class:`~ood.model.release.Order`."""
+
+_RELEASE = text("A release, or cwd for the app's own directory; by default the previous release.")
+_COPY = text(
+    "A copy to return to, with its release and data, while visitors wait. The present data is "
+    "kept in another copy."
+)
+ROLLBACK = Body(
+    "Rollback",
+    {
+        "release": typed(nullable(_RELEASE), "the name of a release, or cwd", "is not a string"),
+        "copy": typed(nullable(_COPY), "the name of a copy", "is not a string"),
+    },
+)
+
+
+def _order(body: Mapping[str, Any]) -> Order:
+    values = _ORDER.parse(body)
+    return msgspec.convert({key: one for key, one in values.items() if one is not None}, Order)
+
+
+class ReleaseHandlers(AppCommands):
+    @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,))
+    async def get_push_hook(self, _request: WebRequest, app: str) -> object:
+        """Configuration for the push webhook of GitHub, GitLab or Gitea, which deploys the app if
+        its key onPush is true.
+        """
+        return self._controller.push_hook(app)
+
+    @operation("GET /apps/{app}/releases", "ReleaseList", role=Role.VIEWER)
+    async def list_releases(self, request: WebRequest, app: str) -> object:
+        """An app's releases, newest first."""
+        releases = self._controller.releases(app)
+        if who_asks(request).read_only:  # a configuration may contain passwords
+            releases = [msgspec.structs.replace(one, found={}, config={}) for one in releases]
+        return {"releases": releases}
+
+    @operation(
+        "POST /apps/{app}/init",
+        "DeployEvent",
+        body="FirstOrder",
+        lines=True,
+        query=DETACHED_QUERY,
+        errors=(409, 502),
+    )
+    async def init_app_from(self, request: WebRequest, app: str) -> object:
+        """Create an app from a source, which is fetched, installed and built as the app's user; the
+        start command is detected. One JSON object a line, as for a deployment. An existing app is
+        left unchanged.
+        """
+        body = dict(json_body(request))
+        config, start = body.pop("config", {}), body.pop("start", False)
+        order = _order(body)
+        if not isinstance(config, dict):
+            raise InvalidError([Fault("config", "is not an object", "an object of an app's keys")])
+        if not isinstance(start, bool):
+            raise InvalidError([Fault("start", WRONG, _SWITCH.allowed)])
+        begin = partial(self._controller.init_from, app, order, config)
+        return await self._deploy(
+            request, app, partial(self._started, app, begin) if start else begin
+        )
+
+    def _started(self, app: str, begin: Begin, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+        """Start a new app, once it has been created; its state shows whether that worked."""
+
+        async def work() -> AppStatus:
+            await begin(told)
+            with suppress(OodError):
+                await self._run(lambda: self._controller.start(app))
+            return self._controller.status(app)[0]
+
+        return Deferred.fromCoroutine(work())
+
+    @operation(
+        "POST /apps/{app}/deploy",
+        "DeployEvent",
+        body="Order",
+        lines=True,
+        query=DETACHED_QUERY,
+        errors=(409, 502),
+    )
+    async def deploy_app(self, request: WebRequest, app: str) -> object:
+        """Create a release and switch to it without interruption; one JSON object a line, the last
+        one with the result.
+        """
+        order = _order(json_body(request))
+        return await self._deploy(request, app, partial(self._controller.deploy, app, order))
+
+    async def _deploy(self, request: WebRequest, app: str, begin: Begin) -> bytes:
+        if self._stopping:
+            raise stopping()
+        stream = ProgressStream[AppStatus](request, **read_query(request, DETACHED_QUERY))
+        changed = self._comparison(app)
+        with self._open(stream.follower):
+            await stream.carry_out(begin, lambda status: {"app": status, "changed": changed()})
+        return b""
+
+    @operation("GET /apps/{app}/copies", "KeptCopyList", role=Role.VIEWER, errors=(503,))
+    async def list_copies(self, _request: WebRequest, app: str) -> object:
+        """Copies of an app and its data from before updates and rollbacks, newest first."""
+        return {"copies": await self._controller.copies(app)}
+
+    @operation("POST /apps/{app}/rollback", "ChangedStatus", body=ROLLBACK, errors=(409, 502))
+    async def rollback_app(self, request: WebRequest, app: str) -> object:
+        """Return to an earlier release without interruption."""
+        body = json_body(request)
+        release, copy = body.get("release"), body.get("copy")
+        both = Fault("release", "is that of the copy", "release or copy")
+        ROLLBACK.parse(body, [both] if release and copy else [])
+        return await self._change(app, lambda: self._controller.rollback(app, release, copy))
+
+
+class BuildHandlers(Handlers):
+    """Builds belong to the service, not to the client that began them."""
+
+    def __init__(self, controller: IController, builds: IBuilds | None) -> None:
+        super().__init__()
+        self._controller = controller
+        self._builds = builds
+
+    def told(self) -> Plain:
+        """Return data about builds for the event stream."""
+        return (
+            {} if self._builds is None else {"builds": msgspec.to_builtins(self._builds.present())}
+        )
+
+    def _of(self, app: str) -> IBuilds:
+        """Return the builds, if the app exists or has some."""
+        if self._builds is None or not self._builds.listed(app):
+            self._controller.status(app)  # reports that there is no such app
+        return available(self._builds, "records no builds")
+
+    @operation("GET /apps/{app}/builds", "BuildList", role=Role.VIEWER)
+    async def list_builds(self, _request: WebRequest, app: str) -> object:
+        """An app's builds, including failed ones, newest first; also of an app that is still being
+        created.
+        """
+        return {"builds": self._of(app).listed(app)}
+
+    @operation("DELETE /apps/{app}/builds/{build}", status=204)
+    async def dismiss_build(self, _request: WebRequest, app: str, build: str) -> None:
+        """Cancel a build, or delete the record of one that has ended; its release is kept."""
+        self._of(app).dismiss(app, build)
+
+    @operation("GET /apps/{app}/builds/{build}", "BuildEvent", lines=True, errors=(503,))
+    async def follow_build(self, request: WebRequest, app: str, build: str) -> bytes:
+        """The steps and output of a build, one JSON object a line; the last one is the build."""
+        builds = self._of(app)
+        if len(self._followers) >= FOLLOWERS_MAX:
+            raise UnavailableError("too many builds are being followed", "end one of them first")
+
+        def told(line: bytes) -> None:
+            if line:
+                follower.send(line)
+            else:
+                follower.end(b"")
+
+        written = builds.follow(app, build, told)
+        follower = Follower(request, encode=bytes, apology=_missed)
+        try:
+            with self._open(follower):
+                follower.start([written])
+                if not builds.is_running(app, build):
+                    follower.end(b"")
+                await follower.done
+        finally:
+            builds.leave(app, told)
+        return b""
+
+
+def _missed(count: int) -> bytes:
+    """Return the line that replaces those that a slow client missed."""
+    return encode(Step(step="", elapsed_ms=0, line=f"... {count} more lines ..."))
