@@ -9,11 +9,12 @@ from __future__ import annotations
 import json
 import os
 import pwd
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from shlex import quote
+from typing import Any
 
 from ood.api.types import DEFAULT_PORT
 from ood.common.paths import (
@@ -29,6 +30,19 @@ from ood.errors import OodError, UnavailableError
 KERNEL_SOCKETS = Path("/proc/net/tcp")
 """The kernel's list of TCP sockets, which begins with listening ones."""
 _LISTENING = "0A"
+
+
+class ApiError(OodError):
+    """An error of the API.
+
+    :ivar log: an app's last log lines, if the API sent any.
+    """
+
+    def __init__(self, error: Mapping[str, Any]) -> None:
+        super().__init__(str(error.get("message", "")), str(error.get("hint", "")))
+        self.code = str(error.get("code", "failed"))
+        self.log = tuple(str(line) for line in error.get("log", ()))
+        self.error = error
 
 
 class NoAccessError(OodError):

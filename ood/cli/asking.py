@@ -10,8 +10,8 @@ from typing import Any
 
 import click
 
-from ood.cli.input import STDIN, read_line
-from ood.cli.output import Output, is_terminal
+from ood.cli.access import ApiError
+from ood.cli.output import Output, is_terminal, sentence_lines
 from ood.cli.text import visible
 from ood.errors import Fault, InvalidError, OodError
 
@@ -70,6 +70,16 @@ def choose(question: str, choices: Sequence[Mapping[str, Any]]) -> str:
     return answer
 
 
+def answer_to(output: Output, error: ApiError) -> dict[str, str]:
+    """Ask the question in an error of the API; return the answer by its option.
+
+    :raises ApiError: the error isn't a question, or nobody can be asked.
+    """
+    if error.code != QUESTION or not somebody_there(output):
+        raise error
+    return {error.error["option"]: choose(error.message, error.error.get("choices", ()))}
+
+
 def confirm(question: str, *, default: bool = False) -> bool:
     """Ask a yes-or-no question.
 
@@ -102,8 +112,51 @@ def read_password(user: str) -> str:
         if getpass("Repeat password: ") != secret:
             raise InvalidError([Fault("password", "does not match")])
     else:
+        from ood.cli.input import STDIN, read_line
+
         secret = read_line(STDIN)
     if not secret or len(secret.encode()) > PASSWORD_BYTES_MAX:
         allowed = f"one line of 1 to {PASSWORD_BYTES_MAX} bytes"
         raise InvalidError([Fault("password", "is empty or too long", allowed)])
     return secret
+
+
+ROOT = frozenset({"root", "0"})
+"""Names of root as an app's user."""
+NEW = "new"
+"""Requests a new user."""
+ROOT_MEANS = (
+    "As root, the app and all its dependencies can read and change everything on "
+    "this machine, and so can anyone who exploits a vulnerability in them."
+)
+
+
+class RootRefusedError(OodError):
+    """Running the app as root was not confirmed."""
+
+    code = "root"
+
+
+def ask_about_root(output: Output) -> None:
+    """Ask for confirmation that the app should run as root.
+
+    :raises RootRefusedError: it was denied.
+    """
+    if somebody_there(output):
+        if _confirmed(output, "Run it as root anyway?"):
+            return
+        raise RootRefusedError("nothing was changed", "without --user, it gets its own user")
+    hint = "omit --user to give it its own user, or confirm with --yes"
+    raise RootRefusedError(f"--user root must be confirmed: {ROOT_MEANS}", hint)
+
+
+def choose_user(output: Output) -> str:
+    """Return the user of an app whose directory belongs to root: a new one, if possible."""
+    question = "Run it as root? Otherwise it gets its own user."
+    return "root" if _confirmed(output, question) else NEW
+
+
+def _confirmed(output: Output, question: str) -> bool:
+    for line in sentence_lines(output.err, ROOT_MEANS, 0):
+        output.remark(line)
+    return confirm(question)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ import click
 
 from ood.api.types import certificate_path
 from ood.cli.asking import confirm, somebody_there
-from ood.cli.groups import command_of, group
+from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import NotFoundError, OodError
 
@@ -26,30 +27,11 @@ cert = group(
     "ood cert add /etc/ssl/example.com.pem /etc/ssl/example.com.key",
     "ood cert renew example.com",
 )
-command = command_of(cert)
+subcommand = partial(command, parent=cert)
 
 COLUMNS = ("name", "state", "until", "source", "apps", "issuer")
 """Columns of ``ood cert list``."""
 Value = Mapping[str, Any]
-
-
-async def list_all(session: CommandContext) -> None:
-    answer = await session.client.ask("GET", "/certificates")
-    if session.output.json:
-        session.output.value(answer)
-        return
-    found = answer["certificates"]
-    if not found:
-        session.output.say("There are no certificates yet.")
-        return
-    rows = [
-        [one["name"], one["state"], _day(one), one["source"], " ".join(one["apps"]), one["issuer"]]
-        for one in found
-    ]
-    session.output.table(COLUMNS, rows, set())
-    for one in found:
-        if one["trouble"]:
-            session.output.sentence(f"{one['name']}: {_trouble(one)}")
 
 
 def _day(one: Value) -> str:
@@ -59,10 +41,6 @@ def _day(one: Value) -> str:
 def _trouble(one: Value) -> str:
     again = f"; next try {one['nextTry']}" if one["nextTry"] else ""
     return f"{one['trouble']}{again}"
-
-
-async def show(session: CommandContext, name: str) -> None:
-    _show(session, await session.client.ask("GET", certificate_path(name)))
 
 
 def _show(session: CommandContext, one: Value) -> None:
@@ -98,34 +76,6 @@ def ask_password(locked: str, again: bool) -> str:
     return getpass(f"{'Wrong password. ' if again else ''}Password for {locked}: ")
 
 
-async def add(session: CommandContext, cert: str, key: str, chain: str, password_file: str) -> None:
-    """Add a certificate from files."""
-    named = {"cert": cert, "key": key, "chain": chain, "passwordFile": password_file}
-    body = {name: path for name, path in named.items() if path}
-    _show(session, await session.client.ask("POST", "/certificates", body))
-
-
-async def renew(session: CommandContext, name: str) -> None:
-    with session.waiting(f"renewing {name}"):
-        found = await session.client.ask("POST", certificate_path(name, "renew"))
-    _show(session, found)
-
-
-async def revoke(session: CommandContext, name: str) -> None:
-    """Get a new certificate, and have the old one revoked."""
-    with session.waiting(f"renewing {name}"):
-        found = await session.client.ask("POST", certificate_path(name, "revoke"))
-    _show(session, found)
-
-
-async def remove(session: CommandContext, name: str) -> None:
-    await session.client.ask("DELETE", certificate_path(name))
-    if session.output.json:
-        session.output.value({"removed": name, "changed": True})
-    else:
-        session.output.say(f"{name} is removed.")
-
-
 async def ask_for_terms(session: CommandContext) -> None:
     """Ask once whether the CA's terms are accepted, if an app needs that.
 
@@ -151,20 +101,35 @@ async def ask_for_terms(session: CommandContext) -> None:
         session.output.advise("You can do this later: ood config --set acmeAgreeTos true")
 
 
-@command("list", "ood cert list", "ood cert list --json")
-def list_command(invocation: Invocation) -> None:
+@subcommand("list", "ood cert list", "ood cert list --json")
+async def list_command(session: CommandContext) -> None:
     """Show all certificates, and the names that have none."""
-    invocation.run(list_all)
+    answer = await session.client.ask("GET", "/certificates")
+    if session.output.json:
+        session.output.value(answer)
+        return
+    found = answer["certificates"]
+    if not found:
+        session.output.say("There are no certificates yet.")
+        return
+    rows = [
+        [one["name"], one["state"], _day(one), one["source"], " ".join(one["apps"]), one["issuer"]]
+        for one in found
+    ]
+    session.output.table(COLUMNS, rows)
+    for one in found:
+        if one["trouble"]:
+            session.output.sentence(f"{one['name']}: {_trouble(one)}")
 
 
-@command("show", "ood cert show example.com")
+@subcommand("show", "ood cert show example.com")
 @click.argument("name")
-def show_command(invocation: Invocation, name: str) -> None:
+async def show_command(session: CommandContext, name: str) -> None:
     """Show the certificate that is served for NAME."""
-    invocation.run(lambda session: show(session, name))
+    _show(session, await session.client.ask("GET", certificate_path(name)))
 
 
-@command(
+@subcommand(
     "add",
     "ood cert add fullchain.pem privkey.pem",
     "ood cert add example.com.crt example.com.key --chain ca-bundle.crt",
@@ -194,25 +159,38 @@ def add_command(
         paths[0], paths[1], made = unlocked(paths[0], paths[1], ask_password)
         for path in made:
             invocation.output.remark(f"Saved without its password: {path}")
-    invocation.run(lambda session: add(session, *paths))
+    named = zip(("cert", "key", "chain", "passwordFile"), paths, strict=True)
+    body = {name: path for name, path in named if path}
+
+    async def work(session: CommandContext) -> None:
+        _show(session, await session.client.ask("POST", "/certificates", body))
+
+    invocation.run(work)
 
 
-@command("renew", "ood cert renew example.com")
+@subcommand("renew", "ood cert renew example.com")
 @click.argument("name")
-def renew_command(invocation: Invocation, name: str) -> None:
+async def renew_command(session: CommandContext, name: str) -> None:
     """Renew the certificate of NAME now; the old one is used until then."""
-    invocation.run(lambda session: renew(session, name))
+    await _replace(session, name, "renew")
 
 
-@command("revoke", "ood cert revoke example.com")
+@subcommand("revoke", "ood cert revoke example.com")
 @click.argument("name")
-def revoke_command(invocation: Invocation, name: str) -> None:
+async def revoke_command(session: CommandContext, name: str) -> None:
     """Get a certificate with a new key, then have the CA revoke the old one."""
-    invocation.run(lambda session: revoke(session, name))
+    await _replace(session, name, "revoke")
 
 
-@command("remove", "ood cert remove example.com")
+async def _replace(session: CommandContext, name: str, action: str) -> None:
+    with session.waiting(f"renewing {name}"):
+        found = await session.client.ask("POST", certificate_path(name, action))
+    _show(session, found)
+
+
+@subcommand("remove", "ood cert remove example.com")
 @click.argument("name")
-def remove_command(invocation: Invocation, name: str) -> None:
+async def remove_command(session: CommandContext, name: str) -> None:
     """Remove a certificate from ood; your own files are kept."""
-    invocation.run(lambda session: remove(session, name))
+    await session.client.ask("DELETE", certificate_path(name))
+    session.output.result({"removed": name, "changed": True}, f"{name} is removed.")

@@ -28,7 +28,7 @@ from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
 from ood.api.types import JSON_TYPE, LOOPBACK, PREFIX
-from ood.cli.access import ApiAccess, NoAccessError, is_taken, not_running
+from ood.cli.access import ApiAccess, ApiError, NoAccessError, is_taken, not_running
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
 
@@ -36,19 +36,6 @@ CONNECT_SECONDS = 5.0
 """Timeout of connections to the service on this machine."""
 NEW_VERSION = "new_version"
 """Error code if the installed version of ood doesn't start."""
-
-
-class ApiError(OodError):
-    """An error of the API.
-
-    :ivar log: an app's last log lines, if the API sent any.
-    """
-
-    def __init__(self, error: Mapping[str, Any]) -> None:
-        super().__init__(str(error.get("message", "")), str(error.get("hint", "")))
-        self.code = str(error.get("code", "failed"))
-        self.log = tuple(str(line) for line in error.get("log", ()))
-        self.error = error
 
 
 class NotTextError(OodError):

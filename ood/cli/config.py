@@ -61,6 +61,7 @@ class ConfigCommand(OodCommand):
     "ood config -a testapp --export",
     "ood config --reload",
     cls=ConfigCommand,
+    notes=_keys,
 )
 @click.option("-a", "--app", metavar="APP", type=APP, help="An app's configuration.")
 @click.option(
@@ -97,7 +98,6 @@ class ConfigCommand(OodCommand):
     help="Write an app's settings to ood.json, for its repository.",
 )
 @click.option("--reload", is_flag=True, help="Apply edits made in config.json.")
-@click.pass_obj
 def config_command(
     invocation: Invocation,
     app: str | None,
@@ -147,18 +147,12 @@ def config_command(
         invocation.run(lambda session: get_config(session, app, get or ""))
 
 
-config_command.notes = _keys
-
-
 async def get_config(session: CommandContext, app: str | None, key: str) -> None:
     path = app_path(app, "config") if app else "/settings"
     values = await session.client.ask("GET", path)
     if key:
         value = _lookup(values, key)
-        if session.output.json:
-            session.output.value(value)
-        else:
-            session.output.say(spell(value))
+        session.output.result(value, spell(value))
     else:
         _show_values(session.output, values, values, _defaults(app))
 
@@ -215,10 +209,10 @@ def reload_config(invocation: Invocation) -> None:
         _, fault = document_of(invocation.home_path / DOCUMENT_FILE)
         if fault:
             raise StoreError(fault, "fix it before you start ood") from None
-        if invocation.output.json:
-            invocation.output.value({"changed": False, "atNextStart": []})
-        else:
-            invocation.output.say("ood isn't running; config.json takes effect at its next start.")
+        invocation.output.result(
+            {"changed": False, "atNextStart": []},
+            "ood isn't running; config.json takes effect at its next start.",
+        )
 
 
 async def set_config(

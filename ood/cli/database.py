@@ -9,6 +9,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -16,11 +17,12 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
+from ood.cli.access import ApiError
 from ood.cli.asking import choose, must_agree, somebody_there
-from ood.cli.groups import command_of, group
 from ood.cli.input import STDIN, read_line
 from ood.cli.names import APP
 from ood.cli.output import is_terminal
+from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.common import userfiles
 from ood.common.system import SYSTEM_PATH
@@ -50,7 +52,7 @@ database = group(
     "ood database dump wiki.example wiki.dump",
     usual="list",
 )
-command = command_of(database)
+subcommand = partial(command, parent=database)
 
 
 def _engines(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -58,28 +60,33 @@ def _engines(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> l
     return [name for name in TITLES if name.startswith(incomplete)]
 
 
+ENGINE = click.argument("engine", required=False, shell_complete=_engines)
+ENGINE_OPTION = click.option(
+    "--engine",
+    metavar="ENGINE",
+    shell_complete=_engines,
+    help="Which database, if the app has several.",
+)
+
+
 def _path(app: str, engine: str, action: str = "") -> str:
     return "/".join(filter(None, (app_path(app, "databases"), engine, action)))
 
 
-@command("list", "ood database list", "ood database list --json")
-def list_databases(invocation: Invocation) -> None:
+@subcommand("list", "ood database list", "ood database list --json")
+async def list_databases(session: CommandContext) -> None:
     """List the databases of all sites."""
-
-    async def work(session: CommandContext) -> None:
-        answer = await session.client.ask("GET", "/databases")
-        if session.output.json:
-            session.output.value(answer)
-        elif answer["databases"]:
-            rows = [
-                [one["app"], one["title"], one["database"], _place(one), _remark(one)]
-                for one in answer["databases"]
-            ]
-            session.output.table(("app", "engine", "database", "server", ""), rows, set())
-        else:
-            session.output.advise("No site has one. To add one: ood database add APP postgres")
-
-    invocation.run(work)
+    answer = await session.client.ask("GET", "/databases")
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["databases"]:
+        rows = [
+            [one["app"], one["title"], one["database"], _place(one), _remark(one)]
+            for one in answer["databases"]
+        ]
+        session.output.table(("app", "engine", "database", "server", ""), rows)
+    else:
+        session.output.advise("No site has one. To add one: ood database add APP postgres")
 
 
 def _place(one: Mapping[str, Any]) -> str:
@@ -91,13 +98,13 @@ def _remark(one: Mapping[str, Any]) -> str:
     return ", ".join(text for key, text in remarks.items() if one[key])
 
 
-@command(
+@subcommand(
     "add",
     "ood database add wiki.example postgres",
     "ood database add wiki.example --url - < url.txt",
 )
 @click.argument("app", type=APP)
-@click.argument("engine", required=False, shell_complete=_engines)
+@ENGINE
 @click.option("--url", metavar="URL", help="Use a database that exists; - reads it from stdin.")
 @click.option("--url-file", metavar="FILE", help="Read its URL from a file.")
 def add(
@@ -115,7 +122,7 @@ def add(
     wanted = {"engine": engine} if url is None else {"url": url}
 
     async def work(session: CommandContext) -> None:
-        await add_database(session, invocation, app, wanted)
+        await add_database(session, app, wanted)
         if not session.output.json:
             session.output.advise(f"For the app to use it: ood restart {quote(app)}")
 
@@ -124,7 +131,6 @@ def add(
 
 async def provide_databases(
     session: CommandContext,
-    invocation: Invocation,
     app: str,
     values: Mapping[str, Any],
     given: str | None,
@@ -144,22 +150,25 @@ async def provide_databases(
             for engine in missing:
                 session.output.sentence(f"  {advice(app, engine)}")
     for engine in filter(None, (given or "").replace(NONE, "").split(",")):
-        await add_database(session, invocation, app, {"engine": engine}, silent=session.output.json)
+        await add_database(session, app, {"engine": engine}, silent=session.output.json)
 
 
 async def add_database(
     session: CommandContext,
-    invocation: Invocation,
     app: str,
     wanted: Mapping[str, Any],
     *,
     silent: bool = False,
 ) -> None:
     """Give an app a database, and say which."""
-    from ood.cli.packages import ask_with_packages
+    from ood.cli.packages import install_missing
 
     path = app_path(app, "databases")
-    made = await ask_with_packages(session, invocation, "POST", path, wanted)
+    try:
+        made = await session.client.ask("POST", path, wanted)
+    except ApiError as error:
+        await install_missing(session.invocation, error)
+        made = await session.client.ask("POST", path, wanted)
     if silent:
         return
     if session.output.json:
@@ -170,28 +179,23 @@ async def add_database(
     session.output.sentence(f"{app} has {name}{made['title']}{told}")
 
 
-@command("shell", "ood database shell wiki.example")
+@subcommand("shell", "ood database shell wiki.example")
 @click.argument("app", type=APP)
-@click.argument("engine", required=False, shell_complete=_engines)
+@ENGINE
 def shell(invocation: Invocation, app: str, engine: str | None) -> None:
     """Open the database's own command line, as the app's user."""
     invocation.must_be_here("database shell")
     _run(_program(invocation, app, engine, dumps=False), None, talks=True)
 
 
-@command(
+@subcommand(
     "dump",
     "ood database dump wiki.example wiki.dump",
     "ood database dump wiki.example | ssh nas 'cat > wiki.dump'",
 )
 @click.argument("app", type=APP)
 @click.argument("file", required=False)
-@click.option(
-    "--engine",
-    metavar="ENGINE",
-    shell_complete=_engines,
-    help="Which database, if the app has several.",
-)
+@ENGINE_OPTION
 def dump(invocation: Invocation, app: str, file: str | None, engine: str | None) -> None:
     """Write a consistent state of a database to FILE or stdout, while the app keeps running."""
     invocation.must_be_here("database dump")
@@ -218,7 +222,7 @@ def _program(
     found: list[Mapping[str, Any]] = []
 
     async def work(session: CommandContext) -> None:
-        kind = (await _find(session, app, engine))["engine"]
+        kind = await _engine(session, app, engine)
         query = "?dumps=true" if dumps else ""
         found.append(await session.client.ask("GET", _path(app, kind, "program") + query))
 
@@ -226,16 +230,16 @@ def _program(
     return found[0]
 
 
-async def _find(session: CommandContext, app: str, engine: str | None) -> Mapping[str, Any]:
-    """Return an app's only database, or that of an engine.
+async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
+    """Return the engine of an app's only database, or ``engine`` if the app has one there.
 
     :raises OodError: there is none, or there are several.
     """
     answer = await session.client.ask("GET", "/databases")
-    own = [one for one in answer["databases"] if one["app"] == app]
-    found: list[Mapping[str, Any]] = [one for one in own if engine in {None, one["engine"]}]
+    own = [str(one["engine"]) for one in answer["databases"] if one["app"] == app]
+    found = [one for one in own if engine in {None, one}]
     if len(found) > 1:
-        names = ", ".join(one["engine"] for one in found)
+        names = ", ".join(found)
         raise ConflictError(f"{app} has several databases", f"specify one of them: {names}")
     if not found:
         which = f" in {engine}" if engine else ""
@@ -270,19 +274,14 @@ def _run(program: Mapping[str, Any], output: int | None, *, talks: bool = False)
         raise ProgramError(f"{os.path.basename(arguments[0])}: {why}")
 
 
-@command(
+@subcommand(
     "load",
     "ood database load wiki.example wiki.dump",
     "zcat old.sql.gz | ood database load wiki.example - --yes",
 )
 @click.argument("app", type=APP)
 @click.argument("file")
-@click.option(
-    "--engine",
-    metavar="ENGINE",
-    shell_complete=_engines,
-    help="Which database, if the app has several.",
-)
+@ENGINE_OPTION
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes: bool) -> None:
     """Replace the content of a database by a dump; - is stdin.
@@ -296,7 +295,7 @@ def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes
     with _on_disk(file) as path:
 
         async def work(session: CommandContext) -> None:
-            kind = (await _find(session, app, engine))["engine"]
+            kind = await _engine(session, app, engine)
             with session.waiting(f"loading {file}"):
                 await session.client.ask("POST", _path(app, kind, "load"), {"path": path})
             session.output.say(f"{app} has the data of {file}.")
@@ -316,9 +315,9 @@ def _on_disk(file: str) -> Iterator[str]:
         yield copy.name
 
 
-@command("remove", "ood database remove wiki.example")
+@subcommand("remove", "ood database remove wiki.example")
 @click.argument("app", type=APP)
-@click.argument("engine", required=False, shell_complete=_engines)
+@ENGINE
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 def remove(invocation: Invocation, app: str, engine: str | None, *, yes: bool) -> None:
     """Remove an app's database with all its data."""
@@ -327,7 +326,7 @@ def remove(invocation: Invocation, app: str, engine: str | None, *, yes: bool) -
         must_agree(invocation.output, f"Remove the database of {app} with all its data?", typed)
 
     async def work(session: CommandContext) -> None:
-        kind = (await _find(session, app, engine))["engine"]
+        kind = await _engine(session, app, engine)
         await session.client.ask("DELETE", _path(app, kind))
         session.output.say(f"{app} has no database in {kind} any more.")
 

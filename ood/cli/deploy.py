@@ -1,8 +1,7 @@
-"""``ood deploy``, ``update``, ``rollback`` and ``releases``."""
+"""``ood deploy``, ``update`` and ``releases``."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Awaitable, Callable, Mapping
 from shlex import quote
 from typing import Any
@@ -11,44 +10,33 @@ import click
 from twisted.internet.defer import CancelledError
 
 from ood.api.types import app_path
-from ood.cli.appstate import one_line_status
-from ood.cli.asking import QUESTION, choose, somebody_there
-from ood.cli.client import ApiError
+from ood.cli.access import ApiError
+from ood.cli.asking import answer_to
 from ood.cli.config import show_trouble
+from ood.cli.input import absolute
 from ood.cli.names import APP
-from ood.cli.output import is_terminal
-from ood.cli.progress import Progress
+from ood.cli.progress import Steps
 from ood.cli.root import command
 from ood.cli.session import CommandContext, HereOnlyError, Invocation
+from ood.cli.status.describe import one_line_status
 from ood.errors import UnavailableError
 from ood.model.release import CARRIED_OUT
 
 
-class DeployProgress:
-    """Shows the steps of a deployment, with a live line on a terminal.
+class DeployProgress(Steps):
+    """Shows the steps of a deployment, whose result is the app's state.
 
-    :ivar carried_out: whether it continues without this client.
-    :ivar result: the app's state, once it runs the release.
     :ivar changed: whether anything has changed.
     :ivar notes: what was detected and done.
     """
 
     def __init__(self, session: CommandContext) -> None:
-        self._output = session.output
-        self._plain = not is_terminal(session.output.err) and not session.output.json
-        self.progress = Progress(session.output.err, session.client.clock, "deploying")
-        self._step = ""
-        self.carried_out = False
-        self.result: Mapping[str, Any] | None = None
+        super().__init__(session.output, session.client.clock, "deploying")
         self.changed = True
         self.notes: list[str] = []
-        self.error: ApiError | None = None
 
     def take(self, event: dict[str, Any]) -> None:
-        """Handle an event of the service."""
-        if "error" in event:
-            self.error = ApiError(event["error"])
-        elif "app" in event:
+        if "app" in event:
             self.result = event["app"]
             self.changed = event.get("changed", True)
         elif event.get("note"):
@@ -58,21 +46,14 @@ class DeployProgress:
                 self._output.sentence(f"  {event['note']}")
                 self._output.flush()
         else:
-            self._show(event["step"], event["elapsedMs"], event["line"])
-
-    def _show(self, step: str, elapsed_ms: int, line: str) -> None:
-        self.progress.now(f"{step}: {line}" if line else step)
-        if step != self._step:
-            self._step = step
-            self.carried_out = step in CARRIED_OUT
-            if self._plain:
-                self._output.remark(f"{elapsed_ms / 1000:6.1f} s  {step}")
+            super().take(event)
 
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     """:param order: parameters for the API, with the source as it was typed."""
     steps = await carry_out(session, app_path(app, "deploy"), with_source(session, order))
-    _show(session, steps)
+    assert steps.result is not None, "it has ended well"
+    show_release(session, {**steps.result, "changed": steps.changed, "notes": steps.notes})
 
 
 def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
@@ -97,14 +78,11 @@ async def carry_out(
         steps = await _once(session, path, body)
         if steps.error is None:
             return steps
-        error = steps.error.error
-        if install is not None and "packages" in error:
+        if install is not None and "packages" in steps.error.error:
             await install(steps.error)
-            continue
-        if error.get("code") != QUESTION or not somebody_there(session.output):
-            raise steps.error
-        answer = choose(str(error["message"]), error.get("choices", ()))
-        body = {**body, "answers": {**body.get("answers", {}), error["option"]: answer}}
+        else:
+            answers = {**body.get("answers", {}), **answer_to(session.output, steps.error)}
+            body = {**body, "answers": answers}
 
 
 async def _once(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
@@ -113,7 +91,7 @@ async def _once(session: CommandContext, path: str, body: dict[str, Any]) -> Dep
         with steps.progress:
             await session.client.stream("POST", path, body, steps.take)
     except CancelledError:
-        if steps.carried_out:
+        if steps.step in CARRIED_OUT:
             app = path.split("/")[2]
             session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
         elif path.endswith("/deploy"):
@@ -124,13 +102,6 @@ async def _once(session: CommandContext, path: str, body: dict[str, Any]) -> Dep
             "ood exited before the deployment was complete", "to check: ood status"
         )
     return steps
-
-
-def absolute(source: str | None) -> str | None:
-    """Make a source's path absolute, because the service has another working directory."""
-    if source is None or (":" in source and not os.path.exists(source)):
-        return source
-    return os.path.abspath(source)
 
 
 def _there(source: str | None) -> str | None:
@@ -144,25 +115,7 @@ def _there(source: str | None) -> str | None:
     raise HereOnlyError(f"{source} is on this machine, but the service isn't", hint)
 
 
-async def rollback(session: CommandContext, app: str, body: Mapping[str, str | None]) -> None:
-    """Activate an earlier release.
-
-    :param body: ``release``, or a ``copy`` with data.
-    """
-    with session.restarting(app, f"rolling {app} back"):
-        status = await session.client.ask("POST", app_path(app, "rollback"), body)
-    _show_status(session, status)
-
-
-def _show(session: CommandContext, steps: DeployProgress) -> None:
-    assert steps.result is not None, "it has ended well"
-    if session.output.json:
-        session.output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})
-    else:
-        _show_status(session, steps.result)
-
-
-def _show_status(session: CommandContext, status: Mapping[str, Any]) -> None:
+def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
     if session.output.json:
         session.output.value(status)
         return
@@ -173,20 +126,6 @@ def _show_status(session: CommandContext, status: Mapping[str, Any]) -> None:
     else:
         session.output.say(f"{one_line_status(status)}  {release}")
     show_trouble(session, status)
-
-
-async def releases(session: CommandContext, app: str) -> None:
-    answer = await session.client.ask("GET", app_path(app, "releases"))
-    if session.output.json:
-        session.output.value(answer)
-    elif answer["releases"]:
-        rows = [
-            [one["name"], "current" if one["current"] else "", one["time"][:19], one["source"]]
-            for one in answer["releases"]
-        ]
-        session.output.table(("release", "", "time", "source"), rows, set())
-    else:
-        session.output.advise(f"{app} has no releases. To create one: ood deploy {quote(app)}")
 
 
 @command(
@@ -204,7 +143,6 @@ async def releases(session: CommandContext, app: str) -> None:
 @click.option("--directory", metavar="DIR", help="The app's directory in a SOURCE with several.")
 @click.option("--script", metavar="FILE", help="The file to run, if it has changed.")
 @click.option("--on-push", is_flag=True, help="Deploy each push to its repository from now on.")
-@click.pass_obj
 def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **options: Any) -> None:
     """Deploy a new release. If it doesn't start, the old one continues.
 
@@ -216,75 +154,53 @@ def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **opti
             raise click.UsageError(
                 "--on-push can't be combined with a source: it deploys the app's own"
             )
-        from ood.cli.onpush import deploy_on_push
 
         invocation.run(lambda session: deploy_on_push(session, app))
         return
-    _deploy(invocation, app, options)
+    directory = options.pop("directory")
+    # an outdated service would refuse unknown keys
+    order = {key: value for key, value in options.items() if value is not None}
+    if directory:
+        order["answers"] = {"directory": directory}
+    invocation.run(lambda session: deploy(session, app, order))
+
+
+async def deploy_on_push(session: CommandContext, app: str) -> None:
+    """Enable deployment of pushes, and show the webhook's configuration."""
+    hook = await session.client.ask("GET", app_path(app, "push-hook"))
+    changed = await session.client.ask("PATCH", app_path(app), {"onPush": True})
+    output = session.output
+    if output.json:
+        output.value({**hook, "changed": changed["changed"]})
+        return
+    branch = hook["branch"] or "the default branch"
+    output.sentence(f"From now on, pushes to {branch} deploy {app}.", hang=0)
+    output.say("Add this webhook to the repository (GitHub, GitLab, Gitea, Forgejo):")
+    output.say(f"  URL     {hook['url']}")
+    output.say(f"  Secret  {hook['secret']}")
+    output.say("  Type    application/json, only for push events")
+    output.sentence(f"To turn it off: ood config -a {quote(app)} --unset onPush")
 
 
 @command("update", "ood update example.com")
 @click.argument("app", type=APP)
-@click.pass_obj
-def update_command(invocation: Invocation, app: str) -> None:
+async def update_command(session: CommandContext, app: str) -> None:
     """Deploy the latest version of the app's source, if it has changed."""
-    _deploy(invocation, app, {"ifNew": True})
-
-
-def _deploy(invocation: Invocation, app: str, options: dict[str, Any]) -> None:
-    directory = options.pop("directory", None)
-    answers = {"answers": {"directory": directory}} if directory else {}
-    # an outdated one would refuse unknown keys
-    order = {key: value for key, value in options.items() if value is not None}
-
-    async def work(session: CommandContext) -> None:
-        await deploy(session, app, {**order, **answers})
-
-    invocation.run(work)
-
-
-@command(
-    "rollback",
-    "ood rollback example.com",
-    "ood rollback example.com 20260102-030405-1a2b",
-    "ood rollback example.com cwd",
-    "ood rollback example.com --data",
-)
-@click.argument("app", type=APP)
-@click.argument("release", required=False)
-@click.option("--data", is_flag=True, help="Also restore its data from before the update.")
-@click.option("--yes", is_flag=True, help="Don't ask for confirmation of --data.")
-@click.pass_obj
-def rollback_command(
-    invocation: Invocation, app: str, release: str | None, *, data: bool, yes: bool
-) -> None:
-    """Return to the previous release, or to RELEASE; cwd is the app's own directory.
-
-    The data is kept, unless --data is given: then the app gets the copy that ood made
-    before the update, while its visitors wait.
-    """
-
-    async def work(session: CommandContext) -> None:
-        if not data:
-            await rollback(session, app, {"release": release})
-            return
-        from ood.cli.rollbackdata import take_back
-
-        async def go_back(copy: str) -> None:
-            await rollback(session, app, {"copy": copy})
-
-        await take_back(session, app, release, go_back, yes=yes)
-
-    invocation.run(work)
+    await deploy(session, app, {"ifNew": True})
 
 
 @command("releases", "ood releases example.com")
 @click.argument("app", type=APP)
-@click.pass_obj
-def releases_command(invocation: Invocation, app: str) -> None:
+async def releases_command(session: CommandContext, app: str) -> None:
     """Show an app's releases, newest first."""
-
-    async def work(session: CommandContext) -> None:
-        await releases(session, app)
-
-    invocation.run(work)
+    answer = await session.client.ask("GET", app_path(app, "releases"))
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["releases"]:
+        rows = [
+            [one["name"], "current" if one["current"] else "", one["time"][:19], one["source"]]
+            for one in answer["releases"]
+        ]
+        session.output.table(("release", "", "time", "source"), rows)
+    else:
+        session.output.advise(f"{app} has no releases. To create one: ood deploy {quote(app)}")

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from shlex import quote
 from types import MappingProxyType
+from typing import Any
 
 import click
 
-from ood.cli.imports import quick_imports
+from ood.cli.session import quick_imports
 
 Notes = Mapping[str, str | Mapping[str, str]]
 """More sections of a help text by title: paragraphs, or terms with definitions."""
@@ -42,42 +43,43 @@ PAGES: Mapping[str, str] = {
 """Commands with the topic of the manual that explains more."""
 
 
-def _write_page(ctx: click.Context, formatter: click.HelpFormatter) -> None:
-    """Name the page of the manual about a command."""
-    typed = PAGES.get(ctx.command.name or "")
-    if typed and ctx.parent is not None and ctx.parent.parent is None:
-        formatter.write_paragraph()
-        formatter.write_text(f"More: ood help {typed}")
-
-
-def _write_notes(formatter: click.HelpFormatter, notes: Notes) -> None:
-    """Write more sections, wrapped to the terminal."""
-    for title, text in notes.items():
-        with formatter.section(title):
-            if isinstance(text, str):
-                formatter.write_text(text)
-            else:
-                formatter.write_dl(list(text.items()))
-
-
-def _write_examples(formatter: click.HelpFormatter, examples: Iterable[str]) -> None:
-    """Write command lines without wrapping, so that they can be copied."""
-    formatter.write_paragraph()
-    formatter.write_heading("Examples")
-    for line in examples:
-        formatter.write(f"  {line}\n")
-
-
-class OodCommand(click.Command):
-    """A command with examples in its help.
+class _Documented(click.Command):
+    """Adds to the help of a command or a group.
 
     :ivar examples: command lines.
     :ivar notes: returns more sections by title; called only when help is shown.
     """
 
-    examples: tuple[str, ...] = ()
-    notes: Callable[[], Notes] = dict
+    def __init__(
+        self,
+        *given: Any,
+        examples: Sequence[str] = (),
+        notes: Callable[[], Notes] = dict,
+        **named: Any,
+    ) -> None:
+        super().__init__(*given, **named)
+        self.examples = examples
+        self.notes = notes
 
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        for title, text in self.notes().items():
+            with formatter.section(title):
+                if isinstance(text, str):
+                    formatter.write_text(text)
+                else:
+                    formatter.write_dl(list(text.items()))
+        if self.examples:
+            formatter.write_paragraph()
+            formatter.write_heading("Examples")
+            for line in self.examples:  # not wrapped, so that they can be copied
+                formatter.write(f"  {line}\n")
+        typed = PAGES.get(ctx.command.name or "")
+        if typed and ctx.parent is not None and ctx.parent.parent is None:
+            formatter.write_paragraph()
+            formatter.write_text(f"More: ood help {typed}")
+
+
+class OodCommand(_Documented):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments; errors name this command."""
         try:
@@ -86,32 +88,20 @@ class OodCommand(click.Command):
             error.ctx = error.ctx or ctx  # the parser of options doesn't know it
             raise
 
-    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write more sections and the examples."""
-        super().format_epilog(ctx, formatter)
-        _write_notes(formatter, self.notes())
-        if self.examples:
-            _write_examples(formatter, self.examples)
-        _write_page(ctx, formatter)
 
-
-class OodGroup(click.Group):
+class OodGroup(_Documented, click.Group):
     """All commands, in a fixed order, with suggestions for mistyped ones.
 
-    :ivar examples: command lines for help.
     :ivar sections: by heading of the help: names of commands, each with its module below
         ``ood.cli`` and its description; empty if all are loaded.
     :ivar aliases: other names of commands.
     :ivar elsewhere: names that are no commands, with alternatives.
-    :ivar notes: returns more sections by title; called only when help is shown.
     """
 
     command_class = OodCommand
-    examples: tuple[str, ...] = ()
     sections: Mapping[str, Mapping[str, tuple[str, str]]] = MappingProxyType({})
     aliases: Mapping[str, str] = MappingProxyType({})
     elsewhere: Mapping[str, str] = MappingProxyType({})
-    notes: Callable[[], Notes] = dict
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return a command; import it if necessary."""
@@ -173,10 +163,3 @@ class OodGroup(click.Group):
         if not ctx.resilient_parsing and not args[0].startswith("-"):
             self.find(ctx, args[0], args[1:])
         return super().resolve_command(ctx, args)
-
-    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write more sections and the examples."""
-        super().format_epilog(ctx, formatter)
-        _write_notes(formatter, self.notes())
-        _write_examples(formatter, self.examples)
-        _write_page(ctx, formatter)

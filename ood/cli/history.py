@@ -1,4 +1,4 @@
-"""Reads the apps' log files directly.
+"""Filters log lines, and searches the apps' log files directly.
 
 Users of the ood command may read them, since both require the service's user. So a search through
 hundreds of megabytes, or with an expensive pattern, doesn't delay the service.
@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import gzip
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import IO, Any, TypeAlias
 
-from ood.cli.logfilter import Filter
+import msgspec
+
 from ood.common.clock import wall_time
 from ood.common.paths import LOGS_DIRECTORY
 from ood.errors import OodError
@@ -24,6 +27,55 @@ from ood.traffic import access
 
 Line: TypeAlias = dict[str, Any]
 """A line in the API's format."""
+
+
+@dataclass(frozen=True)
+class Filter:
+    """Conditions for lines; those that are empty or None don't apply.
+
+    :ivar since: earliest time, in the format of log lines.
+    :ivar until: latest time.
+    :ivar stream: only this stream.
+    :ivar worker: only this worker.
+    :ivar pattern: found anywhere in the line.
+    :ivar invert: not found.
+    """
+
+    since: str = ""
+    until: str = ""
+    stream: str | None = None
+    worker: int | None = None
+    pattern: re.Pattern[str] | None = None
+    invert: bool = False
+
+    @property
+    def narrow(self) -> bool:
+        """Whether there are conditions that the service doesn't support."""
+        asked = (self.since, self.until, self.pattern)
+        return any(asked) or self.worker is not None
+
+    def query(self, lines: int) -> dict[str, str]:
+        """Return the parameters of a cluster's API for the last ``lines``."""
+        grep = self.pattern
+        asked = {
+            "since": self.since,
+            "until": self.until,
+            "stream": self.stream,
+            "worker": None if self.worker is None else str(self.worker),
+            "grep": None if grep is None else grep.pattern,
+            "ignoreCase": "true" if grep is not None and grep.flags & re.IGNORECASE else None,
+            "invert": "true" if self.invert else None,
+        }
+        return {"lines": str(lines), **{name: value for name, value in asked.items() if value}}
+
+    def matches(self, line: Mapping[str, Any]) -> bool:
+        return (
+            line["time"] >= self.since
+            and (not self.until or line["time"] <= self.until)
+            and self.stream in (None, line["stream"])
+            and self.worker in (None, line["instance"])
+            and (self.pattern is None or bool(self.pattern.search(line["text"])) != self.invert)
+        )
 
 
 class UnreadableLogError(OodError):
@@ -53,17 +105,8 @@ def _matching(raw: Iterable[bytes], wanted: Filter) -> Iterator[Line]:
     parse: Callable[[bytes], LogLine | None] = (
         access.as_line if wanted.stream == ACCESS_STREAM else decode
     )
-    for line in map(parse, filter(None, raw)):
-        if line is None:
-            continue
-        plain = {
-            "time": line.time,
-            "instance": line.instance,
-            "stream": line.stream,
-            "text": line.text,
-        }
-        if wanted.matches(plain):
-            yield plain
+    lines = (msgspec.structs.asdict(line) for line in map(parse, filter(None, raw)) if line)
+    return filter(wanted.matches, lines)
 
 
 def newest(home: Path, app: str, wanted: Filter, count: int) -> list[Line]:

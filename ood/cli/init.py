@@ -11,13 +11,12 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.asking import somebody_there
+from ood.cli.asking import ROOT, ask_about_root, choose_user, somebody_there
 from ood.cli.config import show_unverified
 from ood.cli.envfile import variables_in
 from ood.cli.names import NEW_APP
 from ood.cli.output import Output
 from ood.cli.root import command
-from ood.cli.rootuser import ROOT, ask_about_root, choose_user
 from ood.cli.session import CommandContext, Invocation
 from ood.detect.core.plan import Server
 from ood.detect.core.saving import ALONE
@@ -104,7 +103,6 @@ OF_SOURCES = ("ref", "directory")
     multiple=True,
     help="Forward requests to this server.",
 )
-@click.pass_obj
 def init_command(invocation: Invocation, /, app: str, **options: Any) -> None:
     """Add an app: detect what to run, and assign a port.
 
@@ -156,7 +154,7 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
         if new or options["database"]:
             from ood.cli.database import provide_databases
 
-            await provide_databases(session, invocation, app, values, options["database"])
+            await provide_databases(session, app, values, options["database"])
 
     invocation.run(work)
     if not invocation.output.json:

@@ -10,13 +10,12 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.asking import somebody_there
-from ood.cli.client import ApiError
+from ood.cli.access import ApiError
+from ood.cli.asking import ROOT, ask_about_root, somebody_there
 from ood.cli.deploy import carry_out, with_source
-from ood.cli.jobs import job_sentence
 from ood.cli.packages import install_missing
-from ood.cli.rootuser import ROOT, ask_about_root
 from ood.cli.session import CommandContext, Invocation
+from ood.cli.status.describe import job_sentence
 from ood.model.logins import ASK, DATABASE
 
 

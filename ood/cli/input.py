@@ -77,3 +77,10 @@ def _first_line() -> bytes:
 def _told(path: str, error: TextError) -> InvalidError:
     name = "standard input" if path == STDIN else path
     return InvalidError([Fault(f"{name}, {error.position}", error.problem)])
+
+
+def absolute(source: str | None) -> str | None:
+    """Make a source's path absolute, because the service has another working directory."""
+    if source is None or (":" in source and not os.path.exists(source)):
+        return source
+    return os.path.abspath(source)

@@ -9,13 +9,13 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.appstate import Status, advice_line, closed_ports, one_line_status, with_parts
+from ood.cli.access import ApiError
 from ood.cli.asking import UnconfirmedError, confirm, somebody_there
-from ood.cli.client import ApiError
 from ood.cli.config import set_config, show_trouble
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
+from ood.cli.status.describe import Status, advice_line, closed_ports, one_line_status, with_parts
 from ood.cli.text import count
 from ood.errors import NotFoundError, OodError
 from ood.model.remarks import OPEN_PORTS
@@ -27,7 +27,7 @@ CONFIRMED = frozenset(("destroy", "remove", "rm"))
 ``delete`` without it.
 """
 
-RemoteRequest = Callable[[CommandContext, str], Awaitable[Status]]
+Action = Callable[[CommandContext, str], Awaitable[Status]]
 
 
 class SomeFailedError(OodError):
@@ -38,41 +38,38 @@ class SomeFailedError(OodError):
 
 @command("start", "ood start example.com", "ood start shop blog", "ood start all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
-@click.pass_obj
-def start_command(invocation: Invocation, apps: Sequence[str]) -> None:
+async def start_command(session: CommandContext, apps: Sequence[str]) -> None:
     """Start apps, and wait until all their workers answer."""
-    invocation.run(lambda session: _each(session, apps, _start))
+    await _each(session, apps, _start)
 
 
 @command("stop", "ood stop example.com", "ood stop all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
-@click.pass_obj
-def stop_command(invocation: Invocation, apps: Sequence[str]) -> None:
+async def stop_command(session: CommandContext, apps: Sequence[str]) -> None:
     """Stop apps, after completing the requests in progress."""
-    invocation.run(lambda session: _each(session, apps, _stop))
+    await _each(session, apps, _stop)
 
 
 @command("restart", "ood restart example.com", "ood restart all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
-@click.pass_obj
-def restart_command(invocation: Invocation, apps: Sequence[str]) -> None:
+async def restart_command(session: CommandContext, apps: Sequence[str]) -> None:
     """Restart apps without interruption: each new worker answers before an old one stops."""
-    invocation.run(lambda session: _each(session, apps, _restart))
+    await _each(session, apps, _restart)
 
 
-async def _each(session: CommandContext, apps: Sequence[str], verb: RemoteRequest) -> None:
+async def _each(session: CommandContext, apps: Sequence[str], action: Action) -> None:
     """Do the same with each app, in turn.
 
     :raises OodError: it failed for the only app, or for some of them.
     """
-    names = await _named(session, apps, verb)
+    names = await _named(session, apps, action)
     if len(names) == 1 and apps != (ALL,):
-        _show(session, await verb(session, names[0]))
+        _show(session, await action(session, names[0]))
         return
     done, failed = [], []
     for name in names:
         try:
-            status = await verb(session, name)
+            status = await action(session, name)
         except OodError as error:
             failed.append(name)
             session.output.remark(str(error))
@@ -86,14 +83,14 @@ async def _each(session: CommandContext, apps: Sequence[str], verb: RemoteReques
         raise SomeFailedError(f"{count(len(failed), 'app')} failed: {', '.join(failed)}")
 
 
-async def _named(session: CommandContext, apps: Sequence[str], verb: RemoteRequest) -> list[str]:
+async def _named(session: CommandContext, apps: Sequence[str], action: Action) -> list[str]:
     """Return the apps to act on; ``all`` selects those for which there is something to do."""
     if tuple(apps) != (ALL,):
         return list(dict.fromkeys(apps))
     known = (await session.client.ask("GET", "/apps"))["apps"]
     if any(one["name"] == ALL for one in known):
         return [ALL]
-    return [one["name"] for one in known if one["running"] is not (verb is _start)]
+    return [one["name"] for one in known if one["running"] is not (action is _start)]
 
 
 async def _start(session: CommandContext, app: str) -> Status:
@@ -131,21 +128,13 @@ def _show(session: CommandContext, status: Status) -> None:
 @command("signal", "ood signal example.com USR2", "ood signal example.com HUP")
 @click.argument("app", type=APP)
 @click.argument("signal")
-@click.pass_obj
-def signal_command(invocation: Invocation, app: str, signal: str) -> None:
+async def signal_command(session: CommandContext, app: str, signal: str) -> None:
     """Send a signal to the app's program, as for opening its log files again.
 
     Every worker gets it, but not npm or a shell that started it. To end an app use ood stop.
     """
-
-    async def act(session: CommandContext) -> None:
-        status = await session.client.ask("POST", app_path(app, "signal"), {"signal": signal})
-        if session.output.json:
-            session.output.value(status)
-        else:
-            session.output.say(f"{app} got the signal.")
-
-    invocation.run(act)
+    status = await session.client.ask("POST", app_path(app, "signal"), {"signal": signal})
+    session.output.result(status, f"{app} got the signal.")
 
 
 @command(
@@ -160,16 +149,11 @@ def signal_command(invocation: Invocation, app: str, signal: str) -> None:
 )
 @click.argument("app", type=APP)
 @click.argument("instances")
-@click.pass_obj
-def scale_command(invocation: Invocation, app: str, instances: str) -> None:
+async def scale_command(session: CommandContext, app: str, instances: str) -> None:
     """Set the number of workers: N, +N, -N, or max for one per processor.
 
     With a range such as 1-4 it follows the load; with 0-4 the app sleeps while it has no visitors.
     """
-    invocation.run(lambda session: _scale(session, app, instances))
-
-
-async def _scale(session: CommandContext, app: str, instances: str) -> None:
     with session.waiting(f"scaling {app} to {instances}"):
         body = {"instances": instances}
         status = await session.client.ask("POST", app_path(app, "scale"), body)
@@ -196,7 +180,6 @@ async def offer(session: CommandContext, app: str, advice: Mapping[str, Any]) ->
 @click.option("--purge", is_flag=True, help="Also remove its releases, data, logs and user.")
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 @click.option("--if-exists", is_flag=True, help="Succeed, too, if there is no such app.")
-@click.pass_obj
 def delete_command(
     invocation: Invocation, app: str, *, purge: bool, yes: bool, if_exists: bool
 ) -> None:
@@ -234,9 +217,7 @@ async def _agreed(session: CommandContext, app: str, *, purge: bool, if_exists: 
     return confirm(what)
 
 
-async def _delete(
-    session: CommandContext, app: str, *, purge: bool, if_exists: bool = False
-) -> None:
+async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:
     query, changed = "?purge=true" if purge else "", True
     try:
         with session.waiting(f"stopping {app}"):
@@ -245,11 +226,6 @@ async def _delete(
         if not if_exists or error.code != NotFoundError.code:
             raise
         changed = False
-    if session.output.json:
-        session.output.value({"deleted": app, "changed": changed})
-        return
-    if not changed:
-        session.output.say(f"There is no app {app}.")
-        return
     rest = " with its releases, data and logs" if purge else "; its files were kept"
-    session.output.say(f"{app} was deleted{rest}.")
+    done = f"{app} was deleted{rest}." if changed else f"There is no app {app}."
+    session.output.result({"deleted": app, "changed": changed}, done)

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 import click
 
 from ood.cli.commands import all_commands
-from ood.cli.completion import VARIABLE
 from ood.cli.output import Output, advised, sentence_lines
+from ood.cli.root import VARIABLE
 from ood.cli.session import Invocation, NotAsWantedError, ServiceStoppedError
 from ood.cli.text import one_line, visible
 from ood.errors import OodError, without_logins

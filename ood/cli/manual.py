@@ -1,4 +1,4 @@
-"""``ood help TOPIC``: pages of the manual, which are the files in ``docs/``."""
+"""``ood help TOPIC``, which shows the files in ``docs/``, and ``ood completion``."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ import sysconfig
 from pathlib import Path
 
 import click
+from click.shell_completion import get_completion_class
 
 from ood.cli.help import OodGroup
 from ood.cli.output import is_terminal
-from ood.cli.root import command, ood
+from ood.cli.root import VARIABLE, command, ood
+from ood.cli.session import Invocation
 from ood.errors import NotFoundError
 
 TOPICS = (
@@ -86,9 +88,9 @@ def show(topic: str) -> None:
     "ood help https",
 )
 @click.argument("command", nargs=-1)
-@click.pass_context
-def help_command(ctx: click.Context, command: tuple[str, ...]) -> None:
+def help_command(_: Invocation, command: tuple[str, ...]) -> None:
     """Show help for a command or a topic, or list them."""
+    ctx = click.get_current_context()
     about = ctx.find_root()
     assert isinstance(ood, OodGroup)
     if len(command) == 1 and not ood.get_command(ctx, command[0]) and page(command[0]):
@@ -100,3 +102,18 @@ def help_command(ctx: click.Context, command: tuple[str, ...]) -> None:
             raise click.UsageError(f"{about.command_path} has no commands of its own", about)
         about = click.Context(group.find(about, name), info_name=name, parent=about)
     click.echo(about.get_help())
+
+
+@command("completion", 'eval "$(ood completion bash)"')
+@click.argument("shell", type=click.Choice(("bash", "zsh", "fish")))
+def completion_command(_: Invocation, shell: str) -> None:
+    """Print a script for completing ood's commands, options and apps in a shell.
+
+    bash, zsh: put the line below into ~/.bashrc or ~/.zshrc.  fish: write the
+    output to ~/.config/fish/completions/ood.fish.
+    """
+    kind = get_completion_class(shell)
+    assert kind is not None, shell
+    completion = kind(ood, {}, "ood", VARIABLE)
+    # Not completion.source(): it runs bash to check its version.
+    click.echo(completion.source_template % completion.source_vars())

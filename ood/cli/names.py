@@ -9,18 +9,11 @@ import click
 from click.shell_completion import CompletionItem
 from click.types import StringParamType
 
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.session import CommandContext, invocation_of
 from ood.model.hostnames import parse_name
 
 COMPLETION_SECONDS = 1.0
 """Timeout of completing a name, because the user is waiting."""
-
-
-def invocation_of(ctx: click.Context) -> Invocation:
-    """Return the invocation of a context's command."""
-    invocation = ctx.find_object(Invocation)
-    assert invocation is not None, "main passes it in"
-    return invocation
 
 
 class NewAppName(StringParamType):

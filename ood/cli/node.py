@@ -6,7 +6,7 @@ import click
 
 from ood.cli.names import APP
 from ood.cli.root import command
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.session import CommandContext
 
 
 @command(
@@ -18,13 +18,12 @@ from ood.cli.session import CommandContext, Invocation
 )
 @click.argument("app", type=APP, required=False)
 @click.option("--update", is_flag=True, help="Update to the newest version with the same major.")
-@click.pass_obj
-def node(invocation: Invocation, app: str | None, update: bool) -> None:
+async def node(session: CommandContext, app: str | None, update: bool) -> None:
     """Show the version of Node of each app, or update it within its major version.
 
     Only versions that ood has downloaded are updated, not the machine's own Node.
     """
-    invocation.run(lambda session: _update(session, app) if update else _show(session, app))
+    await (_update if update else _show)(session, app)
 
 
 async def _show(session: CommandContext, app: str | None) -> None:
@@ -35,7 +34,7 @@ async def _show(session: CommandContext, app: str | None) -> None:
         session.output.value({"versions": versions})
         return
     rows = [[one["version"], ", ".join(one["apps"]) or "none"] for one in versions]
-    session.output.table(("node", "apps"), rows, set())
+    session.output.table(("node", "apps"), rows)
     for one in versions:
         if one["apps"] and one.get("shortcoming"):
             session.output.sentence(f"Node {one['version']}: {one['shortcoming']}")

@@ -8,7 +8,6 @@ import click
 
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.text import visible
 from ood.errors import OodError
 
 
@@ -20,7 +19,6 @@ from ood.errors import OodError
     'ood config --set notify \'[{"command": ["/opt/page"], "events": ["errored"]}]\'',
 )
 @click.option("--test", is_flag=True, help="Send a test message to every target.")
-@click.pass_obj
 def notify(invocation: Invocation, test: bool) -> None:
     """Show which programs and webhooks are notified of events, or test them."""
     invocation.run(_test if test else _show)
@@ -34,20 +32,17 @@ async def _show(session: CommandContext) -> None:
     if not targets:
         session.output.advise("No notifications are configured. Examples: ood help notify")
     for target in targets:
-        session.output.say(visible(json.dumps(target)))
+        session.output.say(json.dumps(target))
 
 
 async def _test(session: CommandContext) -> None:
     with session.waiting("sending test messages"):
         results = (await session.client.ask("POST", "/notify/test"))["results"]
-    if session.output.json:
-        session.output.value({"results": results})
-    else:
-        for one in results:
-            session.output.say(visible(f"{one['target']}: {one['error'] or 'sent'}"))
+    lines = (f"{one['target']}: {one['error'] or 'sent'}" for one in results)
+    session.output.result({"results": results}, *lines)
     failed = [one for one in results if one["error"]]
-    if failed or not results:
-        if not results:
-            raise OodError("no notifications are configured", "examples: ood help notify")
+    if not results:
+        raise OodError("no notifications are configured", "examples: ood help notify")
+    if failed:
         what = f"{len(failed)} of {len(results)} test messages failed"
         raise OodError(what, "see: ood notify")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from shutil import get_terminal_size
 from typing import Any, TextIO
@@ -70,6 +70,14 @@ class Output:
         """Write a value as JSON."""
         self.out.write(json.dumps(value, indent=indent) + "\n")
 
+    def result(self, value: Any, *lines: str) -> None:
+        """Write ``value`` for programs, or ``lines`` for people."""
+        if self.json:
+            self.value(value)
+        else:
+            for line in lines:
+                self.say(line)
+
     def remark(self, text: str) -> None:
         """Write a line that isn't part of the results."""
         self.err.write(visible(advised(text)) + "\n")
@@ -98,7 +106,9 @@ class Output:
         """Flush the output before a longer pause."""
         self.out.flush()
 
-    def table(self, headers: Sequence[str], rows: Sequence[Sequence[str]], right: set[str]) -> None:
+    def table(
+        self, headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str] = ()
+    ) -> None:
         """Write a table.
 
         :param right: right-aligned columns.
@@ -117,18 +127,15 @@ def _marked(text: str) -> str:
 
 
 def plain_table(
-    headers: Sequence[str], rows: Sequence[Sequence[str]], right: set[str]
+    headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str]
 ) -> list[str]:
     """Return a table's lines, aligned with spaces; an empty cell is a dash for ``awk``."""
     cells = [list(headers), *([visible(cell) or "-" for cell in row] for row in rows)]
     widths = [max(len(row[column]) for row in cells) for column in range(len(headers))]
-    return ["  ".join(_fit(row, headers, widths, right)).rstrip() for row in cells]
-
-
-def _fit(
-    row: Sequence[str], headers: Sequence[str], widths: Sequence[int], right: set[str]
-) -> list[str]:
+    aligns = [str.rjust if header in right else str.ljust for header in headers]
     return [
-        cell.rjust(width) if header in right else cell.ljust(width)
-        for cell, header, width in zip(row, headers, widths, strict=True)
+        "  ".join(
+            align(cell, width) for align, cell, width in zip(aligns, row, widths, strict=True)
+        ).rstrip()
+        for row in cells
     ]

@@ -9,13 +9,12 @@ import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from twisted.internet.threads import deferToThread
 
-from ood.cli.client import ApiError
+from ood.cli.access import ApiError
 from ood.cli.output import Output
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.session import Invocation
 from ood.common.programs import run_program
 from ood.errors import OodError
 
@@ -43,20 +42,6 @@ class Package:
 ETCD = Package("etcd-server", "etcd", "etcd")
 KEEPALIVED = Package("keepalived", "keepalived")
 """Its service only starts if it is configured."""
-
-
-async def ask_with_packages(
-    session: CommandContext, invocation: Invocation, method: str, path: str, body: object = None
-) -> Any:
-    """Return the API's response to a request; install packages first that it needs.
-
-    :raises OodError: it was refused, or they can't be installed here.
-    """
-    try:
-        return await session.client.ask(method, path, body)
-    except ApiError as error:
-        await install_missing(invocation, error)
-        return await session.client.ask(method, path, body)
 
 
 async def install_missing(invocation: Invocation, error: ApiError) -> None:

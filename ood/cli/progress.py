@@ -1,14 +1,20 @@
-"""A live line on a terminal while a command waits."""
+"""Shows what a command waits for: on a terminal in a live line."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from shutil import get_terminal_size
-from typing import TextIO
+from typing import Any, TextIO
 
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from ood.cli.output import is_terminal
+from ood.cli.access import ApiError
+from ood.cli.client import ApiClient
+from ood.cli.output import Output, is_terminal
 from ood.cli.text import visible
+from ood.errors import OodError
 
 FIRST_SECONDS = 0.5
 """Delay before the line appears."""
@@ -58,3 +64,63 @@ class Progress:
         self._stream.flush()
         self._shown += 1
         self._next = self._clock.callLater(STEP_SECONDS, self._show)
+
+
+@contextmanager
+def restarting(client: ApiClient, stream: TextIO, app: str, what: str) -> Iterator[None]:
+    """Show the progress of a restart of ``app`` that the command has requested.
+
+    :param what: describes the command.
+    """
+    progress = Progress(stream, client.clock, what)
+    if not is_terminal(stream):
+        yield
+        return
+
+    def told(kind: str, event: Mapping[str, Any]) -> None:
+        if kind == "restart":
+            data = event["data"]
+            done = f"{data['done']} of {data['workers']} done" if data["done"] else ""
+            detail = ", ".join(filter(None, (data.get("doing"), done)))
+            progress.now(f"{what}: {detail}" if detail else what)
+
+    async def follow() -> None:
+        # Without progress events, the restart still takes place.
+        with suppress(OodError, CancelledError):
+            await client.events({"kinds": "restart", "app": app}, told)
+
+    events = Deferred.fromCoroutine(follow())
+    with progress:
+        try:
+            yield
+        finally:
+            events.cancel()
+
+
+class Steps:
+    """Shows the steps of long work in the service.
+
+    :ivar step: the current one.
+    :ivar result: the work's result.
+    """
+
+    def __init__(self, output: Output, clock: IReactorTime, what: str = "waiting") -> None:
+        self._output = output
+        self._plain = not is_terminal(output.err) and not output.json
+        self.progress = Progress(output.err, clock, what)
+        self.step = ""
+        self.result: Mapping[str, Any] | None = None
+        self.error: ApiError | None = None
+
+    def take(self, event: dict[str, Any]) -> None:
+        """Handle an event of the service."""
+        if "error" in event:
+            self.error = ApiError(event["error"])
+        elif "result" in event:
+            self.result = event["result"]
+        else:
+            step, line = event["step"], event["line"]
+            self.progress.now(f"{step}: {line}" if line else step)
+            if step != self.step and self._plain:
+                self._output.remark(f"{event['elapsedMs'] / 1000:6.1f} s  {step}")
+            self.step = step

@@ -1,17 +1,23 @@
-"""Common options of all commands."""
+"""The ``ood`` group, and the decorators that make commands with the common options."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import wraps
+from inspect import iscoroutinefunction
 from typing import Any, TypeVar
 
 import click
 
 from ood import __version__
 from ood.cli.help import OodCommand, OodGroup
-from ood.cli.names import invocation_of
+from ood.cli.session import Invocation, invocation_of
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+VARIABLE = "_OOD_COMPLETE"
+"""The environment variable with which the shell requests completions."""
 
 
 def _set_home(ctx: click.Context, _: click.Parameter, value: str | None) -> None:
@@ -64,6 +70,17 @@ def common(function: F) -> F:
 
 @click.group(
     cls=OodGroup,
+    examples=(
+        "ood init example.com https://github.com/me/site.git",
+        "ood start example.com",
+        "ood scale example.com 4",
+        "ood status",
+        "ood config --set httpPort 80",
+        "ood config -a example.com -g port",
+        "ood log example.com -f",
+        "ood web",
+        "ood help config",
+    ),
     invoke_without_command=True,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     options_metavar="",
@@ -78,28 +95,64 @@ def ood(ctx: click.Context) -> None:
         click.echo(ctx.get_help())
 
 
-def command(name: str, *examples: str, **options: Any) -> Callable[[F], OodCommand]:
-    """Return a decorator that makes a function a command with the common options."""
+def command(
+    name: str, *examples: str, parent: click.Group = ood, **options: Any
+) -> Callable[[Callable[..., Any]], OodCommand]:
+    """Return a decorator that makes a function a command.
 
-    def decorate(function: F) -> OodCommand:
-        made = ood.command(name, **options)(common(function))
+    A coroutine function is run with a :class:`CommandContext`, once the service is found. A plain
+    one gets the :class:`Invocation`, so that it can check arguments or ask questions before that.
+    """
+
+    def decorate(function: Callable[..., Any]) -> OodCommand:
+        @wraps(function)
+        def call(invocation: Invocation, /, **given: object) -> None:
+            if iscoroutinefunction(function):
+                invocation.run(lambda session: function(session, **given))
+            else:
+                function(invocation, **given)
+
+        made = parent.command(name, examples=examples, **options)(common(click.pass_obj(call)))
         assert isinstance(made, OodCommand)
-        made.examples = examples
         return made
 
     return decorate
 
 
-ood_group = ood
-assert isinstance(ood_group, OodGroup)
-ood_group.examples = (
-    "ood init example.com https://github.com/me/site.git",
-    "ood start example.com",
-    "ood scale example.com 4",
-    "ood status",
-    "ood config --set httpPort 80",
-    "ood config -a example.com -g port",
-    "ood log example.com -f",
-    "ood web",
-    "ood help config",
-)
+def group(
+    name: str,
+    about: str,
+    *examples: str,
+    usual: str = "",
+    options: Sequence[Callable[[Any], Any]] = (),
+) -> click.Group:
+    """Return a command with subcommands.
+
+    :param usual: the default subcommand; without it, help is shown.
+    :param options: options of the default subcommand, which may then be left out.
+    """
+
+    @ood.group(
+        name,
+        cls=OodGroup,
+        help=about,
+        examples=examples,
+        invoke_without_command=True,
+        options_metavar="",
+        subcommand_metavar="[command]",
+    )
+    @common
+    @click.pass_context
+    def made(ctx: click.Context, /, **given: object) -> None:
+        if ctx.invoked_subcommand is not None:
+            if any(given.values()):
+                raise click.UsageError(f"options belong behind {ctx.invoked_subcommand}")
+            return
+        if usual:
+            ctx.invoke(made.commands[usual], **given)
+        else:
+            click.echo(ctx.get_help())
+
+    for option in options:
+        option(made)
+    return made

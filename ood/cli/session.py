@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
-from contextlib import AbstractContextManager
+import gc
+import sys
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+import click
+
 from ood.cli.access import find_access, resolve_home
-from ood.cli.imports import quick_imports
 from ood.cli.output import Output
 from ood.errors import OodError
 
@@ -40,25 +43,37 @@ class CommandContext:
     """Resources of a command.
 
     :ivar client: sends requests to the API.
-    :ivar output: writes the results.
     :ivar tunnel: the connection to the API, if it is on another machine.
     """
 
     client: ApiClient
-    output: Output
+    invocation: Invocation
     tunnel: SshTunnel | None = None
+
+    @property
+    def output(self) -> Output:
+        return self.invocation.output
+
+    @property
+    def is_remote(self) -> bool:
+        return self.invocation.host is not None
+
+    async def sleep(self, seconds: float) -> None:
+        from twisted.internet.task import deferLater
+
+        await deferLater(self.client.clock, seconds)
+
+    def restarting(self, app: str, what: str) -> AbstractContextManager[None]:
+        """Return a context manager that shows the progress of a restart of ``app``."""
+        from ood.cli.progress import restarting
+
+        return restarting(self.client, self.output.err, app, what)
 
     def waiting(self, what: str) -> AbstractContextManager[None]:
         """Return a context manager that shows what the command waits for."""
         from ood.cli.progress import Progress
 
         return Progress(self.output.err, self.client.clock, what)
-
-    def restarting(self, app: str, what: str) -> AbstractContextManager[None]:
-        """Return the same for a restart of ``app``, with its progress."""
-        from ood.cli.restarting import restarting
-
-        return restarting(self.client, self.output.err, app, what)
 
 
 Work: TypeAlias = Callable[[CommandContext], Coroutine[Any, Any, None]]
@@ -104,33 +119,31 @@ class Invocation:
         (self.runner or run_on_reactor)(self, work)
 
 
+def invocation_of(ctx: click.Context) -> Invocation:
+    """Return the invocation of a context's command."""
+    invocation = ctx.find_object(Invocation)
+    assert invocation is not None, "main passes it in"
+    return invocation
+
+
 def run_on_reactor(invocation: Invocation, work: Work) -> None:
     """Run ``work`` with the real service.
 
     :raises OodError: it failed, or there is no service.
     """
-    if invocation.host is not None:
-        _run_through_tunnel(invocation, invocation.host, work)
-        return
-    access = find_access(invocation.home_path)
-    with quick_imports():
-        from twisted.internet import reactor
+    with ExitStack() as stack:
+        ssh = None
+        if invocation.host is None:
+            access = find_access(invocation.home_path)
+        else:
+            from ood.cli.remote import tunnel
 
-        from ood.cli.client import connect
-    session = CommandContext(connect(reactor, access), invocation.output)
-    run_coroutine(lambda: work(session))
-
-
-def _run_through_tunnel(invocation: Invocation, host: str, work: Work) -> None:
-    from ood.cli.remote import tunnel
-
-    with tunnel(host, invocation.home_there) as (made, access):
+            ssh, access = stack.enter_context(tunnel(invocation.host, invocation.home_there))
         with quick_imports():
             from twisted.internet import reactor
 
             from ood.cli.client import connect
-        client = connect(reactor, access, made)
-        session = CommandContext(client, invocation.output, made)
+        session = CommandContext(connect(reactor, access, ssh), invocation, ssh)
         run_coroutine(lambda: work(session))
 
 
@@ -167,3 +180,25 @@ def run_coroutine(begin: Callable[[], Coroutine[Any, Any, None]]) -> None:
         raise results[0]
     if isinstance(results[0], Failure):
         results[0].raiseException()
+
+
+@contextmanager
+def quick_imports() -> Iterator[None]:
+    """Import without modules that this command never uses.
+
+    The API is plain HTTP on loopback, and importing OpenSSL would take a quarter of the command's
+    time; Twisted works without it. The garbage collector would examine the same young objects
+    repeatedly.
+    """
+    hidden = "OpenSSL" not in sys.modules
+    modules: dict[str, Any] = sys.modules
+    if hidden:
+        modules["OpenSSL"] = None
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+        if hidden:
+            del modules["OpenSSL"]

@@ -1,20 +1,20 @@
-"""Commands about a site as its visitors see it: maintenance, and passwords."""
+"""Commands about a site as its visitors see it: maintenance, passwords, and the cache."""
 
 from __future__ import annotations
 
-import secrets
+from functools import partial
 from shlex import quote
 from typing import Any
+from urllib.parse import urlencode
 
 import click
 
 from ood.api.types import app_path
 from ood.cli.asking import read_password
 from ood.cli.names import APP
-from ood.cli.root import command
+from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import NotFoundError
-from ood.model.passwords import SALT_BYTES, make_hash
 
 
 @command(
@@ -33,7 +33,6 @@ from ood.model.passwords import SALT_BYTES, make_hash
     default="0",
     help="Let requests wait for the end, up to this time: 30s.",
 )
-@click.pass_obj
 def maintenance_command(
     invocation: Invocation, app: str, state: str, message: str, hold: str
 ) -> None:
@@ -44,10 +43,9 @@ def maintenance_command(
     if state == "off" and (message or hold != "0"):
         raise click.UsageError("--message and --hold require on")
 
-    async def work(session: CommandContext) -> None:
-        await maintain(session, app, on=state == "on", message=message, hold=hold)
-
-    invocation.run(work)
+    invocation.run(
+        lambda session: maintain(session, app, on=state == "on", message=message, hold=hold)
+    )
 
 
 async def maintain(session: CommandContext, app: str, *, on: bool, message: str, hold: str) -> None:
@@ -76,7 +74,6 @@ async def maintain(session: CommandContext, app: str, *, on: bool, message: str,
 @click.argument("app", type=APP)
 @click.argument("user")
 @click.option("--remove", is_flag=True, help="Remove the user.")
-@click.pass_obj
 def password_command(invocation: Invocation, app: str, user: str, remove: bool) -> None:
     """Set a user's password for a site (HTTP Basic authentication).
 
@@ -90,6 +87,10 @@ def password_command(invocation: Invocation, app: str, user: str, remove: bool) 
 
 async def set_password(session: CommandContext, app: str, user: str, secret: str | None) -> None:
     """Set a user's password, or (None) remove the user."""
+    import secrets
+
+    from ood.model.passwords import SALT_BYTES, make_hash
+
     path = app_path(app)
     if secret is None:
         users = (await session.client.ask("GET", app_path(app, "config")))["basicAuth"]
@@ -108,3 +109,29 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
         session.output.say(f"{user} can log in to {app} with this password.")
     if secret is None and not values["basicAuth"] and not session.output.json:
         session.output.say(f"There are no users left: {app} is open to everyone.")
+
+
+cache = group(
+    "cache",
+    "Empty apps' caches.\n\n"
+    "An app has one if you set it: ood config -a APP -s cache true. ood status APP shows its use.",
+    "ood cache clear example.com",
+    "ood cache clear example.com /news",
+)
+subcommand = partial(command, parent=cache)
+
+
+@subcommand("clear", "ood cache clear example.com", "ood cache clear example.com /news")
+@click.argument("app", type=APP)
+@click.argument("path", default="")
+async def clear_command(session: CommandContext, app: str, path: str) -> None:
+    """Clear an app's stored responses, or only those to PATH and all below it.
+
+    Deployments and restarts empty the cache, too.
+    """
+    query = f"?{urlencode({'path': path})}" if path else ""
+    status = await session.client.ask("DELETE", f"{app_path(app, 'cache')}{query}")
+    done = (
+        f"{path} is no longer in the cache of {app}." if path else f"The cache of {app} is empty."
+    )
+    session.output.result(status, done)

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from itertools import chain
 from typing import Literal, TextIO
 
@@ -65,7 +65,7 @@ def write_table(
     out: TextIO,
     headers: Sequence[str],
     rows: Sequence[Sequence[str]],
-    right: set[str],
+    right: Container[str],
     *,
     colours: bool,
 ) -> None:
@@ -77,7 +77,7 @@ def write_table(
 
 
 def make_table(
-    headers: Sequence[str], rows: Sequence[Sequence[str]], right: set[str], width: int
+    headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str], width: int
 ) -> Table:
     widths = {
         header: max(map(len, chain([header], *(_pieces(header, row[at]) for row in rows))))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from datetime import datetime
 from shlex import quote
 from textwrap import wrap
 from typing import Any
@@ -135,3 +136,25 @@ def size(count: int) -> str:
 def count(number: int, noun: str) -> str:
     """Return ``number`` and ``noun``, in the plural if necessary."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def decimal_size(count: float) -> str:
+    """Format the size of a backup or a transfer, in powers of 1000."""
+    for unit in ("B", "kB", "MB", "GB"):
+        if count < 1000:
+            return f"{count:.0f} {unit}" if unit in {"B", "kB"} else f"{count:.1f} {unit}"
+        count /= 1000
+    return f"{count:.1f} TB"
+
+
+def local_time(stamp: str) -> datetime:
+    """Parse a time from the API, and convert it to the user's time zone."""
+    return datetime.fromisoformat(stamp.replace("Z", "+00:00")).astimezone()
+
+
+def moment(stamp: str) -> str:
+    return f"{local_time(stamp):%Y-%m-%d %H:%M}"
+
+
+def age(stamp: str, now: datetime) -> str:
+    return duration(max(round((now - local_time(stamp)).total_seconds() * 1000), 0))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
@@ -9,7 +10,7 @@ import click
 
 from ood.api.types import LOOPBACK, UI_PATH
 from ood.cli.asking import read_password
-from ood.cli.groups import command_of, group
+from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 
 user = group(
@@ -21,35 +22,31 @@ user = group(
     "ood user add bob --read-only",
     "ood user remove ann",
 )
-command = command_of(user)
+subcommand = partial(command, parent=user)
 
 
 def _path(name: str) -> str:
     return f"/users/{quote(name, safe='')}"
 
 
-@command("list", "ood user list", "ood user list --json")
-def list_users(invocation: Invocation) -> None:
+@subcommand("list", "ood user list", "ood user list --json")
+async def list_users(session: CommandContext) -> None:
     """List all users."""
-
-    async def work(session: CommandContext) -> None:
-        answer = await session.client.ask("GET", "/users")
-        if session.output.json:
-            session.output.value(answer)
-        elif answer["users"]:
-            rows = [[one["name"], _access(one)] for one in answer["users"]]
-            session.output.table(("user", "access"), rows, set())
-        else:
-            session.output.advise("There are no users yet. To add one: ood user add NAME")
-
-    invocation.run(work)
+    answer = await session.client.ask("GET", "/users")
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["users"]:
+        rows = [[one["name"], _access(one)] for one in answer["users"]]
+        session.output.table(("user", "access"), rows)
+    else:
+        session.output.advise("There are no users yet. To add one: ood user add NAME")
 
 
 def _access(user: dict[str, Any]) -> str:
     return "read-only" if user["readOnly"] else "full"
 
 
-@command(
+@subcommand(
     "add",
     "ood user add ann",
     "ood user add bob --read-only",
@@ -82,16 +79,9 @@ def add(invocation: Invocation, name: str, read_only: bool | None, keep_password
     invocation.run(work)
 
 
-@command("remove", "ood user remove ann")
+@subcommand("remove", "ood user remove ann")
 @click.argument("name")
-def remove(invocation: Invocation, name: str) -> None:
+async def remove(session: CommandContext, name: str) -> None:
     """Remove a user and log them out."""
-
-    async def work(session: CommandContext) -> None:
-        await session.client.ask("DELETE", _path(name))
-        if session.output.json:
-            session.output.value({"name": name, "removed": True})
-        else:
-            session.output.say(f"{name} can no longer log in.")
-
-    invocation.run(work)
+    await session.client.ask("DELETE", _path(name))
+    session.output.result({"name": name, "removed": True}, f"{name} can no longer log in.")

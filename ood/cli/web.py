@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 
 from ood.api.types import LOOPBACK
 from ood.cli.root import command
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.session import CommandContext
 
 OPENER = "xdg-open"
 """Opens the user's preferred browser."""
@@ -29,8 +29,10 @@ RUNTIME = "XDG_RUNTIME_DIR"
 """Names a private directory that is emptied on logout."""
 
 
-async def web(session: CommandContext, *, browser: bool) -> None:
-    """Print a link, and open it."""
+@command("web", "ood web", "ood web --no-open")
+@click.option("--no-open", is_flag=True, help="Only print the link.")
+async def web_command(session: CommandContext, no_open: bool) -> None:
+    """Open the web interface with a login link, which works once and expires soon."""
     made = await session.client.ask("POST", "/login-code")
     url = f"http://{LOOPBACK}:{session.client.port}{made['path']}"
     if session.output.json:
@@ -39,13 +41,13 @@ async def web(session: CommandContext, *, browser: bool) -> None:
     if session.tunnel is not None:
         session.tunnel.forward_port(session.client.port)
     session.output.say(url)
-    opened = browser and open_page(url, os.environ)
+    opened = not no_open and open_page(url, os.environ)
     done = "Opened in your browser. " if opened else ""
     session.output.remark(f"{done}The link works once, within {made['seconds']} s.")
-    command = None if opened or session.tunnel else ssh_command(session.client.port, os.environ)
-    if command:
+    typed = None if opened or session.tunnel else ssh_command(session.client.port, os.environ)
+    if typed:
         session.output.remark("To open it on your own computer, run this there first:")
-        session.output.remark(f"  {command}")
+        session.output.remark(f"  {typed}")
     if session.tunnel is not None:
         session.output.flush()
         session.output.remark("The tunnel stays open until you press Ctrl-C.")
@@ -97,12 +99,3 @@ def _write(directory: Path, url: str) -> Path:
     with os.fdopen(os.open(path, flags, 0o600), "w", encoding="utf-8") as file:
         file.write(text)
     return path
-
-
-@command("web", "ood web", "ood web --no-open")
-@click.option("--no-open", is_flag=True, help="Only print the link.")
-@click.pass_obj
-def web_command(invocation: Invocation, no_open: bool) -> None:
-    """Open the web interface with a login link, which works once and expires soon."""
-
-    invocation.run(lambda session: web(session, browser=not no_open))

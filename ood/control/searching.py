@@ -21,7 +21,7 @@ class Search(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar lines: number of last matching lines.
     :ivar since: earliest time, in the format of log lines; the others, too, are as in
-        :class:`~ood.cli.logfilter.Filter`.
+        :class:`~ood.cli.history.Filter`.
     :ivar seconds: timeout.
     """
 
@@ -43,9 +43,8 @@ class Search(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 def main() -> None:
     """Write the lines that match the search on stdin, as JSON."""
-    from ood.cli.history import newest  # noqa: PLC0415
+    from ood.cli.history import Filter, newest  # noqa: PLC0415
     from ood.cli.input import STDIN, read_bytes  # noqa: PLC0415
-    from ood.cli.logfilter import Filter  # noqa: PLC0415
 
     home, app = sys.argv[1:]
     wanted = msgspec.json.decode(read_bytes(STDIN), type=Search)  # noqa: TID251 - of ood

@@ -80,7 +80,7 @@ class CliCase(SynchronousTestCase):
     def begin(self, invocation: Invocation, work: Work) -> Deferred[None]:
         access = ApiAccess(self.home, 2016, self.token)
         client = ApiClient(self.stub, access, self.clock)
-        return Deferred.fromCoroutine(work(CommandContext(client, invocation.output)))
+        return Deferred.fromCoroutine(work(CommandContext(client, invocation)))
 
     def patch_environment(self, name: str, value: str) -> None:
         """Set a variable for this test."""

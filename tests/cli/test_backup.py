@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.backup.report import is_trouble, sentence
+from ood.cli.status.command import backup_sentence, is_trouble
 from ood.model.backups import BackupStatus
 
 NOW = datetime(2026, 3, 4, 12, tzinfo=timezone.utc)
@@ -41,6 +41,6 @@ class SentenceTests(SynchronousTestCase):
         ):
             status = BackupStatus(**{"state": "good", "place": "/disk", **values})
             plain = msgspec.to_builtins(status)
-            self.assertIn(expected, sentence(plain, NOW))
+            self.assertIn(expected, backup_sentence(plain, NOW))
             self.assertFalse(is_trouble(plain))
             self.assertEqual(is_trouble({**plain, "wanted": True}), trouble)

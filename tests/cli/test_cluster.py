@@ -112,8 +112,8 @@ class FormingTests(CliCase):
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
         with (
-            mock.patch("ood.cli.cluster.forming.somebody_there", return_value=True),
-            mock.patch("ood.cli.cluster.forming.choose", return_value="192.0.2.1"),
+            mock.patch("ood.cli.asking.somebody_there", return_value=True),
+            mock.patch("ood.cli.asking.choose", return_value="192.0.2.1"),
         ):
             self.assertEqual(self.ood("cluster", "create").status, 0)
         self.assertEqual(self.cluster.orders[-1].address, "192.0.2.1")

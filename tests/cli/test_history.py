@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.logfilter import moment
+from ood.cli.status.logs import parse_moment
 from ood.common.clock import stamp, wall_time
 from tests.cli.support import CliCase
 
@@ -43,7 +43,7 @@ class MomentTests(SynchronousTestCase):
             "2026-01-02T03:04:05Z": "2026-01-02T03:04:05.000Z",
             "2026-01-02T03:04:05.678+01:00": "2026-01-02T02:04:05.678Z",
         }.items():
-            self.assertEqual(moment("--since", text, NOON), expected, text)
+            self.assertEqual(parse_moment("--since", text, NOON), expected, text)
 
     def test_none(self) -> None:
         """What is no moment is refused with what would be one."""
@@ -59,14 +59,14 @@ class MomentTests(SynchronousTestCase):
             "999999999w",
         ):
             with self.assertRaises(click.BadParameter) as raised:
-                moment("--since", text, NOON)
+                parse_moment("--since", text, NOON)
             self.assertIn("10m, 2h", str(raised.exception.message))
 
     @given(st.text(max_size=30))
     def test_anything(self, text: str) -> None:
         """Nothing else can come of it."""
         try:
-            moment("--until", text, NOON)
+            parse_moment("--until", text, NOON)
         except click.BadParameter:
             return
 

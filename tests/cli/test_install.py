@@ -16,9 +16,9 @@ from unittest import SkipTest
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli import earliernode
 from ood.cli import install as module
-from ood.cli.client import NEW_VERSION, ApiError
+from ood.cli.access import ApiError
+from ood.cli.client import NEW_VERSION
 from ood.cli.install import Machine, install, uninstall
 from ood.cli.output import Output
 from ood.cli.session import Invocation
@@ -261,7 +261,7 @@ class InstallTests(SynchronousTestCase):
         unit = Installation(earlier / "bin/twistd", Path("/"), Path(path) / "node")
         text = unit_text(unit).replace(":".join(SYSTEM_PATH), "/nowhere")  # there may be a Node
         self.machine.unit.write_text(text)
-        self.patch(earliernode, "SYSTEM_PATH", ())
+        self.patch(module, "SYSTEM_PATH", ())
         return earlier
 
     def test_earlier_node(self) -> None:

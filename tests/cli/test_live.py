@@ -16,13 +16,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.snapshot import SharedState
 from ood.api.types import LOG_STREAMS
-from ood.cli.appstate import is_as_wanted, one_line_status, remarks
-from ood.cli.keys import meanings
-from ood.cli.live import LiveApps, at, merged
-from ood.cli.monit import View
 from ood.cli.output import Output
-from ood.cli.status import app_report
-from ood.cli.watch import draw
+from ood.cli.status.command import app_report
+from ood.cli.status.describe import is_as_wanted, one_line_status, remarks
+from ood.cli.status.live import LiveApps, at, merged
+from ood.cli.status.monit import View
+from ood.cli.status.screen import meanings
+from ood.cli.status.watch import draw
 from ood.model.remarks import HELD
 from ood.model.status import AppCertificate, AppStatus, UpstreamStatus, WorkerStatus
 from tests.cli.support import CliCase

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from treq.testing import StubTreq
 
-from ood.cli.machines import apps_over_machines
+from ood.cli.status.tables import apps_over_machines
 from ood.model.death import DeathList, DeathReport
 from tests.cli.support import CliCase
 from tests.support.seen import SeenCluster, SeenMachine

@@ -12,9 +12,8 @@ from unittest import skipUnless
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.pm2 import fitting_name, translate
-from ood.cli.pm2dump import gather
-from ood.cli.pm2file import beside, entries_of, load
+from ood.cli.pm2.convert import fitting_name, translate
+from ood.cli.pm2.files import beside, entries_of, gather, load
 from ood.errors import InvalidError
 from ood.model.passwords import verify
 from ood.model.schema import APP_KEYS, check_app

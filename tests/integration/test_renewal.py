@@ -125,7 +125,8 @@ class RenewalTests(SynchronousTestCase):
         """What ``ood install`` does after an update: it returns when the new version answers."""
         before, begun = self.pids(), self.service.log().count("is ready: HTTP")
         script = (
-            "import sys; from ood.cli.install import bring_up; from ood.cli.output import Output;"
+            "import sys; from ood.cli.switchover import bring_up;"
+            "from ood.cli.output import Output;"
             "from ood.cli.session import Invocation;"
             "bring_up(Invocation(Output(sys.stdout, sys.stderr), home=sys.argv[1]),"
             " lambda: sys.exit('it was restarted'), True)"

@@ -20,7 +20,7 @@ from ood.api.guard import Mount
 from ood.api.members import MemberRoutes
 from ood.api.metrics import MetricsResource
 from ood.api.site import Api
-from ood.cli.client import ApiError
+from ood.cli.access import ApiError
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.seeing import connect
 from ood.cluster.features.view.following import AGAIN_SECONDS

@@ -16,10 +16,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.api.requests import json_body
 from ood.balancer.requests import body
 from ood.certs.account import account_binding
-from ood.cli import pm2file
 from ood.cli.asking import read_password
 from ood.cli.input import read_line, read_text
 from ood.cli.lb.options import read_json
+from ood.cli.pm2 import files as pm2file
 from ood.detect.directory import Directory
 from ood.model.document import Settings
 from ood.model.schema.checks import read_document

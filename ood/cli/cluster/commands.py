@@ -1,14 +1,46 @@
-"""``ood cluster``: its commands."""
+"""``ood cluster``: its commands; those that change the membership continue in ``forming``."""
 
 from __future__ import annotations
 
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from shlex import quote
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote as url_quote
 
 import click
 
-from ood.cli.groups import command_of, group
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.access import ApiError
+from ood.cli.input import STDIN, read_file, read_line, read_text
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation, NotAsWantedError
+from ood.cli.text import count
+from ood.common.atomic import remedy, replace_file
+from ood.errors import OodError
+
+Value = Mapping[str, Any]
+
+
+COLUMNS = ("name", "address", "role", "state", "version")
+
+
+LEAVE = "sudo ood cluster leave --force"
+
+
+ADDRESSES = "/cluster/addresses"
+
+
+ADD_SECONDS = 60.0
+"""Time for a machine to take an address."""
+
+
+class BackupError(OodError):
+    """The file can't be written or read, or isn't a backup."""
+
+    code = "backup"
+
 
 cluster = group(
     "cluster",
@@ -22,7 +54,7 @@ cluster = group(
     "ood cluster backup cluster.backup",
     usual="status",
 )
-command = command_of(cluster)
+subcommand = partial(command, parent=cluster)
 
 FILE = click.Path(exists=True, dir_okay=False)
 NAME = click.option(
@@ -40,15 +72,68 @@ APPS = click.option(
 )
 
 
-@command("status", "ood cluster", "ood cluster status --json")
-def status(invocation: Invocation) -> None:
+@subcommand("status", "ood cluster", "ood cluster status --json")
+async def status(session: CommandContext) -> None:
     """Show all machines, and whether a majority of them responds."""
-    from ood.cli.cluster.status import show_status
+    output = session.output
+    status = await session.client.ask("GET", "/cluster")
+    machines = status["machines"]
+    if output.json:
+        output.value(status)
+    else:
+        output.table(COLUMNS, [_row(one, status) for one in machines])
+        output.say()
+        for line in _meaning(status):
+            output.sentence(line)
+    if not (status["majority"] and all(one["answering"] for one in machines)):
+        raise NotAsWantedError
 
-    invocation.run(show_status)
+
+def _row(one: Value, status: Value) -> list[str]:
+    name = f"{one['name']} (here)" if one["here"] else one["name"]
+    state = "online" if one["answering"] else "unreachable"
+    if status["removed"] and one["here"]:
+        state = "removed"
+    elif not status["majority"]:  # then the others' state is unknown
+        state = "no majority" if one["here"] else "unknown"
+    return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
 
 
-@command("create", "sudo ood cluster create", "sudo ood cluster create --address 10.0.0.1")
+def _meaning(status: Value) -> list[str]:
+    """Explain the state of the machines to their administrator."""
+    machines = status["machines"]
+    needed = len(machines) // 2 + 1
+    if status["removed"]:
+        return [
+            "The other machines have removed this one. Its sites go on. "
+            f"To have it stand alone: {LEAVE}"
+        ]
+    if not status["majority"]:
+        return [
+            f"This machine can't reach a majority of the {count(len(machines), 'machine')}. Its "
+            "sites go on, and nothing can be changed until it can.",
+            f"If the others have removed it: {LEAVE}",
+        ]
+    away = [one["name"] for one in machines if not one["answering"]]
+    spare = len(machines) - len(away) - needed
+    lines = [f"{one['name']}: {text}" for one in machines for text in one["troubles"]]
+    if away:
+        remove = f"ood cluster remove {quote(away[0])}"
+        lines.append(f"{', '.join(away)}: if gone for good: {remove}")
+    if spare:
+        lines.append(f"{count(spare, 'machine')} can fail, and the others go on.")
+    elif len(machines) < 3 and not away:
+        missing = "two more" if len(machines) == 1 else "a third one"
+        lines.append(f"To stay up when a machine fails, add {missing}: ood cluster invite")
+    else:
+        lines.append("If one more fails, sites go on, but nothing can be changed.")
+    versions = {one["version"] for one in machines if one["version"]}
+    if len(versions) > 1:
+        lines.append("The machines run different versions of ood; update all to the same.")
+    return lines
+
+
+@subcommand("create", "sudo ood cluster create", "sudo ood cluster create --address 10.0.0.1")
 @NAME
 @ADDRESS
 @click.option(
@@ -74,8 +159,8 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
 
     Its sites keep running without interruption.
     """
+
     from ood.cli.cluster.forming import begin
-    from ood.cli.input import read_text
 
     names = {"etcdCa": "etcd_ca", "etcdCert": "etcd_cert", "etcdLogin": "etcd_login"}
     files = {name: options.pop(option) for name, option in names.items()}
@@ -83,10 +168,10 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
         raise click.UsageError("--etcd-ca, --etcd-cert and --etcd-login need --etcd URL")
     contents = {name: read_text(path) for name, path in files.items() if path}
     order = {**_given(options), **contents, "etcd": etcd}
-    invocation.run(lambda session: begin(session, invocation, "", order))
+    invocation.run(lambda session: begin(session, "", order))
 
 
-@command(
+@subcommand(
     "join",
     "sudo ood cluster join 10.0.0.1 --token TOKEN",
     "sudo ood cluster join 10.0.0.1 --token TOKEN --witness",
@@ -106,66 +191,62 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
 @APPS
 @NAME
 @ADDRESS
-def join(invocation: Invocation, host: str, token: str, **options: Any) -> None:
+def join_command(invocation: Invocation, host: str, token: str, **options: Any) -> None:
     """Add this machine to the cluster that HOST is in."""
+
     from ood.cli.cluster.forming import join
-    from ood.cli.input import STDIN, read_line
 
     token = read_line(STDIN) if token == STDIN else token
     order = {"host": host, "token": token, **_given(options)}
-    invocation.run(lambda session: join(session, invocation, order))
+    invocation.run(lambda session: join(session, order))
 
 
 def _given(options: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if value is not None}
 
 
-@command("invite", "ood cluster invite")
-def invite(invocation: Invocation) -> None:
+@subcommand("invite", "ood cluster invite")
+async def invite_command(session: CommandContext) -> None:
     """Show the command that adds one more machine."""
     from ood.cli.cluster.forming import invite
 
-    invocation.run(invite)
+    await invite(session)
 
 
-@command("leave", "sudo ood cluster leave")
+@subcommand("leave", "sudo ood cluster leave")
 @click.option(
     "--force",
     is_flag=True,
     help="Leave although no majority responds, if the other machines are gone for good.",
 )
-def leave(invocation: Invocation, force: bool) -> None:
+async def leave_command(session: CommandContext, force: bool) -> None:
     """Remove this machine from its cluster.
 
     It keeps running its present sites, as do the other machines.
     """
     from ood.cli.cluster.forming import leave
 
-    invocation.run(lambda session: leave(session, force=force))
+    await leave(session, force=force)
 
 
-@command("remove", "ood cluster remove server2")
+@subcommand("remove", "ood cluster remove server2")
 @click.argument("machine")
-def remove(invocation: Invocation, machine: str) -> None:
+async def remove(session: CommandContext, machine: str) -> None:
     """Remove a machine that won't return."""
-
-    async def work(session: CommandContext) -> None:
-        with session.waiting(f"removing {machine}"):
-            await session.client.ask("DELETE", f"/cluster/machines/{quote(machine, safe='')}")
-        if session.output.json:
-            session.output.value({"name": machine, "removed": True})
-        else:
-            session.output.say(f"{machine} is no longer in the cluster.")
-            session.output.sentence(
-                "It still knows what the machines shared, such as keys of certificates. If others "
-                "may have its disk, replace them: ood help cluster.md"
-            )
-            session.output.advise("To replace it: ood cluster invite")
-
-    invocation.run(work)
+    with session.waiting(f"removing {machine}"):
+        await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
+    if session.output.json:
+        session.output.value({"name": machine, "removed": True})
+    else:
+        session.output.say(f"{machine} is no longer in the cluster.")
+        session.output.sentence(
+            "It still knows what the machines shared, such as keys of certificates. If others "
+            "may have its disk, replace them: ood help cluster.md"
+        )
+        session.output.advise("To replace it: ood cluster invite")
 
 
-@command(
+@subcommand(
     "address",
     "ood cluster address",
     "sudo ood cluster address 203.0.113.10",
@@ -174,38 +255,118 @@ def remove(invocation: Invocation, machine: str) -> None:
 )
 @click.argument("addresses", metavar="[IP]...", nargs=-1)
 @click.option("--off", is_flag=True, help="Release these addresses.")
-def address(invocation: Invocation, addresses: tuple[str, ...], off: bool) -> None:
+async def address(session: CommandContext, addresses: Sequence[str], off: bool) -> None:
     """Assign IP addresses to one machine at a time, and to another one if that fails.
 
     Without an address, it shows the machine of each. All machines must be in one network.
     """
-    from ood.cli.cluster.address import change_addresses
+    if off and not addresses:
+        raise click.UsageError("--off needs the addresses")
+    for address in addresses:
+        if off:
+            with session.waiting(f"removing {address}"):
+                path = f"{ADDRESSES}/{url_quote(address.partition('/')[0], safe='')}"
+                await session.client.ask("DELETE", path, timeout=ADD_SECONDS)
+        else:
+            with session.waiting(f"bringing {address} to a machine"):
+                await _add_address(session, address)
+    await _show_addresses(session)
 
-    invocation.run(lambda session: change_addresses(session, invocation, addresses, off=off))
+
+async def _add_address(session: CommandContext, address: str) -> None:
+    from ood.model.addresses import NO_KEEPALIVED
+
+    order = {"address": address}
+    try:
+        await session.client.ask("POST", ADDRESSES, order, timeout=ADD_SECONDS)
+    except ApiError as error:
+        if error.code != NO_KEEPALIVED or session.is_remote:
+            raise
+        from ood.cli.packages import KEEPALIVED, install
+
+        await install(session.output, KEEPALIVED, error)
+        await session.client.ask("POST", ADDRESSES, order, timeout=ADD_SECONDS)
 
 
-@command("backup", "ood cluster backup cluster.backup")
+async def _show_addresses(session: CommandContext) -> None:
+    output = session.output
+    addresses = (await session.client.ask("GET", ADDRESSES, timeout=ADD_SECONDS))["addresses"]
+    if output.json:
+        output.value({"addresses": addresses})
+    elif not addresses:
+        output.say("No address moves between the machines.")
+        output.advise("To have one do so: sudo ood cluster address IP")
+    else:
+        rows = [[one["address"], ", ".join(one["machines"]) or "nowhere"] for one in addresses]
+        output.table(("address", "machine"), rows)
+        for line in _troubles(addresses):
+            output.sentence(line)
+    if any(len(one["machines"]) != 1 for one in addresses):
+        raise NotAsWantedError
+
+
+def _troubles(addresses: Iterable[Value]) -> Iterable[str]:
+    """Return why machines can't take addresses, without duplicates."""
+    from ood.model.addresses import NO_KEEPALIVED
+
+    return dict.fromkeys(
+        f"{machine} can't take {'any' if one['code'] == NO_KEEPALIVED else status['address']}: "
+        f"{one['reason']} ({one['hint']})"
+        for status in addresses
+        for machine, one in status["troubles"].items()
+    )
+
+
+@subcommand("backup", "ood cluster backup cluster.backup")
 @click.argument("file", type=click.Path(dir_okay=False))
-def backup(invocation: Invocation, file: str) -> None:
+async def backup(session: CommandContext, file: str) -> None:
     """Write everything that the machines share to FILE.
 
     It contains apps, settings and certificates with their keys, so nobody else must be able to
     read it. The apps' releases and data aren't included.
     """
-    from ood.cli.cluster.backups import write_backup
+    content = await session.client.ask("GET", "/cluster/backup")
+    path = Path(file).absolute()
+    try:
+        replace_file(path, json.dumps(content).encode() + b"\n")
+    except OSError as error:
+        hint = remedy(error, "name a file that you may write")
+        raise BackupError(f"can't write {path}: {error.strerror}", hint) from None
+    if session.output.json:
+        session.output.value({"file": str(path)})
+        return
+    apps = count(len(content["document"]["apps"]), "app")
+    session.output.say(f"{path} has {apps}, all settings and certificates.")
+    session.output.advise(
+        f"To restore it on any machine: sudo ood cluster restore {quote(str(path))}"
+    )
 
-    invocation.run(lambda session: write_backup(session, file))
 
-
-@command("restore", "sudo ood cluster restore cluster.backup")
+@subcommand("restore", "sudo ood cluster restore cluster.backup")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False))
 @APPS
 @NAME
 @ADDRESS
 def restore(invocation: Invocation, file: str, **place: str | None) -> None:
     """Create a new cluster of this machine from a backup."""
-    from ood.cli.cluster.backups import read_backup
+
     from ood.cli.cluster.forming import begin
 
     order = {**_given(place), "backup": read_backup(file)}
-    invocation.run(lambda session: begin(session, invocation, "/restore", order))
+    invocation.run(lambda session: begin(session, "/restore", order))
+
+
+def read_backup(file: str) -> dict[str, Any]:
+    """Read a file of ``ood cluster backup``.
+
+    :raises BackupError: it is invalid, or can't be read.
+    """
+    try:
+        content = json.loads(read_file(file))  # noqa: TID251 - ood wrote it
+    except OSError as error:
+        raise BackupError(f"can't read {file}: {error.strerror}") from None
+    except ValueError:
+        content = None
+    if not isinstance(content, dict):
+        raise BackupError(f"{file} is no backup of a cluster", "name a file of ood cluster backup")
+    return content

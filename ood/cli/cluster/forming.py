@@ -8,11 +8,9 @@ from contextlib import suppress
 from shlex import quote
 from typing import Any
 
-from twisted.internet.task import deferLater
-
-from ood.cli.asking import QUESTION, choose, somebody_there
-from ood.cli.client import ApiError
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.access import ApiError
+from ood.cli.asking import answer_to
+from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
 from ood.model.addresses import FLOATING
 from ood.model.apptypes import PROXY
@@ -29,12 +27,10 @@ RESTART = "sudo systemctl restart ood"
 Value = Mapping[str, Any]
 
 
-async def begin(
-    session: CommandContext, invocation: Invocation, path: str, order: dict[str, Any]
-) -> None:
+async def begin(session: CommandContext, path: str, order: dict[str, Any]) -> None:
     """Create a cluster of this machine, and show how the next one joins it."""
     with session.waiting("making a cluster of this machine"):
-        await _change(session, invocation, f"/cluster{path}", order, _is_member)
+        await _enter(session, f"/cluster{path}", order)
     if not session.output.json:
         session.output.say("This machine is a cluster now. To add another one, run there:")
     await invite(session)
@@ -64,9 +60,9 @@ def _tell_floating(session: CommandContext, addresses: Sequence[str], why: str) 
         )
 
 
-async def join(session: CommandContext, invocation: Invocation, order: dict[str, Any]) -> None:
+async def join(session: CommandContext, order: dict[str, Any]) -> None:
     with session.waiting(f"joining the cluster of {order['host']}"):
-        status = await _change(session, invocation, "/cluster/join", order, _is_member)
+        status = await _enter(session, "/cluster/join", order)
     if session.output.json:
         session.output.value(status)
         return
@@ -115,22 +111,14 @@ def _is_member(status: Value | None) -> bool:
     return status is not None and bool(status["majority"])
 
 
-async def _change(
-    session: CommandContext,
-    invocation: Invocation,
-    path: str,
-    order: dict[str, Any],
-    done: Callable[[Value | None], bool],
-) -> Value:
-    """Change the membership, and return the resulting cluster."""
-    status = await _settled(session, await _asked(session, invocation, path, order), done)
+async def _enter(session: CommandContext, path: str, order: dict[str, Any]) -> Value:
+    """Make this machine a member, and return the resulting cluster."""
+    status = await _settled(session, await _asked(session, path, order), _is_member)
     assert status is not None, "it is a member"
     return status
 
 
-async def _asked(
-    session: CommandContext, invocation: Invocation, path: str, order: dict[str, Any]
-) -> Value:
+async def _asked(session: CommandContext, path: str, order: dict[str, Any]) -> Value:
     """Repeat the request until the user has answered all questions and missing packages are
     installed.
     """
@@ -139,14 +127,12 @@ async def _asked(
             answer: Value = await session.client.ask("POST", path, order)
             return answer
         except ApiError as error:
-            if error.code == QUESTION and somebody_there(session.output):
-                order[error.error["option"]] = choose(error.message, error.error["choices"])
-            elif error.code == NO_ETCD and invocation.host is None:
+            if error.code == NO_ETCD and not session.is_remote:
                 from ood.cli.packages import ETCD, install
 
                 await install(session.output, ETCD, error)
             else:
-                raise
+                order |= answer_to(session.output, error)
 
 
 async def _settled(
@@ -175,4 +161,4 @@ async def _settled(
             raise trouble or UnavailableError(
                 "ood doesn't reach a majority of the machines yet", "see: ood cluster, ood doctor"
             )
-        await deferLater(clock, LOOK_SECONDS)
+        await session.sleep(LOOK_SECONDS)

@@ -44,8 +44,7 @@ def check_names(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
     """Apps whose clients need one worker have one, or only clients that don't."""
-    apps = facts.document.apps if facts.document else {}
-    for name, app in apps.items():
+    for name, app in facts.configured.items():
         known = facts.apps.get(name)
         used = sorted(known.packages & STAYING.keys()) if known else []
         if used and app.worker_count() > 1 and app.stickiness() == "off":
@@ -59,8 +58,7 @@ def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_upstreams(facts: MachineFacts) -> Iterator[Finding]:
     """The certificates of apps' TLS servers are verified."""
-    apps = facts.document.apps if facts.document else {}
-    for name, app in apps.items():
+    for name, app in facts.configured.items():
         for address in unverified(app.upstreams):
             text = (
                 f"{name}: the certificate of {address} is not verified, so others "

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from datetime import datetime
 from shlex import quote
 from typing import Any
 
@@ -45,7 +44,7 @@ def check_majority(facts: MachineFacts) -> Iterator[Finding]:
 def check_data(facts: MachineFacts) -> Iterator[Finding]:
     """No app keeps data in files of its own on several machines."""
     servers = [one["name"] for one in facts.cluster.get("machines", ()) if not one["witness"]]
-    for name, app in facts.document.apps.items() if facts.document else ():
+    for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
             text = f"{name} has files of its own on each machine: {', '.join(app.shared)}"
             fix = f"to run it on one: ood config -a {quote(name)} -s machines {quote(servers[0])}"
@@ -63,7 +62,7 @@ def check_machines(facts: MachineFacts) -> Iterator[Finding]:
         if "time" in one:
             yield from _clock(one)
             yield from _version(one, facts)
-            yield from _certificate(one, facts.now)
+            yield from _certificate(one, facts.days_until(one["certificateNotAfter"]))
 
 
 def check_floating(facts: MachineFacts) -> Iterator[Finding]:
@@ -93,9 +92,7 @@ def _version(one: Mapping[str, Any], facts: MachineFacts) -> Iterator[Finding]:
         yield Finding(WARN, "version", text, "install the same version on all machines")
 
 
-def _certificate(one: Mapping[str, Any], now: datetime) -> Iterator[Finding]:
-    end = datetime.fromisoformat(one["certificateNotAfter"].replace("Z", "+00:00"))
-    days = (end - now).days
+def _certificate(one: Mapping[str, Any], days: int) -> Iterator[Finding]:
     if days < DAYS_FEW:
         text = (
             f"the certificate of {one['name']} for other machines expires in {count(days, 'day')}"

@@ -1,14 +1,14 @@
-"""``ood doctor``: shows findings with their fixes."""
+"""``ood doctor``: runs the checks, and shows findings with their fixes."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
 
-import click
-
-from ood.cli.doctor.checks import examine
+from ood.cli.access import ApiError
+from ood.cli.doctor import apps, cluster, machine, service
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.doctor.gather import gather
 from ood.cli.output import Output, advised
@@ -16,6 +16,37 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.text import count
 from ood.errors import OodError
+
+CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
+    service.check_service,
+    service.check_unit,
+    cluster.check_majority,
+    cluster.check_floating,
+    service.check_document,
+    service.check_rights,
+    service.check_privileges,
+    service.check_ports,
+    machine.check_node,
+    machine.check_npm,
+    apps.check_apps,
+    service.check_states,
+    apps.check_stickiness,
+    apps.check_upstreams,
+    apps.check_names,
+    service.check_certificates,
+    machine.check_disk,
+    machine.check_files,
+    machine.check_clock,
+    cluster.check_machines,
+    cluster.check_data,
+    machine.check_kernel,
+)
+"""All checks, the most important first."""
+
+
+def examine(facts: MachineFacts) -> list[Finding]:
+    return [finding for check in CHECKS for finding in check(facts)]
+
 
 COLOURS = {OK: "", WARN: "yellow", FAIL: "red"}
 ANSWER_SECONDS = 5.0
@@ -33,7 +64,6 @@ def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
     answers: dict[str, Any] = {}
 
     async def work(session: CommandContext) -> None:
-        from ood.cli.client import ApiError
 
         client = session.client
         version = await client.ask("GET", "/version", timeout=ANSWER_SECONDS)
@@ -51,16 +81,6 @@ def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
     except OodError as error:
         return {}, error
     return answers, None
-
-
-def doctor(invocation: Invocation) -> None:
-    """Run all checks, and show fixes.
-
-    :raises UnhealthyError: something doesn't work.
-    """
-    invocation.must_be_here("doctor")
-    answers, fault = ask(invocation)
-    report(invocation.output, gather(invocation.home_path, answers, fault))
 
 
 def report(output: Output, facts: MachineFacts) -> None:
@@ -92,16 +112,12 @@ def _write(output: Output, finding: Finding) -> None:
         output.advise(f"{'':<19}→ {finding.fix}")
 
 
-@command(
-    "doctor",
-    "ood doctor",
-    "sudo ood doctor",
-    "ood doctor --json",
-)
-@click.pass_obj
+@command("doctor", "ood doctor", "sudo ood doctor", "ood doctor --json")
 def doctor_command(invocation: Invocation) -> None:
     """Check the service, its apps and this machine, and suggest fixes.
 
     Also works while the service is down. The exit status is 1 if a check fails.
     """
-    doctor(invocation)
+    invocation.must_be_here("doctor")
+    answers, fault = ask(invocation)
+    report(invocation.output, gather(invocation.home_path, answers, fault))

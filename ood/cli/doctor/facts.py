@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from ood.cli.text import local_time
 from ood.common.clock import wall_time
-from ood.model.document import Document
+from ood.model.document import App, Document
 
 OK, WARN, FAIL = "ok", "warn", "fail"
 
@@ -166,3 +167,11 @@ class MachineFacts:
     synchronised: bool | None = None
     unit: Unit | None = None
     now: datetime = field(default_factory=wall_time)
+
+    @property
+    def configured(self) -> Mapping[str, App]:
+        """The apps in the document; none if it couldn't be read."""
+        return self.document.apps if self.document else {}
+
+    def days_until(self, stamp: str) -> int:
+        return (local_time(stamp) - self.now).days

@@ -103,7 +103,7 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
         rooms=_rooms(home),
         open_files=_open_files(pids[0] if pids else os.getpid()),
         owned=owned(home, (".", TOKEN_FILE, DOCUMENT_FILE, RUN_DIRECTORY)),
-        ktls="tls" in _words("/proc/sys/net/ipv4/tcp_available_ulp"),
+        ktls="tls" in _read("/proc/sys/net/ipv4/tcp_available_ulp").split(),
         ktls_at_boot=loads_at_boot("tls"),
         ip_vs=Path("/proc/net/ip_vs").exists(),
         synchronised=_synchronised(),
@@ -343,11 +343,11 @@ def owned(home: Path, names: Iterable[str]) -> dict[str, Owned]:
     return found
 
 
-def _words(path: str) -> list[str]:
+def _read(path: str | Path) -> str:
     try:
-        return Path(path).read_text("ascii", "replace").split()
+        return Path(path).read_text("utf-8", "replace")
     except OSError:
-        return []
+        return ""
 
 
 def loads_at_boot(module: str, root: Path = Path("/")) -> bool:
@@ -355,21 +355,14 @@ def loads_at_boot(module: str, root: Path = Path("/")) -> bool:
 
     :param root: the machine's root directory.
     """
-    if module not in _words(str(root / "proc/modules")):
+    if module not in _read(root / "proc/modules").split():
         return True  # it is built in
     files = [file for place in MODULE_PLACES for file in (root / place).glob("*.conf")]
-    return any(module in _lines(file) for file in files)
-
-
-def _lines(path: Path) -> list[str]:
-    try:
-        return path.read_text("utf-8", "replace").splitlines()
-    except OSError:
-        return []
+    return any(module in _read(file).splitlines() for file in files)
 
 
 def _number(path: str, default: int) -> int:
-    words = _words(path)
+    words = _read(path).split()
     return int(words[0]) if words and words[0].isdigit() else default
 
 
@@ -382,8 +375,8 @@ def _synchronised() -> bool | None:
     return None if state < 0 else state != TIME_ERROR
 
 
-def _unit(marker: Path = Path("/run/systemd/system")) -> Unit | None:
-    if not marker.exists():
+def _unit() -> Unit | None:
+    if not Path("/run/systemd/system").exists():
         return None
     properties = "LoadState,ActiveState,UnitFileState,MainPID,NFileDescriptorStore"
     lines = _output("systemctl", "show", UNIT_NAME, f"--property={properties}").splitlines()

@@ -35,7 +35,8 @@ def check_node(facts: MachineFacts) -> Iterator[Finding]:
     found = re.match(r"v?(\d+)", version)
     if found is None:
         fix = f"try it: {path} --version"
-        yield Finding(_needed(facts), "node", f"{path} doesn't report its version", fix)
+        needed = any(app.interpreter in {"node", "npm"} for app in facts.configured.values())
+        yield Finding(FAIL if needed else WARN, "node", f"{path} doesn't report its version", fix)
     elif int(found[1]) < GUARDED_SINCE:
         yield Finding(OK, "node", f"Node {version} in {path} is too old; {DOWNLOADED}")
     else:
@@ -53,7 +54,7 @@ def check_npm(facts: MachineFacts) -> Iterator[Finding]:
 def _ended(facts: MachineFacts) -> Iterator[Finding]:
     """Name versions of Node without security fixes, each once, with its apps."""
     apps: dict[str, list[str]] = {}
-    for name, app in facts.document.apps.items() if facts.document else ():
+    for name, app in facts.configured.items():
         version = parse_version(app.node_version())
         fault = shortcoming(version, None, facts.now.date()) if version and app.running else ""
         if fault:
@@ -61,15 +62,6 @@ def _ended(facts: MachineFacts) -> Iterator[Finding]:
     for text, names in apps.items():
         fix = f"see if it runs on a newer one: ood config -a {quote(names[0])} -s node lts"
         yield Finding(WARN, "node", f"{', '.join(names)}: {text}", fix)
-
-
-def _needed(facts: MachineFacts) -> str:
-    return FAIL if _interpreters(facts) & {"node", "npm"} else WARN
-
-
-def _interpreters(facts: MachineFacts) -> set[str]:
-    apps = facts.document.apps.values() if facts.document else ()
-    return {app.interpreter for app in apps}
 
 
 def check_kernel(facts: MachineFacts) -> Iterator[Finding]:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from datetime import datetime
 from shlex import quote
 from typing import Any
 
-from ood.cli.appstate import is_as_wanted
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, ListeningPort, MachineFacts
+from ood.cli.status.describe import is_as_wanted
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, TOKEN_FILE
 from ood.model.apptypes import PROGRAMS
@@ -111,8 +110,11 @@ def check_ports(facts: MachineFacts) -> Iterator[Finding]:
 
 def _free_fix(facts: MachineFacts, key: str, port: int) -> str:
     other = {80: 8080, 443: 8443}.get(port, port + 1)
-    apps = facts.document.apps.values() if facts.document else ()
-    taken = {*facts.listeners, *facts.ports.values(), *(app.port for app in apps)}
+    taken = {
+        *facts.listeners,
+        *facts.ports.values(),
+        *(app.port for app in facts.configured.values()),
+    }
     while other in taken:
         other += 1
     return f"use another port: ood config --set {quote(key)} {other:d}"
@@ -130,17 +132,16 @@ def _is_service(facts: MachineFacts, holder: ListeningPort) -> bool:
 
 def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
     """Ood has the privileges that it needs, and no others."""
-    apps = facts.document.apps if facts.document else {}
     if facts.root:
         yield Finding(OK, "user", "as root, ood can run each app as its own user")
         users = {one["name"]: one["user"] for one in facts.statuses}
-        for name, app in apps.items():
+        for name, app in facts.configured.items():
             if app.is_program and users.get(name, app.user) in {None, "root", "0"}:
                 text = f"{name} runs as root: a vulnerability in it would expose the whole machine"
                 fix = f"ood config -a {quote(name)} --unset user"
                 yield Finding(WARN, "user", text, fix)
         return
-    other = [name for name, app in apps.items() if app.user not in {None, facts.user}]
+    other = [name for name, app in facts.configured.items() if app.user not in {None, facts.user}]
     if other:
         text = f"only root can run {', '.join(other)} as another user"
         yield Finding(FAIL, "user", text, "sudo ood install, or: ood config -a APP --unset user")
@@ -151,7 +152,8 @@ def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
 def check_certificates(facts: MachineFacts) -> Iterator[Finding]:
     """No certificate is missing, or about to expire."""
     for one in facts.certificates:
-        level, text = _certificate(one, _days(one.get("notAfter"), facts.now))
+        end = one.get("notAfter")
+        level, text = _certificate(one, facts.days_until(end) if end else None)
         fix = f"ood cert show {quote(one['name'])}" if level != OK else ""
         yield Finding(level, "certificate", text, fix)
 
@@ -172,13 +174,6 @@ def _certificate(one: Mapping[str, Any], days: int | None) -> tuple[str, str]:
         text = f"the certificate of {name} expires in {days} days{trouble}"
         return WARN if days >= 1 else FAIL, text
     return WARN if trouble else OK, f"the certificate of {name} is valid for {days} days{trouble}"
-
-
-def _days(stamp: str | None, now: datetime) -> int | None:
-    if not stamp:
-        return None
-    end = datetime.fromisoformat(stamp.replace("Z", "+00:00"))
-    return (end - now).days
 
 
 def check_states(facts: MachineFacts) -> Iterator[Finding]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
+from urllib.parse import quote
 
 import click
 
-from ood.cli.groups import command_of, group
+from ood.cli.access import ApiError
+from ood.cli.input import read_text
 from ood.cli.lb.options import (
     FROM_JSON,
     INTERFACE,
@@ -17,17 +20,25 @@ from ood.cli.lb.options import (
     SERVICE_FIELDS,
     THE_LIST,
     fields,
+    merged_check,
     server_and_service,
     server_fields,
     service_fields,
     service_path,
 )
-from ood.cli.session import Invocation
+from ood.cli.lb.tables import Value, remains, show_server_table, show_table
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation
 
 WATCH_SECONDS = 2.0
 """Interval at which the kernel updates its rates."""
 SHORTEST_WATCH_SECONDS = 0.2
 """Shorter intervals would be unreadable."""
+
+STATISTICS = "?statistics=true"
+
+
+CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
 lb = group(
     "lb",
@@ -42,28 +53,25 @@ lb = group(
     "ood lb remove-server tcp-203_0_113_10-80 10_0_0_11-8080",
     "ood lb set-services -j @services.json",
 )
-command = command_of(lb)
+subcommand = partial(command, parent=lb)
 
 
-@command("show-services", "ood lb show-services", "ood lb show-services --json")
-def show_services(invocation: Invocation) -> None:
+@subcommand("show-services", "ood lb show-services", "ood lb show-services --json")
+async def show_services(session: CommandContext) -> None:
     """Show all services and servers with their counters."""
-    from ood.cli.lb.requests import show_services
+    services = await _ask(session, "GET", f"/services{STATISTICS}")
+    show_table(session.output, services, await _draining(session))
 
-    invocation.run(show_services)
 
-
-@command("show-service", "ood lb show-service tcp-203_0_113_10-80")
+@subcommand("show-service", "ood lb show-service tcp-203_0_113_10-80")
 @SERVICE
 def show_service(invocation: Invocation, **given: Any) -> None:
     """Show one service and its servers."""
-    from ood.cli.lb.requests import show_service
-
     path = service_path(given)
-    invocation.run(lambda session: show_service(session, path))
+    invocation.run(lambda session: _show_service(session, path))
 
 
-@command(
+@subcommand(
     "add-service",
     "ood lb add-service -O 203.0.113.10 -R 80 -T tcp -s wrr -e 300",
     "ood lb add-service --interface eth0 -R 80 --check http --check-path /up",
@@ -75,17 +83,15 @@ def show_service(invocation: Invocation, **given: Any) -> None:
 @SERVICE_FIELDS
 def add_service(invocation: Invocation, service: str | None, **given: Any) -> None:
     """Add a service."""
-    from ood.cli.lb.requests import add
-
     if service is not None:
         raise click.UsageError("a new service has no ID yet: specify its address with -O and -R")
     body = service_fields(given)
     if not body.get("mark") and not ("port" in body and {"host", "interface"} & set(body)):
         raise click.UsageError("missing address: specify it with -O and -R, or -j")
-    invocation.run(lambda session: add(session, "/services", body))
+    invocation.run(lambda session: _add(session, "/services", body))
 
 
-@command(
+@subcommand(
     "set-service",
     "ood lb set-service tcp-203_0_113_10-80 -s sh",
     "ood lb set-service tcp-203_0_113_10-80 --check http --check-path /up",
@@ -99,58 +105,48 @@ def set_service(invocation: Invocation, **given: Any) -> None:
 
     Only the given fields change; with -j, the others are reset to their defaults.
     """
-    from ood.cli.lb.requests import change_service
-
     whole = given["value"] is not None
     path = service_path(given)
     body = service_fields(given)
     if not body:
         raise click.UsageError("nothing to change: use an option such as -s wlc, or -j")
-    invocation.run(lambda session: change_service(session, path, body, whole=whole))
+    invocation.run(lambda session: _change_service(session, path, body, whole=whole))
 
 
-@command("remove-service", "ood lb remove-service -O 203.0.113.10 -R 80")
+@subcommand("remove-service", "ood lb remove-service -O 203.0.113.10 -R 80")
 @SERVICE
 def remove_service(invocation: Invocation, **given: Any) -> None:
     """Drain and remove a service."""
-    from ood.cli.lb.requests import remove
-
     path = service_path(given)
-    invocation.run(lambda session: remove(session, path))
+    invocation.run(lambda session: _remove(session, path))
 
 
-@command("set-services", "ood lb set-services -j @services.json", "ood lb set-services -j '[]'")
+@subcommand("set-services", "ood lb set-services -j @services.json", "ood lb set-services -j '[]'")
 @THE_LIST
 def set_services(invocation: Invocation, value: Any) -> None:
     """Replace all services; after an error nothing is changed."""
-    from ood.cli.lb.requests import replace
-
-    invocation.run(lambda session: replace(session, "/services", value))
+    invocation.run(lambda session: _replace(session, "/services", value))
 
 
-@command("show-servers", "ood lb show-servers tcp-203_0_113_10-80")
+@subcommand("show-servers", "ood lb show-servers tcp-203_0_113_10-80")
 @SERVICE
 def show_servers(invocation: Invocation, **given: Any) -> None:
     """Show the servers of a service."""
-    from ood.cli.lb.requests import show_servers
-
     path = service_path(given)
-    invocation.run(lambda session: show_servers(session, path))
+    invocation.run(lambda session: _show_servers(session, path))
 
 
-@command("show-server", "ood lb show-server tcp-203_0_113_10-80 10_0_0_11-8080")
+@subcommand("show-server", "ood lb show-server tcp-203_0_113_10-80 10_0_0_11-8080")
 @SERVICE
 @SERVER_ID
 @SERVER
 def show_server(invocation: Invocation, **given: Any) -> None:
     """Show one server of a service."""
-    from ood.cli.lb.requests import show_servers
-
     name, path = server_and_service(given)
-    invocation.run(lambda session: show_servers(session, path, name))
+    invocation.run(lambda session: _show_servers(session, path, name))
 
 
-@command(
+@subcommand(
     "add-server",
     "ood lb add-server -O 203.0.113.10 -R 80 -o 10.0.0.11 -p 8080 -f m -w 2",
     "ood lb add-server tcp-203_0_113_10-80 --app example.com",
@@ -161,14 +157,14 @@ def show_server(invocation: Invocation, **given: Any) -> None:
 @SERVER_FIELDS
 def add_server(invocation: Invocation, **given: Any) -> None:
     """Add a server to a service."""
-    from ood.cli.lb.requests import add_server
-
     path = service_path(given)
-    body = server_fields(given)
-    invocation.run(lambda session: add_server(session, path, body))
+    from ood.model.services import ANY_FORWARDER
+
+    body = {"forwarder": ANY_FORWARDER, **server_fields(given)}  # the API chooses one that works
+    invocation.run(lambda session: _add(session, f"{path}/servers", body))
 
 
-@command(
+@subcommand(
     "set-server",
     "ood lb set-server tcp-203_0_113_10-80 10_0_0_11-8080 -w 0",
     "ood lb set-server -O 203.0.113.10 -R 80 -o 10.0.0.11 -p 8080 -w 3 -u 200",
@@ -179,39 +175,33 @@ def add_server(invocation: Invocation, **given: Any) -> None:
 @SERVER_FIELDS
 def set_server(invocation: Invocation, **given: Any) -> None:
     """Change a server; with weight 0 it keeps its connections and gets no new ones."""
-    from ood.cli.lb.requests import change_server
-
     name, path = server_and_service(given)
     body = fields(given)
     if not body:
         raise click.UsageError("nothing to change: use an option such as -w 0")
-    invocation.run(lambda session: change_server(session, path, name, body))
+    invocation.run(lambda session: _change_server(session, path, name, body))
 
 
-@command("remove-server", "ood lb remove-server tcp-203_0_113_10-80 10_0_0_11-8080")
+@subcommand("remove-server", "ood lb remove-server tcp-203_0_113_10-80 10_0_0_11-8080")
 @SERVICE
 @SERVER_ID
 @SERVER
 def remove_server(invocation: Invocation, **given: Any) -> None:
     """Drain a server and remove it from a service."""
-    from ood.cli.lb.requests import remove
-
     name, path = server_and_service(given)
-    invocation.run(lambda session: remove(session, f"{path}/servers", name))
+    invocation.run(lambda session: _remove(session, f"{path}/servers", name))
 
 
-@command("set-servers", "ood lb set-servers tcp-203_0_113_10-80 -j @servers.json")
+@subcommand("set-servers", "ood lb set-servers tcp-203_0_113_10-80 -j @servers.json")
 @THE_LIST
 @SERVICE
 def set_servers(invocation: Invocation, value: Any, **given: Any) -> None:
     """Replace all servers of a service; after an error nothing is changed."""
-    from ood.cli.lb.requests import replace
-
     path = service_path(given)
-    invocation.run(lambda session: replace(session, f"{path}/servers", value))
+    invocation.run(lambda session: _replace(session, f"{path}/servers", value))
 
 
-@command(
+@subcommand(
     "import", "ood lb import /etc/keepalived/keepalived.conf", "ipvsadm-save -n | ood lb import -"
 )
 @click.argument("file", metavar="FILE|-")
@@ -221,12 +211,16 @@ def import_(invocation: Invocation, file: str, *, dry_run: bool) -> None:
 
     Anything that can't be imported is reported with its line number.
     """
-    from ood.cli.lb.importing import import_file
+    from ood.cli.lb.importing import import_services
+    from ood.cli.lb.ipvsadm import is_ipvsadm, read_ipvsadm
+    from ood.cli.lb.keepalived import read_keepalived
 
-    import_file(invocation, file, dry_run=dry_run)
+    text = read_text(file)
+    imported = read_ipvsadm(text) if is_ipvsadm(text) else read_keepalived(text)
+    import_services(invocation, file, imported, dry_run=dry_run)
 
 
-@command("watch", "ood lb watch", "ood lb watch --interval 5")
+@subcommand("watch", "ood lb watch", "ood lb watch --interval 5")
 @click.option(
     "--interval",
     type=click.FloatRange(SHORTEST_WATCH_SECONDS),
@@ -235,8 +229,114 @@ def import_(invocation: Invocation, file: str, *, dry_run: bool) -> None:
     help=f"Seconds between updates (default: {WATCH_SECONDS:.0f}).",
 )
 @click.option("--count", type=click.IntRange(1), metavar="N", help="Stop after N updates.")
-def watch(invocation: Invocation, interval: float, count: int | None) -> None:
+async def watch(session: CommandContext, interval: float, count: int | None) -> None:
     """Show all services and keep updating until Ctrl-C."""
-    from ood.cli.lb.requests import watch
+    shown = 0
+    while True:
+        services = await _ask(session, "GET", f"/services{STATISTICS}")
+        if session.output.json:
+            session.output.value(services, indent=None)
+        else:
+            if session.output.terminal:
+                session.output.out.write(CLEAR_SCREEN)
+            show_table(session.output, services, await _draining(session))
+        session.output.flush()
+        shown += 1
+        if shown == count:
+            return
+        await session.sleep(interval)
 
-    invocation.run(lambda session: watch(session, interval, count))
+
+def _hint(message: str) -> str:
+    """Return the hint for a message, whose beginning is the same for all clients of the API."""
+    from ood.model.schema.services import BAD_FORWARDER, BAD_FORWARDER_PORT, BAD_SCHEDULER
+    from ood.model.services import FORWARDERS, SCHEDULERS, TYPES
+
+    hints = {
+        BAD_SCHEDULER: f"allowed: {', '.join(SCHEDULERS)}",
+        BAD_FORWARDER: f"allowed: {', '.join(FORWARDERS)}",
+        BAD_FORWARDER_PORT: "with g and i it must be the service's port; "
+        "for another one use -f r or m",
+        "Unsupported Protocol": f"allowed: {', '.join(TYPES)}",
+        "Socket in use": "ood itself listens there, or another service: choose another port",
+    }
+    return next((hint for begin, hint in hints.items() if message.startswith(begin)), "")
+
+
+async def _ask(session: CommandContext, method: str, path: str, body: object = None) -> Any:
+    try:
+        return await session.client.ask(method, path, body, prefix="")
+    except ApiError as error:
+        error.hint = error.hint or _hint(error.message)
+        raise
+
+
+async def _add(session: CommandContext, path: str, body: Value) -> None:
+    answer = await _ask(session, "POST", path, dict(body))
+    session.output.result(answer, f"{answer['id']} is configured.")
+
+
+async def _change_service(session: CommandContext, path: str, body: Value, *, whole: bool) -> None:
+    """Change some fields of a service, or with ``whole`` replace it."""
+    standing = {} if whole else await _ask(session, "GET", path)
+    changed = {**standing, **body}
+    if changed.get("check"):
+        changed["check"] = merged_check(standing.get("check"), changed["check"])
+    answer = await _ask(session, "PUT", path, changed)
+    session.output.result(answer, f"Changed {answer['id']}.")
+
+
+async def _change_server(session: CommandContext, path: str, name: str, body: Value) -> None:
+    """Change some fields of the server ``name`` of a service."""
+    below = f"{path}/servers/{quote(name, safe='')}"
+    standing = await _ask(session, "GET", below)
+    answer = await _ask(session, "PUT", below, {**standing, **body})
+    text = f"Changed {answer['id']}."
+    if not answer["weight"] and not session.output.json:
+        numbers = (await _ask(session, "GET", f"{below}{STATISTICS}"))["statistics"]
+        text = f"{answer['id']} gets no new connections; {numbers.get('active', 0)} left."
+    session.output.result(answer, text)
+
+
+async def _replace(session: CommandContext, path: str, values: object) -> None:
+    answer = await _ask(session, "PUT", path, values)
+    names = ", ".join(value["id"] for value in answer)
+    session.output.result(answer, f"Configured: {names}" if names else "There are none left.")
+
+
+async def _remove(session: CommandContext, path: str, name: str = "") -> None:
+    """Remove a service, or the server ``name`` of one."""
+    answer = await _ask(session, "DELETE", f"{path}/{quote(name, safe='')}" if name else path)
+    session.output.result(answer, f"Removed {name or path.rpartition('/')[2]}.")
+    if not session.output.json:
+        service = path.split("/")[2]
+        for server in await _draining(session, service):
+            if name in {"", server["server"]} and server["connections"]:
+                session.output.say(f"{server['server']} of {remains(server)}")
+
+
+async def _draining(session: CommandContext, service: str = "") -> list[Value]:
+    """Return the servers that are being drained, of one service or of all."""
+    try:
+        found = await _ask(session, "GET", "/services/draining")
+    except ApiError:  # a service that has not been restarted since an update knows no such route
+        return []
+    return [server for server in found if service in {"", server["service"]}]
+
+
+async def _show_service(session: CommandContext, path: str) -> None:
+    service = await _ask(session, "GET", f"{path}{STATISTICS}")
+    if session.output.json:
+        session.output.value(service)
+    else:
+        show_table(session.output, [service], await _draining(session, service["id"]))
+
+
+async def _show_servers(session: CommandContext, path: str, name: str = "") -> None:
+    """Show the servers of a service, or only the one called ``name``."""
+    below = f"{path}/servers/{quote(name, safe='')}" if name else f"{path}/servers"
+    answer = await _ask(session, "GET", f"{below}{STATISTICS}")
+    if session.output.json:
+        session.output.value(answer)
+        return
+    show_server_table(session.output, [answer] if name else answer)

@@ -1,15 +1,39 @@
-"""``ood lb import``: converts services of keepalived or ipvsadm."""
+"""``ood lb import``: collects the services of another balancer, and adds them."""
 
 from __future__ import annotations
 
-from ood.cli.input import read_text
-from ood.cli.lb.imported import Fields, Imported
-from ood.cli.lb.ipvsadm import is_ipvsadm, read_ipvsadm
-from ood.cli.lb.keepalived import read_keepalived
+from dataclasses import dataclass, field
+from typing import Any
+
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.text import count
-from ood.errors import OodError
+from ood.errors import InvalidError, OodError
 from ood.model.schema.services import read_service
+
+Fields = dict[str, Any]
+
+
+@dataclass
+class Imported:
+    """Services in the API's format, and what couldn't be imported.
+
+    :ivar notes: line numbers with descriptions.
+    """
+
+    services: list[Fields] = field(default_factory=list)
+    notes: list[tuple[int, str]] = field(default_factory=list)
+
+    def note(self, line: int, text: str) -> None:
+        self.notes.append((line, text))
+
+    def add(self, line: int, service: Fields) -> None:
+        """Add a service, unless ood doesn't support it."""
+        try:
+            read_service(service)
+        except InvalidError as error:
+            self.note(line, f"service skipped: {error}")
+        else:
+            self.services.append(service)
 
 
 class NothingToImportError(OodError):
@@ -18,13 +42,13 @@ class NothingToImportError(OodError):
     code = "nothing_to_import"
 
 
-def import_file(invocation: Invocation, file: str, *, dry_run: bool) -> None:
+def import_services(
+    invocation: Invocation, file: str, imported: Imported, *, dry_run: bool
+) -> None:
     """Add the services of ``file``; one with an existing id replaces it.
 
     :raises OodError: there are none, or they were refused; then nothing is changed.
     """
-    text = read_text(file)
-    imported = read_ipvsadm(text) if is_ipvsadm(text) else read_keepalived(text)
     for note in _notes(file, imported):
         invocation.output.remark(note)
     if not imported.services:

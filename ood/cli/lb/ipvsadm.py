@@ -7,7 +7,7 @@ import shlex
 import socket
 from collections.abc import Iterator
 
-from ood.cli.lb.imported import Fields, Imported
+from ood.cli.lb.importing import Fields, Imported
 
 _LONG = {
     "--add-service": "-A",

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ood.cli.output import Output
-from ood.cli.text import size
+from ood.cli.text import count, size
 
 COLUMNS = (
     "service",
@@ -55,8 +55,7 @@ def show_table(output: Output, services: Sequence[Value], draining: Sequence[Val
 
 def remains(server: Value) -> str:
     """Describe the remaining connections of a server that is being drained."""
-    left, seconds = server["connections"], server["seconds_left"]
-    connections = f"{left} connection{'' if left == 1 else 's'}"
+    connections, seconds = count(server["connections"], "connection"), server["seconds_left"]
     return f"{server['service']} is draining: {connections} left, for up to {seconds} s"
 
 

@@ -31,7 +31,6 @@ def server_of(typed: str) -> tuple[str, str]:
     metavar="HOST",
     help="Where this machine reaches its sites  [default: as ssh does]",
 )
-@click.pass_obj
 def move(invocation: Invocation, app: str, server: str, address: str | None) -> None:
     """Move a site to another machine with ood, with its data, databases and certificates.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
@@ -13,19 +13,19 @@ from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.threads import deferToThread
+from twisted.python.failure import Failure
 
 from ood.api.types import app_path
-from ood.cli.access import ApiAccess
-from ood.cli.backup.report import size
-from ood.cli.backup.steps import Steps
-from ood.cli.client import ApiClient, ApiError, connect
-from ood.cli.move.sides import Side
+from ood.cli.access import ApiAccess, ApiError
+from ood.cli.client import ApiClient, connect
 from ood.cli.move.transfer import rest, send, whole
+from ood.cli.progress import Steps
 from ood.cli.remote import SshTunnel
-from ood.cli.rollbackdata import OWN_DIRECTORY
+from ood.cli.rollback import OWN_DIRECTORY
 from ood.cli.session import CommandContext
+from ood.cli.text import decimal_size
 from ood.common.clock import Periodic
-from ood.errors import OodError
+from ood.errors import OodError, UnavailableError
 from ood.model.moves import (
     ABANDON,
     ALIVE,
@@ -87,11 +87,92 @@ async def move(session: CommandContext, peer: Peer, app: str) -> None:
     from twisted.internet import reactor
 
     there = connect(reactor, peer.access, peer.ssh)
-    steps = Steps(session)
+    steps = Steps(session.output, session.client.clock)
     move = _Move(session, peer, app, steps, there)
     with steps.progress:
         copy = await move.carry_out()
     await _tell(session, peer, app, copy)
+
+
+class Side:
+    """One machine's part, which lasts as long as the response to its first request.
+
+    :param steps: shows progress.
+    :param host: the machine's name for ssh; empty: this one.
+    """
+
+    def __init__(self, client: ApiClient, steps: Steps, app: str, host: str = "") -> None:
+        self._client = client
+        self._steps = steps
+        self._path = app_path(app, "move")
+        self._host = host
+        self._begun: Deferred[None] = Deferred()
+        self._stream: Deferred[None] | None = None
+        self._left = False
+        self.result: Mapping[str, Any] | None = None
+
+    async def begin(self, ended: Callable[[OodError], None]) -> None:
+        """Begin the move.
+
+        :param ended: called if the machine ends it.
+        :raises OodError: it was refused.
+        """
+        order = {"arriving": bool(self._host)}
+        stream = self._client.stream("POST", self._path, order, self._take)
+
+        def over(result: object) -> None:
+            if self._left:
+                return
+            reason = result.value if isinstance(result, Failure) else self._steps.error
+            if not isinstance(reason, OodError):
+                reason = UnavailableError("ood has ended the move")
+            if not self._begun.called:
+                self._begun.errback(self._named(reason))
+            elif self.result is None:
+                ended(self._named(reason))
+
+        self._stream = Deferred.fromCoroutine(stream)
+        _ = self._stream.addBoth(over)
+        await self._begun
+
+    def _take(self, event: dict[str, Any]) -> None:
+        if "result" in event:
+            self.result = event["result"]
+        elif "error" not in event and not self._begun.called:
+            self._begun.callback(None)
+        self._steps.take(event)
+
+    async def step(self, step: str, **values: object) -> Mapping[str, Any]:
+        """Execute the next step on the machine.
+
+        :raises OodError: it failed.
+        """
+        body = {"step": step, **values}
+        try:
+            done: Mapping[str, Any] = await self._client.ask("POST", f"{self._path}/step", body)
+        except OodError as error:
+            raise self._named(error) from None
+        return done
+
+    def _named(self, error: OodError) -> OodError:
+        """Return an error that says on which machine it is."""
+        if not self._host or error.message.startswith(f"{self._host}: "):
+            return error
+        if not isinstance(error, ApiError):
+            return UnavailableError(f"the connection to {self._host} is broken", "try again")
+        packages = error.error.get("packages")
+        error.message = f"{self._host}: {error.message}"
+        if packages:
+            error.hint = (
+                f"install it there: ssh {quote(self._host)} sudo apt install {quote(packages[0])}"
+            )
+        return error
+
+    def leave(self) -> None:
+        """End the first request."""
+        self._left = True
+        if self._stream is not None:
+            self._stream.cancel()
 
 
 class _Move:
@@ -156,7 +237,7 @@ class _Move:
         await deferToThread(ssh.check_owner, target["directory"])
         if status["urls"]:
             await deferToThread(check_reach, self._peer.address, target)
-        self._progress.now(f"sending {size(first['size'])} to {ssh.host}")
+        self._progress.now(f"sending {decimal_size(first['size'])} to {ssh.host}")
         await send(ssh, whole(first), f"{target['directory']}/{FIRST}")
         await there.step(CHECK)
         last = await here.step(HOLD)

@@ -9,7 +9,7 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.doctor import apps, cluster, machine, service
-from ood.cli.doctor.checks import CHECKS, examine
+from ood.cli.doctor.command import CHECKS, examine
 from ood.cli.doctor.facts import (
     FAIL,
     OK,

@@ -10,7 +10,8 @@ from urllib.parse import urlencode
 from twisted.internet import reactor
 from twisted.trial.unittest import TestCase
 
-from ood.cli.logfilter import Filter, compiled
+from ood.cli.history import Filter
+from ood.cli.status.logs import compiled
 from ood.cluster.features.view.logs import ClusterLogSearch
 from ood.common.paths import LOGS_DIRECTORY
 from ood.control.logsearch import LogSearch, SearchError

@@ -3,40 +3,45 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 import click
 
 from ood.api.types import app_path
-from ood.cli.appstate import (
+from ood.cli.access import ApiError
+from ood.cli.names import APP
+from ood.cli.output import Output
+from ood.cli.root import command
+from ood.cli.session import CommandContext, NotAsWantedError
+from ood.cli.status.describe import (
     UNKNOWN,
     Status,
     closed_ports,
     facts,
     is_as_wanted,
+    job_sentence,
     one_line_status,
     remarks,
     shared_remarks,
 )
-from ood.cli.backup.report import is_trouble, sentence
-from ood.cli.client import ApiError
-from ood.cli.jobs import job_sentence
-from ood.cli.names import APP
-from ood.cli.output import Output
-from ood.cli.root import command
-from ood.cli.session import CommandContext, Invocation, NotAsWantedError
-from ood.cli.staterows import (
+from ood.cli.status.tables import (
     COLUMNS,
     NUMBERS,
     UPSTREAM_COLUMNS,
     app_rows,
+    machines_table,
     upstream_rows,
     worker_rows,
 )
+from ood.cli.text import age, moment
 from ood.common.clock import wall_time
 
 FACT_CHARACTERS = 14
 """Start of the second column in an app's details."""
+
+
+TROUBLES = frozenset({"failed", "late"})
 
 
 def status_table(output: Output, apps: Sequence[Status]) -> None:
@@ -99,28 +104,21 @@ def _statuses() -> dict[str, dict[str, str]]:
     "ood status --watch",
     "ood status --json",
     "ood status >/dev/null || echo something is wrong",
+    notes=_statuses,
 )
 @click.argument("apps", metavar="[APP]...", type=APP, nargs=-1)
 @click.option("-w", "--watch", is_flag=True, help="Keep updating; quit with q.")
-@click.pass_obj
-def status_command(invocation: Invocation, apps: tuple[str, ...], watch: bool) -> None:
+async def status_command(session: CommandContext, apps: tuple[str, ...], watch: bool) -> None:
     """Show the status of all apps or of some, or one app in detail."""
     names = tuple(dict.fromkeys(apps))
+    if not watch:
+        await _show_status(session, names)
+        return
+    from ood.cli.status.watch import watch as show
 
-    async def work(session: CommandContext) -> None:
-        if watch:
-            from ood.cli.watch import watch as show
-
-            if len(names) > 1:
-                chosen((await session.client.ask("GET", "/apps"))["apps"], names)
-            await show(session, names)
-        else:
-            await _show_status(session, names)
-
-    invocation.run(work)
-
-
-status_command.notes = _statuses
+    if len(names) > 1:
+        chosen((await session.client.ask("GET", "/apps"))["apps"], names)
+    await show(session, names)
 
 
 async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
@@ -137,8 +135,6 @@ async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
     elif alone:
         app_report(session.output, answer)
     elif apps and "machines" in answer:
-        from ood.cli.machines import machines_table
-
         machines_table(session.output, answer)
     elif apps:
         status_table(session.output, apps)
@@ -167,4 +163,32 @@ async def _backups(session: CommandContext) -> Mapping[str, Any] | None:
 def _show_backups(output: Output, backups: Mapping[str, Any]) -> None:
     """Show the backups to people; programs that read the table only see their troubles."""
     if output.terminal or is_trouble(backups):
-        output.sentence(sentence(backups, wall_time()))
+        output.sentence(backup_sentence(backups, wall_time()))
+
+
+def is_trouble(status: Mapping[str, Any]) -> bool:
+    """Whether wanted backups fail, or are late."""
+    return bool(status["wanted"]) and status["state"] in TROUBLES
+
+
+def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:
+    """Return one sentence about the backups."""
+    good, state = status["good"], status["state"]
+    last = f"the last good one is {age(good, now)} old" if good else "there is none yet"
+    if state == "off":
+        return "Backups: off"
+    if state == "none":
+        return "There are no backups. To have one each night: sudo ood backup"
+    if state == "failed":
+        hint = f" ({status['hint']})" if status["hint"] else ""
+        tried = f" {age(status['tried'], now)} ago" if status["tried"] else ""
+        return f"Backups have failed{tried}, {last}: {status['error']}{hint}"
+    if state == "late":
+        return f"Backups are late, {last}. To make one: sudo ood backup"
+    where = ", on this machine only; for another place: sudo ood backup --to PLACE"
+    text = f"Backups: {last}"
+    if state == "waiting" and status["next"]:
+        text = f"Backups: the first one begins at {moment(status['next'])}"
+    elif status["checked"]:
+        text += f", and was restored for a test {age(status['checked'], now)} ago"
+    return text + (where if status["sameMachine"] else "")

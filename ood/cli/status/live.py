@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.api.types import STATUS_EVENT, app_path
-from ood.cli.client import ApiError
+from ood.cli.access import ApiError
 from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
 
@@ -103,7 +102,7 @@ class LiveApps:
                 if error.code != UnavailableError.code:
                     raise
                 self._say(error.message)
-            await _pause(self.clock)
+            await deferLater(self.clock, RETRY_SECONDS)
 
     async def _follow(self) -> None:
         query = {"kinds": STATUS_EVENT, **({"app": self._app} if self._app else {})}
@@ -124,7 +123,7 @@ class LiveApps:
                 STATUS_EVENT,
                 {"full": True, "removed": [], "apps": {app["name"]: app for app in apps}},
             )
-            await _pause(self.clock)
+            await deferLater(self.clock, RETRY_SECONDS)
 
     def _event(self, kind: str, data: Plain) -> None:
         if kind == STATUS_EVENT:
@@ -135,7 +134,3 @@ class LiveApps:
     def _say(self, trouble: str) -> None:
         self.trouble = trouble
         self._changed()
-
-
-def _pause(clock: IReactorTime) -> Deferred[None]:
-    return deferLater(clock, RETRY_SECONDS, lambda: None)

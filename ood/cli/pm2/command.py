@@ -13,58 +13,17 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.client import ApiError
-from ood.cli.pm2 import Imported, distinct_name, translate
-from ood.cli.pm2dump import gather, is_dump
-from ood.cli.pm2file import beside, entries_of, load
+from ood.cli.access import ApiError
+from ood.cli.asking import ROOT
+from ood.cli.pm2.convert import Imported, distinct_name, translate
+from ood.cli.pm2.files import beside, entries_of, gather, is_dump, load
 from ood.cli.root import command
-from ood.cli.rootuser import ROOT
 from ood.cli.session import CommandContext, Invocation
 from ood.detect.core.saving import ALONE
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_worker, saving
 from ood.errors import OodError
 from ood.model.apptypes import JOB, NODE, PROGRAMS, SITES, WORKER
-
-
-def import_file(invocation: Invocation, file: str, choice: str | None, *, dry_run: bool) -> None:
-    """Add every app of ``file``; an error doesn't stop the others."""
-    invocation.must_be_here("import")
-    path = Path(os.path.abspath(Path(file).expanduser()))
-    processors = len(os.sched_getaffinity(0))
-    plain = load(path, shutil.which("node"))
-    entries: Sequence[Mapping[str, Any]] = entries_of(path, plain)
-    if is_dump(entries):
-        entries = gather(entries, os.environ)
-    found = [
-        translate(entry, path.parent, choice=choice, processors=processors, find=_program)
-        for entry in entries
-    ]
-    _tell_apart(found)
-    for one in found:
-        _settle_worker(one)
-        _settle_saving(one)
-    for note in beside(plain):
-        invocation.output.remark(note)
-    if dry_run:
-        _report(invocation, found, {}, dry_run=True)
-        return
-    refused: dict[str, OodError] = {}
-
-    async def work(session: CommandContext) -> None:
-        for one in found:
-            try:
-                await _add(session, one)
-            except OodError as error:
-                refused[one.name] = error
-
-    invocation.run(work)
-    _report(invocation, found, refused)
-    if refused:
-        raise OodError(
-            f"{len(refused)} of {len(found)} apps were not added: {', '.join(refused)}",
-            "the reasons are shown above",
-        )
 
 
 async def _add(session: CommandContext, one: Imported) -> None:
@@ -180,7 +139,41 @@ def _plain(one: Imported, error: OodError | None) -> dict[str, Any]:
 @click.argument("file", type=click.Path())
 @click.option("--env", "choice", metavar="NAME", help="Also use env_NAME, such as production.")
 @click.option("--dry-run", is_flag=True, help="Only show what would be added.")
-@click.pass_obj
 def import_command(invocation: Invocation, file: str, choice: str | None, dry_run: bool) -> None:
     """Add the apps from PM2's ecosystem file or dump, and list what can't be imported."""
-    import_file(invocation, file, choice, dry_run=dry_run)
+    invocation.must_be_here("import")
+    path = Path(os.path.abspath(Path(file).expanduser()))
+    processors = len(os.sched_getaffinity(0))
+    plain = load(path, shutil.which("node"))
+    entries: Sequence[Mapping[str, Any]] = entries_of(path, plain)
+    if is_dump(entries):
+        entries = gather(entries, os.environ)
+    found = [
+        translate(entry, path.parent, choice=choice, processors=processors, find=_program)
+        for entry in entries
+    ]
+    _tell_apart(found)
+    for one in found:
+        _settle_worker(one)
+        _settle_saving(one)
+    for note in beside(plain):
+        invocation.output.remark(note)
+    if dry_run:
+        _report(invocation, found, {}, dry_run=True)
+        return
+    refused: dict[str, OodError] = {}
+
+    async def work(session: CommandContext) -> None:
+        for one in found:
+            try:
+                await _add(session, one)
+            except OodError as error:
+                refused[one.name] = error
+
+    invocation.run(work)
+    _report(invocation, found, refused)
+    if refused:
+        raise OodError(
+            f"{len(refused)} of {len(found)} apps were not added: {', '.join(refused)}",
+            "the reasons are shown above",
+        )

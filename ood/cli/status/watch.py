@@ -7,28 +7,22 @@ from collections.abc import Sequence
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from ood.cli.appstate import facts, one_line_status, shared_remarks
-from ood.cli.live import LiveApps
-from ood.cli.machines import apps_over_machines, troubles
-from ood.cli.screen import Screen
 from ood.cli.session import CommandContext
-from ood.cli.staterows import (
+from ood.cli.status.describe import facts, one_line_status, shared_remarks
+from ood.cli.status.live import LiveApps
+from ood.cli.status.screen import NoTerminalError, Screen
+from ood.cli.status.tables import (
     COLUMNS,
     NUMBERS,
     UPSTREAM_COLUMNS,
     app_rows,
+    apps_over_machines,
+    troubles,
     upstream_rows,
     worker_rows,
 )
 from ood.cli.terminal import make_table
 from ood.cli.text import visible
-from ood.errors import OodError
-
-
-class NoTerminalError(OodError):
-    """A live view needs a terminal."""
-
-    code = "no_terminal"
 
 
 async def watch(session: CommandContext, names: Sequence[str]) -> None:

@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime
-from types import MappingProxyType
 from typing import Any
 from urllib.parse import urlencode
 
-import click
 from rich.console import Group, RenderableType
 from rich.rule import Rule
 from rich.table import Table
@@ -18,17 +15,15 @@ from rich.text import Text
 from twisted.internet.defer import Deferred
 
 from ood.api.types import LOG_STREAMS, app_path
-from ood.cli.appstate import is_as_wanted, shared_remarks
-from ood.cli.live import LiveApps
-from ood.cli.logs import speaker
-from ood.cli.machines import troubles
 from ood.cli.root import command
-from ood.cli.screen import Screen
-from ood.cli.session import CommandContext, Invocation
-from ood.cli.staterows import NUMBERS, cells
+from ood.cli.session import CommandContext
+from ood.cli.status.describe import is_as_wanted, shared_remarks
+from ood.cli.status.live import LiveApps
+from ood.cli.status.logs import LOG_COLOURS, speaker
+from ood.cli.status.screen import NoTerminalError, Screen
+from ood.cli.status.tables import NUMBERS, cells, troubles
 from ood.cli.terminal import NAME, STATE_COLOURS, fitting
-from ood.cli.text import count, shortened, size, visible
-from ood.cli.watch import NoTerminalError
+from ood.cli.text import count, local_time, shortened, size, visible
 from ood.errors import OodError
 
 COLUMNS = (
@@ -62,12 +57,9 @@ OTHER_LINES = 4
 """The first line, the table's head, the rule above the log, and the keys."""
 MARK = "▸ "
 """Marks the selected app, for terminals without colours."""
-LOG_COLOURS = {"err": "red", "ood": "yellow"}
 HELP = "↑ ↓ app    ← → log stream    q quit"
 
 Plain = Mapping[str, Any]
-ALONE: Plain = MappingProxyType({})
-"""Cluster data of a machine without a cluster."""
 
 
 @dataclass
@@ -88,9 +80,11 @@ class View:
     stream: str | None = None
     log: list[dict[str, Any]] = field(default_factory=list)
 
-    def update(self, apps: list[dict[str, Any]], trouble: str, cluster: Plain = ALONE) -> None:
+    def update(
+        self, apps: list[dict[str, Any]], trouble: str, cluster: Plain | None = None
+    ) -> None:
         """Update the state; a removed app is deselected."""
-        self.apps, self.trouble, self.cluster = apps, trouble, cluster
+        self.apps, self.trouble, self.cluster = apps, trouble, cluster or {}
         names = [app["name"] for app in apps]
         if self.selected not in names:
             self.selected, self.log = (names[0] if names else ""), []
@@ -106,8 +100,6 @@ class View:
             place = STREAMS.index(self.stream) + (1 if key == "right" else -1)
             self.stream = STREAMS[place % len(STREAMS)]
             self.log = []
-
-    # -- drawing
 
     def draw(self, width: int, height: int) -> RenderableType:
         """Render the screen."""
@@ -179,7 +171,7 @@ class View:
     def _log_lines(self, room: int) -> list[Text]:
         lines = [
             Text(
-                visible(f"{_clock(line['time'])} {speaker(line)} {line['text']}"),
+                visible(f"{local_time(line['time']):%H:%M:%S} {speaker(line)} {line['text']}"),
                 style=LOG_COLOURS.get(line["stream"], ""),
                 no_wrap=True,
                 overflow="ellipsis",
@@ -196,11 +188,6 @@ def _fitting(rows: list[tuple[str, dict[str, str]]], width: int) -> tuple[list[s
     }
     said = {column: max(len(column), most) for column, most in widths.items() if most}
     return fitting(said or {NAME: len(NAME)}, DISPENSABLE, width, GAP)
-
-
-def _clock(stamp: str) -> str:
-    """Format a time in the local time zone, as other programs do."""
-    return datetime.fromisoformat(stamp.replace("Z", "+00:00")).astimezone().strftime("%H:%M:%S")
 
 
 def _cell(column: str, text: str) -> Text:
@@ -251,20 +238,13 @@ class _Monit:
             self._ask()
 
 
-async def monit(session: CommandContext) -> None:
-    """Show the screen until the user quits."""
-    if not session.output.terminal:
-        raise NoTerminalError("monit needs a terminal", "in scripts use: ood status --watch --json")
-    shown = _Monit(session)
-    await shown.screen.show(shown.apps)
-
-
 @command("monit", "ood monit")
-@click.pass_obj
-def monit_command(invocation: Invocation) -> None:
+async def monit_command(session: CommandContext) -> None:
     """Show all workers and the log of the selected app, live.
 
     Up and down select the app, left and right its log stream; q quits.
     """
-
-    invocation.run(monit)
+    if not session.output.terminal:
+        raise NoTerminalError("monit needs a terminal", "in scripts use: ood status --watch --json")
+    shown = _Monit(session)
+    await shown.screen.show(shown.apps)

@@ -1,7 +1,8 @@
 """Reads PM2's ecosystem files and dumps.
 
 ``ecosystem.config.js`` is evaluated with Node, as PM2 does; ``.json`` and ``.yaml`` files and
-``dump.pm2`` are data.
+``dump.pm2`` are data. A dump has an entry for each process, mixes the app's variables with those of
+the shell that started PM2, and contains PM2's own state between the settings.
 """
 
 from __future__ import annotations
@@ -11,13 +12,13 @@ import os
 import pwd
 import re
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from ood.cli.input import read_file
-from ood.cli.pm2command import SPELLINGS
-from ood.cli.pm2serve import entries_of_static
+from ood.cli.pm2.convert import SERVE_PREFIX
+from ood.cli.pm2.scripts import SPELLINGS
 from ood.common.programs import run_program
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import Identity, user_of
@@ -94,7 +95,7 @@ def load(path: Path, node: str | None) -> Any:
 def _yaml(path: Path, text: str) -> Any:
     from yaml import YAMLError
 
-    from ood.cli.pm2yaml import read_yaml
+    from ood.cli.pm2.yaml12 import read_yaml
 
     try:
         return read_yaml(text)
@@ -117,6 +118,28 @@ def entries_of(path: Path, plain: Any) -> list[Mapping[str, Any]]:
     if not all(isinstance(one, dict) and scripts & set(one) for one in entries):
         raise _refused(path, "contains an app without a script")
     return entries
+
+
+def entries_of_static(static: object) -> list[dict[str, Any]]:
+    """Convert the key ``static`` of an ecosystem file to apps."""
+    parts = static if isinstance(static, list) else [static]
+    return [_entry(part) for part in parts if isinstance(part, dict)]
+
+
+def _entry(part: Mapping[str, Any]) -> dict[str, Any]:
+    login = part.get("basic_auth")
+    env = {"PATH": part.get("path"), "SPA": part.get("spa"), "FTP": part.get("ftp")}
+    if isinstance(login, dict):
+        env |= {
+            "BASIC_AUTH": True,
+            "BASIC_AUTH_USERNAME": login.get("username"),
+            "BASIC_AUTH_PASSWORD": login.get("password"),
+        }
+    return {
+        "name": part.get("name") or f"static-page-server-{part.get('port')}",
+        "script": "serve",
+        "env": {SERVE_PREFIX + key: value for key, value in env.items() if value is not None},
+    }
 
 
 def beside(plain: Any) -> list[str]:
@@ -173,3 +196,70 @@ def _evaluate(program: str, path: Path, node: str | None, text: str) -> Any:
         return json.loads(done.stdout.rpartition("\n\x01")[2])  # noqa: TID251 - Node's answer
     except ValueError:
         raise _refused(path, "exports nothing") from None
+
+
+SESSION = re.compile(
+    r"HOME|PATH|PWD|OLDPWD|SHELL|SHLVL|TERM|COLORTERM|TERM_\w+|USER|LOGNAME|MAIL|HOSTNAME|EDITOR|"
+    r"LANG|LANGUAGE|LC_\w+|TZ|LS_COLORS|LESS\w*|PAGER|DISPLAY|WAYLAND_\w+|XDG_\w+|DBUS_\w+|"
+    r"SSH_\w+|SUDO_\w+|GPG_\w+|NVM_\w+|npm_\w+|TMUX\w*|STY|INVOCATION_ID|JOURNAL_STREAM|"
+    r"PM2_\w+|pm_\w+|unique_id|NODE_APP_INSTANCE|NODE_CHANNEL_\w+|_"
+)
+"""Variables of a login, a terminal, or PM2's own, which are no app's."""
+ALWAYS_OWN = re.compile(r"NODE_ENV|PM2_SERVE_\w+")
+"""Variables of apps even if all have the same value."""
+
+Entry = Mapping[str, Any]
+
+
+def is_dump(entries: Sequence[Entry]) -> bool:
+    return any("pm_exec_path" in one for one in entries)
+
+
+def gather(entries: Sequence[Entry], shell: Mapping[str, str]) -> list[dict[str, Any]]:
+    """Return an entry for each app; ``env`` has its likely own variables.
+
+    :param shell: the present environment: equal variables come from a shell.
+    """
+    groups: dict[str, list[Entry]] = {}
+    for one in entries:
+        key = json.dumps([one.get(name) for name in ("name", "pm_exec_path", "pm_cwd")])
+        groups.setdefault(key, []).append(one)
+    apps = [dict(group[0]) for group in groups.values()]
+    common = _common(apps) if len(apps) > 1 else {}
+    for app, group in zip(apps, groups.values(), strict=True):
+        if len(group) > 1:
+            app["instances"] = len(group)
+        app["env"] = _own(app, common, shell)
+        if "pm_cwd" in app:
+            app.pop("cwd", None)  # relative to where PM2 was called
+        app.pop(str(app.get("name")), None)
+    return apps
+
+
+def _environment(app: Entry) -> Mapping[str, Any]:
+    environment = app.get("env")
+    return environment if isinstance(environment, dict) else {}
+
+
+def _common(apps: Sequence[Entry]) -> dict[str, Any]:
+    """Return the variables that all apps have with the same value."""
+    first, *others = map(_environment, apps)
+    return {
+        name: value
+        for name, value in first.items()
+        if all(name in one and one[name] == value for one in others)
+    }
+
+
+def _own(app: Entry, common: Mapping[str, Any], shell: Mapping[str, str]) -> dict[str, Any]:
+    return {
+        name: value
+        for name, value in _environment(app).items()
+        if ALWAYS_OWN.fullmatch(name)
+        or not (
+            SESSION.fullmatch(name)
+            or name == app.get("name")
+            or name in common
+            or shell.get(name) == value
+        )
+    }

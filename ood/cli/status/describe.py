@@ -1,13 +1,13 @@
-"""Describes an app's state."""
+"""Describes an app's state in words."""
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from typing import Any, TypeAlias
 
-from ood.cli.jobs import job_facts, job_sentence
-from ood.cli.text import count, milliseconds, restart_line, size
+from ood.cli.text import count, duration, milliseconds, moment, restart_line, size
 from ood.model.apptypes import PROGRAMS
 from ood.model.remarks import HELD, OLDER_SETTINGS, OPEN_PORTS
 
@@ -21,6 +21,9 @@ LOOP_DEATHS = 3
 """Number of deaths after which an online worker may soon die again."""
 LOOP_MILLISECONDS = 15_000
 """Uptime after which a worker isn't in a crash loop."""
+SHORT_MS = 10_000
+"""Shorter runs are shown with tenths of a second."""
+
 DURATIONS = {
     "p50": "latencyP50Ms",
     "p95": "latencyP95Ms",
@@ -202,3 +205,41 @@ def _dies(app: Status) -> bool:
     if app["state"] == "launching":
         return any(worker["restarts"] and worker["reason"] for worker in app["workers"])
     return app["state"] in {"errored", "waiting-restart"}
+
+
+def job_facts(app: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return a job's properties with labels; empty for other apps."""
+    job = app.get("job")
+    if job is None:
+        return []
+    return [
+        ("schedule", job["schedule"]),
+        ("next run", "" if job["nextRun"] is None else _in_own_zone(job["nextRun"])),
+        ("last run", "" if job["lastRun"] is None else _how_it_went(job["lastRun"])),
+    ]
+
+
+def job_sentence(app: Mapping[str, Any]) -> str:
+    """Describe a job's state, without its name."""
+    job = app["job"]
+    if not app["running"]:
+        return f"is {app['state']}"
+    if app["state"] == "online":
+        return "runs now"
+    last = "" if job["lastRun"] is None else f"last run {_how_it_went(job['lastRun'])}"
+    if job["nextRun"] is None:
+        following = "runs only when started"
+    else:
+        following = f"next run {_in_own_zone(job['nextRun'])}"
+    return "; ".join(filter(None, (last, following)))
+
+
+def _how_it_went(run: Mapping[str, Any]) -> str:
+    elapsed = run["durationMs"]
+    took = duration(elapsed) if elapsed >= SHORT_MS else f"{elapsed / 1000:.1f}s"
+    reason = f": {run['reason']}" if run["reason"] else ""
+    return f"{run['outcome']} ({moment(run['started'])}, {took}){reason}"
+
+
+def _in_own_zone(text: str) -> str:
+    return f"{datetime.fromisoformat(text):%Y-%m-%d %H:%M %Z}"

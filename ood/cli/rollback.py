@@ -1,38 +1,71 @@
-"""``ood rollback --data``: an app's code and data as they were before an update."""
+"""``ood rollback``: returns to an earlier release, with ``--data`` also to its data."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Mapping, Sequence
 from shlex import quote
 from typing import Any
 
+import click
+
 from ood.api.types import app_path
 from ood.cli.asking import UnconfirmedError, confirm, somebody_there
+from ood.cli.deploy import show_release
+from ood.cli.names import APP
+from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.text import duration
+from ood.cli.text import age, local_time
 from ood.common.clock import wall_time
 from ood.errors import NotFoundError
 
-GoBack = Callable[[str], Awaitable[None]]
 OWN_DIRECTORY = "cwd"
 """Name for an app's own directory where a release is expected."""
 
 
-async def take_back(
-    session: CommandContext, app: str, release: str | None, work: GoBack, *, yes: bool
+@command(
+    "rollback",
+    "ood rollback example.com",
+    "ood rollback example.com 20260102-030405-1a2b",
+    "ood rollback example.com cwd",
+    "ood rollback example.com --data",
+)
+@click.argument("app", type=APP)
+@click.argument("release", required=False)
+@click.option("--data", is_flag=True, help="Also restore its data from before the update.")
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation of --data.")
+async def rollback_command(
+    session: CommandContext, app: str, release: str | None, *, data: bool, yes: bool
 ) -> None:
+    """Return to the previous release, or to RELEASE; cwd is the app's own directory.
+
+    The data is kept, unless --data is given: then the app gets the copy that ood made
+    before the update, while its visitors wait.
+    """
+    if data:
+        await take_back(session, app, release, yes=yes)
+    else:
+        await rollback(session, app, {"release": release})
+
+
+async def rollback(session: CommandContext, app: str, body: Mapping[str, str | None]) -> None:
+    """Activate an earlier release.
+
+    :param body: ``release``, or a ``copy`` with data.
+    """
+    with session.restarting(app, f"rolling {app} back"):
+        status = await session.client.ask("POST", app_path(app, "rollback"), body)
+    show_release(session, status)
+
+
+async def take_back(session: CommandContext, app: str, release: str | None, *, yes: bool) -> None:
     """Go back to a copy, once a person has agreed to what is lost.
 
     :param release: the wanted release; None: the one before the last update.
-    :param work: goes back to the copy with a name.
     :raises OodError: there is no copy, nobody can be asked, or the app doesn't start with it.
     """
     copies = await _copies(session, app)
     copy = _chosen(app, copies, release)
-    then = datetime.fromisoformat(copy["time"].replace("Z", "+00:00"))
-    since = duration(round((wall_time() - then).total_seconds() * 1000))
-    moment = f"{then.astimezone():%Y-%m-%d %H:%M:%S}"
+    since, moment = age(copy["time"], wall_time()), f"{local_time(copy['time']):%Y-%m-%d %H:%M:%S}"
     session.output.remark(
         f"{app} goes back to {_shown(copy['release'])} and its data of {moment}. What was written "
         f"in the {since} since then goes; ood keeps a copy of it. Visitors wait meanwhile."
@@ -44,7 +77,7 @@ async def take_back(
         session.output.remark("Nothing was changed.")
         return
     try:
-        await work(copy["name"])
+        await rollback(session, app, {"copy": copy["name"]})
     finally:
         await tell_way_back(session, app, copies[0]["name"])
 

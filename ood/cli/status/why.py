@@ -12,7 +12,8 @@ from ood.api.types import app_path
 from ood.cli.names import APP
 from ood.cli.output import Output, advised
 from ood.cli.root import command
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.session import CommandContext
+from ood.cli.status.tables import remark_silent
 from ood.cli.text import count, duration, one_line, size
 
 Death: TypeAlias = Mapping[str, Any]
@@ -38,27 +39,20 @@ DEATHS_MAX = 20
     metavar="N",
     help=f"Number of deaths (default: {DEATHS_DEFAULT}; with --json, all).",
 )
-@click.pass_obj
-def why_command(invocation: Invocation, app: str | None, number: int | None) -> None:
+async def why_command(session: CommandContext, app: str | None, number: int | None) -> None:
     """Show why an app's workers died, and what to do about it; without APP, the latest of all.
 
     Also shows how ood has changed the number of workers, and why.
     """
-    few = number or (DEATHS_MAX if invocation.output.json else DEATHS_DEFAULT)
-    if app is None:
-        invocation.run(lambda session: _latest(session, few))
-    else:
-        invocation.run(lambda session: _of_one(session, app, few))
+    few = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
+    await (_latest(session, few) if app is None else _of_one(session, app, few))
 
 
 async def _of_one(session: CommandContext, app: str, number: int) -> None:
     found = await session.client.ask("GET", app_path(app, "deaths"))
     deaths = _telling(found["deaths"], number)
     output = session.output
-    if "silent" in found:
-        from ood.cli.machines import remark_silent
-
-        remark_silent(output, found, "deaths")
+    remark_silent(output, found, "deaths")
     if output.json:
         output.value({**found, "deaths": deaths})
         return
@@ -105,10 +99,7 @@ async def _latest(session: CommandContext, number: int) -> None:
     """Show the last deaths of all apps, newest first."""
     found = []
     apps = await session.client.ask("GET", "/apps")
-    if "machines" in apps:
-        from ood.cli.machines import remark_silent
-
-        remark_silent(session.output, apps, "deaths")
+    remark_silent(session.output, apps, "deaths")
     for status in apps["apps"]:
         name = status["name"]
         answer = await session.client.ask("GET", app_path(name, "deaths"))

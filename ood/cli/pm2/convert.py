@@ -1,7 +1,8 @@
-"""Converts apps of PM2's, and reports everything that is lost."""
+"""Converts PM2's apps, and reports everything that is lost."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import re
@@ -14,9 +15,9 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from ood.cli.pm2command import Find, interpreter_of, package_script, spelled_out
-from ood.cli.pm2serve import is_serve, site_of
-from ood.model.apptypes import JOB, MEANINGLESS
+from ood.cli.pm2.scripts import Find, interpreter_of, package_script, spelled_out
+from ood.model.apptypes import JOB, MEANINGLESS, STATIC
+from ood.model.passwords import SALT_BYTES, make_hash
 from ood.model.placeholders import INSTANCE
 from ood.model.schema import APP_KEYS
 
@@ -354,3 +355,43 @@ def distinct_name(name: str, taken: Collection[str]) -> str:
         number += 1
         found = f"{name}-{number}"
     return found
+
+
+SERVE_PREFIX = "PM2_SERVE_"
+"""Prefix of the variables with the options of PM2's file server, which becomes a static site."""
+HOMEPAGE = "index.html"
+_PROGRAM = re.compile(r"serve|.*/pm2/lib/API/Serve\.js")
+
+
+def is_serve(entry: Mapping[str, Any]) -> bool:
+    """Whether an entry is PM2's own file server."""
+    script = entry.get("script") or entry.get("pm_exec_path")
+    return isinstance(script, str) and _PROGRAM.fullmatch(script) is not None
+
+
+def site_of(
+    name: str, entry: Mapping[str, Any], env: Mapping[str, str], base: Path
+) -> tuple[dict[str, Any], list[str]]:
+    """Return the site's settings, and what was lost.
+
+    :param env: the entry's variables, as strings.
+    :param base: the directory of relative paths.
+    """
+    told = {key.removeprefix(SERVE_PREFIX): value for key, value in env.items()}
+    cwd = base / str(entry.get("cwd") or entry.get("pm_cwd") or ".")
+    values: dict[str, Any] = {"type": STATIC, "cwd": os.path.normpath(cwd / told.get("PATH", "."))}
+    homepage = told.get("HOMEPAGE", HOMEPAGE).lstrip("/")
+    if homepage != HOMEPAGE:
+        values["index"] = homepage
+    if told.get("SPA") == "true":
+        values["fallback"] = homepage
+    if told.get("BASIC_AUTH") == "true":
+        user = told.get("BASIC_AUTH_USERNAME", "")
+        password = told.get("BASIC_AUTH_PASSWORD", "")
+        # the same each time, so that a second import changes nothing
+        salt = hashlib.sha256(f"{name}\0{user}".encode()).digest()[:SALT_BYTES]
+        values["basicAuth"] = {user: make_hash(password.encode(), salt)}
+    notes = ["script: ood serves the files itself"]
+    if told.get("FTP") == "true":
+        notes.append(f"{SERVE_PREFIX}FTP: ood doesn't list directories")
+    return values, notes

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from shlex import quote
 from typing import Any
 from urllib.parse import urlencode
@@ -13,25 +16,32 @@ from twisted.internet.defer import Deferred, FirstError, gatherResults
 
 from ood.api.types import LOG_LINES_DEFAULT, LOG_LINES_MAX, LOG_STREAMS, app_path
 from ood.cli import history
-from ood.cli.history import Line
-from ood.cli.logfilter import MOMENTS, Filter, compiled, moment
+from ood.cli.history import Filter, Line
 from ood.cli.names import APP
 from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
+from ood.cli.status.tables import remark_silent
 from ood.common.clock import stamp, wall_time
 from ood.errors import UnavailableError
 from ood.model.status import ACCESS_STREAM
+from ood.model.units import parse_duration_ms
+
+MOMENTS = "10m, 2h, 3d, today, yesterday, 14:30, 2026-01-02 or 2026-01-02T03:04:05Z"
+"""Notations of times, for help and errors."""
+
+
+_CLOCK = re.compile(r"(\d{1,2}):(\d{2})(?::(\d{2}))?")
 
 FOLLOWED_LINES = 1000
 """Lines to request when following, to close the gap between the files and new lines."""
 
+LOG_COLOURS = {"err": "red", "ood": "yellow"}
+
 
 @dataclass(frozen=True)
-class LogFilter:
-    """Options of ``ood log``.
-
-    :ivar app: only this app; None: all.
+class LogOptions:
+    """:ivar app: only this app; None: all.
     :ivar lines: number of lines; None: all since a given time, otherwise a screenful.
     :ivar follow: whether to wait for new lines.
     :ivar which: conditions for lines.
@@ -55,7 +65,7 @@ class LogFilter:
         return query
 
 
-async def log(session: CommandContext, wanted: LogFilter) -> None:
+async def log(session: CommandContext, wanted: LogOptions) -> None:
     """Show the last lines, and new ones if following."""
     if wanted.app:
         apps = [wanted.app]
@@ -64,8 +74,6 @@ async def log(session: CommandContext, wanted: LogFilter) -> None:
         answer = await session.client.ask("GET", "/apps")
         apps = [app["name"] for app in answer["apps"]]
     if "machines" in answer and not wanted.follow:  # followers see this in the log itself
-        from ood.cli.machines import remark_silent
-
         remark_silent(session.output, answer, "lines")
     if not wanted.which.narrow and wanted.follow:
         await _follow(session, wanted, apps, wanted.count, wanted.which)
@@ -83,7 +91,7 @@ async def log(session: CommandContext, wanted: LogFilter) -> None:
         await _follow(session, wanted, apps, FOLLOWED_LINES, which)
 
 
-def _nothing(wanted: LogFilter) -> str:
+def _nothing(wanted: LogOptions) -> str:
     """Return the message for an empty result."""
     if wanted.which.stream == ACCESS_STREAM:
         typed = f"-a {quote(wanted.app)} " if wanted.app else ""
@@ -92,7 +100,7 @@ def _nothing(wanted: LogFilter) -> str:
 
 
 async def _history(
-    session: CommandContext, wanted: LogFilter, apps: list[str], *, files: bool
+    session: CommandContext, wanted: LogOptions, apps: list[str], *, files: bool
 ) -> int:
     """Show existing lines; return their number.
 
@@ -117,7 +125,7 @@ async def _history(
 
 
 async def _newest(
-    session: CommandContext, wanted: LogFilter, app: str, count: int, *, files: bool
+    session: CommandContext, wanted: LogOptions, app: str, count: int, *, files: bool
 ) -> list[Line]:
     """Return the last lines of an app from the API, or from its files if the API can't filter
     them.
@@ -136,7 +144,7 @@ async def _newest(
 
 
 async def _follow(
-    session: CommandContext, wanted: LogFilter, apps: list[str], lines: int, which: Filter
+    session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, which: Filter
 ) -> None:
     """Show new lines of the apps, until the service ends."""
     query = {**wanted.query(lines), "follow": "true"}
@@ -157,7 +165,7 @@ async def _follow(
         raise UnavailableError("the log has ended: ood stopped, or this command was too slow")
 
 
-def _show(output: Output, app: str, line: Line, wanted: LogFilter) -> None:
+def _show(output: Output, app: str, line: Line, wanted: LogOptions) -> None:
     if output.json:
         output.value({"app": app, **line}, indent=None)
         return
@@ -168,7 +176,7 @@ def _show(output: Output, app: str, line: Line, wanted: LogFilter) -> None:
         output.found("".join(f"{one} " for one in where), line["text"], found)
         return
     who = f"{app} {speaker(line)}" if named else speaker(line)
-    colour = {"err": "red", "ood": "yellow"}.get(line["stream"], "")
+    colour = LOG_COLOURS.get(line["stream"], "")
     output.found(f"{line['time']} {who} {line['stream']:<3} ", line["text"], found, colour)
 
 
@@ -176,6 +184,45 @@ def speaker(line: Line) -> str:
     """Return the worker that wrote a line, with its machine if there are several."""
     instance = "-" if line["instance"] < 0 else str(line["instance"])
     return f"{line['machine']} {instance}" if "machine" in line else instance
+
+
+def parse_moment(option: str, text: str, now: datetime) -> str:
+    """Convert a time to the format of log lines.
+
+    :param now: the present, with the default time zone.
+    :raises click.BadParameter: it is invalid.
+    """
+
+    try:
+        return stamp(_moment(text.strip(), now))
+    except (ValueError, OverflowError):
+        reason = f"{text!r} is not a time; examples: {MOMENTS}"
+        raise click.BadParameter(reason, param_hint=option) from None
+
+
+def _moment(text: str, now: datetime) -> datetime:
+    midnight = now.replace(hour=0, minute=0, second=0, microsecond=0)
+    named = {"now": now, "today": midnight, "yesterday": midnight - timedelta(days=1)}
+    if text.lower() in named:
+        return named[text.lower()]
+    with suppress(ValueError):
+        if text[-1:].isalpha():
+            return now - timedelta(milliseconds=parse_duration_ms(text.removesuffix(" ago")))
+    clock = _CLOCK.fullmatch(text)
+    if clock is not None:
+        hour, minute, second = (int(part or 0) for part in clock.groups())
+        return midnight.replace(hour=hour, minute=minute, second=second)
+    found = datetime.fromisoformat(re.sub("[Zz]$", "+00:00", text))
+    return found if found.tzinfo else found.replace(tzinfo=now.tzinfo)
+
+
+def compiled(text: str, *, ignore_case: bool) -> re.Pattern[str]:
+    """:raises click.BadParameter: the pattern is invalid."""
+    try:
+        return re.compile(text, re.IGNORECASE if ignore_case else 0)
+    except (re.error, RecursionError, OverflowError) as error:
+        reason = f"{text!r} is not a regular expression: {error}"
+        raise click.BadParameter(reason, param_hint="--grep") from None
 
 
 @command(
@@ -212,17 +259,12 @@ def speaker(line: Line) -> str:
 @click.option(
     "--access", "stream", flag_value="access", help="Show the access log (key accessLog)."
 )
-@click.pass_obj
 def log_command(
     invocation: Invocation, /, app: str | None, follow: bool, lines: int | None, **options: Any
 ) -> None:
     """Show the latest log lines of an app, or of all apps by time."""
-    which = log_filter(options)
-
-    async def work(session: CommandContext) -> None:
-        await log(session, LogFilter(app, lines, follow, which))
-
-    invocation.run(work)
+    wanted = LogOptions(app, lines, follow, log_filter(options))
+    invocation.run(lambda session: log(session, wanted))
 
 
 def log_filter(options: Mapping[str, Any]) -> Filter:
@@ -232,7 +274,7 @@ def log_filter(options: Mapping[str, Any]) -> Filter:
     """
     now = wall_time().astimezone()
     since, until = (
-        moment(f"--{name}", options[name], now) if options[name] else ""
+        parse_moment(f"--{name}", options[name], now) if options[name] else ""
         for name in ("since", "until")
     )
     if until and since > until:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Any
@@ -76,10 +77,8 @@ def spelled_out(entry: Mapping[str, Any]) -> dict[str, Any]:
     for other, name in SPELLINGS.items():
         if other in plain and name not in plain:
             plain[name] = plain.pop(other)
-    try:
+    with suppress(ValueError):  # a quotation mark that is not closed: the service refuses it
         _split(plain)
-    except ValueError:  # a quotation mark that is not closed: the service refuses it
-        return plain
     return plain
 
 

@@ -1,1 +1,0 @@
-"""``ood backup`` and ``ood restore``."""

@@ -1,0 +1,1 @@
+"""``ood import``: takes over apps from PM2."""

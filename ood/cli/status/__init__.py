@@ -1,0 +1,1 @@
+"""Commands that show what apps do: ``ood status``, ``monit``, ``log`` and ``why``."""

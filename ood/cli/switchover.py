@@ -1,0 +1,125 @@
+"""Switches the running service to the installed ood, and waits for it and its apps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from twisted.internet.task import deferLater
+
+from ood.cli.access import ApiError, find_access
+from ood.cli.client import NEW_VERSION, connect
+from ood.cli.progress import Progress
+from ood.cli.session import Invocation, run_coroutine
+from ood.common.clock import MonotonicClock
+from ood.common.paths import ADDRESS_FILE
+from ood.errors import OodError
+
+START_SECONDS_MAX = 30.0
+"""Timeout of the service's start, which takes little time."""
+
+
+APPS_SECONDS_MAX = 90.0
+"""Timeout for apps to be online again: some have to download their Node first."""
+
+
+RETRY_SECONDS = 0.2
+"""Interval between checks."""
+
+
+STATUS_SECONDS_MAX = 10.0
+"""Timeout for the state of the service's apps."""
+
+
+def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: bool) -> list[str]:
+    """Switch the service to this ood; return the apps that were online and no longer are.
+
+    :param restart: starts the service anew.
+    :param renewable: whether one that runs may become this ood, while its apps keep running.
+    :raises OodError: it does not answer within :data:`START_SECONDS_MAX`, or this ood does not
+        start there, and the old one keeps running.
+    """
+
+    lost: list[str] = []
+
+    async def bring() -> None:
+        from twisted.internet import reactor
+
+        service = _Service(reactor, invocation)
+        before = await service.online()
+        if not (renewable and await service.renew()):
+            restart()
+        await service.answering()
+        lost.extend(await service.back_online(before))
+
+    run_coroutine(bring)
+    return lost
+
+
+class _Service:
+    """The service of a home, which is found anew for each request: it may have restarted."""
+
+    def __init__(self, reactor: Any, invocation: Invocation) -> None:
+        self._reactor = reactor
+        self._clock = MonotonicClock(reactor)
+        self._home = invocation.home_path
+        self._err = invocation.output.err
+
+    async def _ask(self, method: str, path: str, timeout: float | None = None) -> Any:
+        client = connect(self._reactor, find_access(self._home))
+        return await client.ask(method, path, timeout=timeout)
+
+    async def online(self) -> set[str]:
+        """Return the apps that are online; none if there is no service to ask."""
+        try:
+            apps = (await self._ask("GET", "/apps", STATUS_SECONDS_MAX))["apps"]
+        except OodError:
+            return set()
+        return {app["name"] for app in apps if app["state"] == "online"}
+
+    async def renew(self) -> bool:
+        """Switch to the installed ood while apps continue; return False if it has to be restarted.
+
+        :raises ApiError: this ood doesn't start there; the old one continues.
+        """
+        deadline, before = self._clock.seconds() + START_SECONDS_MAX, self._announced()
+        try:
+            await self._ask("POST", "/renew")
+        except OodError as error:
+            if isinstance(error, ApiError) and error.code == NEW_VERSION:
+                raise
+            return False
+        while self._announced() == before and self._clock.seconds() < deadline:
+            await deferLater(self._reactor, RETRY_SECONDS)
+        return True
+
+    def _announced(self) -> int:
+        """Return a value that changes when a service announces itself."""
+        try:
+            return (self._home / ADDRESS_FILE).stat().st_mtime_ns
+        except OSError:
+            return 0
+
+    async def answering(self) -> None:
+        """Wait until the service answers, and serves visitors.
+
+        :raises OodError: it doesn't in time; with the last error.
+        """
+        deadline = self._clock.seconds() + START_SECONDS_MAX
+        with Progress(self._err, self._clock, "waiting for ood to respond"):
+            while True:
+                try:
+                    await self._ask("GET", "/health", START_SECONDS_MAX)
+                    return
+                except OodError:
+                    if self._clock.seconds() > deadline:
+                        raise
+                await deferLater(self._reactor, RETRY_SECONDS)
+
+    async def back_online(self, apps: set[str]) -> list[str]:
+        """Wait until these apps are online again; return those that aren't in time."""
+        deadline = self._clock.seconds() + APPS_SECONDS_MAX
+        with Progress(self._err, self._clock, "waiting for the apps to respond"):
+            while (missing := apps - await self.online()) and self._clock.seconds() <= deadline:
+                await deferLater(self._reactor, RETRY_SECONDS)
+        return sorted(missing)
