@@ -243,6 +243,23 @@ class CheckTests(RemoteTestCase):
             await self.settle()
         self.assertEqual("online", self.external.status().state)
 
+    async def test_turned_on_later(self) -> None:
+        """Checks begin when healthInterval is set for a running app."""
+        address = self.nobody()
+        self.upstreams(address)
+        self.upstreams(address, health_interval=1000, max_fails=1)
+        await self.settle()
+        self.assertEqual("errored", self.external.status().state)
+
+    async def test_turned_off(self) -> None:
+        """A server that has failed its checks gets requests again when there are no more."""
+        address = self.nobody()
+        self.upstreams(address, health_interval=1000)
+        await self.assertFailure(self.external.when_settled(), WorkerError)
+        await self.settle()
+        self.upstreams(address)
+        self.assertEqual("online", self.external.status().state)
+
     async def test_no_answer(self) -> None:
         """A check ends after healthTimeout."""
         server, address = self.server()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from shlex import quote
 from typing import TYPE_CHECKING, Any
 
@@ -118,7 +118,7 @@ class LoadBalancer:
                 )
                 self._begin(present)
             elif before.health_interval != app.health_interval:
-                self._check_soon(present)
+                self._check_soon(present, unchecked=not before.health_interval)
             present.configured(instance, server)
             present.look()
         self._servers = {address: self._servers[address] for address in wanted}
@@ -147,6 +147,7 @@ class LoadBalancer:
         elif self.app.health_interval:
             self._background.run("checking an upstream", self._check(server))
         else:
+            server.health = replace(server.health, checked=None)
             server.checked(None)
 
     def _here(self, server: ExternalBackend) -> bool:
@@ -198,11 +199,12 @@ class LoadBalancer:
             seconds = self.app.health_interval / 1000 * share
             self._timers[server] = self.clock.callLater(seconds, self._check_now, server)
 
-    def _check_soon(self, server: ExternalBackend) -> None:
+    def _check_soon(self, server: ExternalBackend, *, unchecked: bool) -> None:
         """Start over with a new interval."""
         timer = self._timers.pop(server, None)
-        if timer is not None and timer.active():
+        if timer is not None:
             timer.cancel()
+        if timer is not None or (unchecked and server.addresses):
             self._begin(server)
 
     def _check_now(self, server: ExternalBackend) -> None:
