@@ -29,7 +29,7 @@ from ood.notify.service import Notifier
 from ood.procmon.hooks import Hooks
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
-from ood.proxy.external.apps import ExternalApps
+from ood.proxy.external.loadbalancer import ExternalApps
 from ood.service import Options, makeService
 from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
@@ -90,7 +90,8 @@ class EveryService(TestCase):
         """Apps whose servers are elsewhere, with a check and a look-up under way."""
 
         def make() -> ExternalApps:
-            remotes = ExternalApps(reactor, self.clock, lambda app, text: None)
+            remotes = ExternalApps(reactor, self.clock, lambda _: None, b"secret")
+            remotes.checks = True
             written = [f"127.0.0.1:{free_ports(1)[0]}", "localhost:1", "unix:/nonexistent"]
             upstreams = UPSTREAMS.parse(written)
             app = App(type="proxy", port=3001, upstreams=upstreams, running=True)

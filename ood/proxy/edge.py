@@ -19,16 +19,12 @@ from ood.proxy import messages as m
 from ood.proxy.cache.neighbours import CacheNeighbours
 from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.counts import Reporter, totals_of
-from ood.proxy.external.apps import ExternalApps
-from ood.proxy.external.loadbalancer import SharedHealth
+from ood.proxy.external.loadbalancer import ExternalApps
 from ood.proxy.opener import Opener
 from ood.proxy.pool import WorkerPools
 from ood.proxy.pushes import EdgePushes
 from ood.proxy.reverseproxy import ReverseProxy
 from ood.proxy.state import MACHINES, NO_FILES, EdgeState, Update
-
-UPSTREAM_EVENT = "health"
-"""The kind of event when an upstream goes or comes back."""
 
 
 class Edge:
@@ -64,19 +60,7 @@ class Edge:
         )
         self.tell = tell = self._link.send
         self._reporter = Reporter(clock, tell, self._totals, self._tell_more)
-        self._shared = SharedHealth(
-            checks=False,
-            tell=lambda app, address, health: tell(m.ServerHealth(app, address, health)),
-        )
-        self._external = ExternalApps(
-            reactor,
-            clock,
-            lambda app, text: tell(m.Remark(app, text, UPSTREAM_EVENT)),
-            lost=lambda app, text: tell(m.Remark(app, text)),
-            secret=begin.secret,
-            shared=self._shared,
-            opener=opener,
-        )
+        self._external = ExternalApps(reactor, clock, tell, begin.secret, opener=opener)
         self._workers = WorkerPools(reactor, clock, tell, lambda: self._external.apps)
         self._certificates = EdgeCertificates(state, tell)
         self._pushes = EdgePushes(state.pushes, tell)
@@ -110,7 +94,6 @@ class Edge:
 
     def start(self) -> None:
         """Listen to the service, and serve."""
-        self._external.startService()
         self._proxy.startService()
         self._reporter.start()
         self._link.start()
@@ -231,7 +214,8 @@ class Edge:
 
     def _learn_health(self, update: Update) -> None:
         for (app, address), health in update.changed.health.items():
-            self._external.learn(app, address, health)
+            if app in self._external.apps:
+                self._external.apps[app].learn(address, health)
 
     def _let_sleep(self, _update: Update) -> None:
         """Answer health checks for sleeping apps, unless these should wake."""
@@ -286,7 +270,7 @@ class Edge:
                 )
                 self.tell(m.Done(number))
             case m.RunHealthChecks():
-                self._shared.checks = True
+                self._external.checks = True
             case m.Retire():
                 self._background.run("serving those who came before", self._retire())
             case m.Stop():

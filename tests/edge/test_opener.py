@@ -20,8 +20,8 @@ from ood.common import userfiles
 from ood.edge.opener import server
 from ood.edge.opener.server import OpenerServer
 from ood.net.fdchannel import close_all
+from ood.proxy.external.resolver import Address, begin
 from ood.proxy.opener import Answer, Kind, Opener, Request, decode_answer, encode
-from ood.proxy.resolver import Address, begin
 from ood.proxy.static.files import Root, UnreadableError
 from ood.proxy.tls.upstream import NamedFiles
 from tests.support.edges import as_edge, forked

@@ -14,8 +14,9 @@ from ood.interfaces import IBackends
 from ood.model.document import App, Document
 from ood.model.upstreams import UPSTREAMS
 from ood.net.listen import bind
-from ood.proxy.external.apps import ExternalApps
-from ood.proxy.external.loadbalancer import LoadBalancer
+from ood.proxy import messages as m
+from ood.proxy.core.health import BackendHealth
+from ood.proxy.external.loadbalancer import ExternalApps, LoadBalancer
 from ood.testing.workerpool import FakeWorkerPool
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Server, Wire
 from tests.support.ports import free_port
@@ -50,13 +51,10 @@ class RemoteTestCase(ProxyTestCase):
         self.clock = Clock()
         self.remarks: list[str] = []
         self.lost: list[str] = []
-        self.external_apps = ExternalApps(
-            reactor,
-            self.clock,
-            lambda app, text: self.remarks.append(text),
-            random.Random(7),
-            lost=lambda app, text: self.lost.append(f"{app}: {text}"),
-        )
+        self.shared: list[BackendHealth] = []
+        chance = random.Random(7).random
+        self.external_apps = ExternalApps(reactor, self.clock, self.tell, b"secret", chance=chance)
+        self.external_apps.checks = True
         http = bind(LOOPBACK, 0, what="test")
         self.port = http.getsockname()[1]
         self.proxy = ProxyAlone(reactor, self.clock, self, [http])
@@ -65,6 +63,14 @@ class RemoteTestCase(ProxyTestCase):
         self.addCleanup(self.stop)
         self.addCleanup(self.external_apps.stopService)
         self.own_port = free_port()
+
+    def tell(self, message: m.FromEdge) -> None:
+        if isinstance(message, m.ServerHealth):
+            self.shared.append(message.health)
+        elif message.kind:
+            self.remarks.append(message.text)
+        else:
+            self.lost.append(f"{message.app}: {message.text}")
 
     def upstreams(self, *written: str, **keys: Any) -> None:
         keys = {"health_interval": 0, "running": True, **keys}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from ood.proxy import limits
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.http2.buffers import BufferBudget
 from tests.proxy.external import GET, HOST, POST, RemoteTestCase
 from tests.proxy.support import Wire
@@ -15,11 +14,6 @@ DEMANDING = b"HTTP/1.1 411 Length Required\r\nContent-Length: 2\r\n\r\nno"
 
 
 class BufferedTests(RemoteTestCase):
-    def setUp(self) -> None:
-        super().setUp()
-        self.shared: list[BackendHealth] = []
-        self.patch(self.external_apps._shared, "tell", lambda *told: self.shared.append(told[2]))
-
     async def test_servers_without_chunks(self) -> None:
         """A server gets chunks until it has shown that it doesn't know them."""
         for asked, answer in ((GET, OLD), (CHUNKED + BODY, DEMANDING)):

@@ -11,8 +11,8 @@ from twisted.trial.unittest import TestCase
 
 from ood.errors import UnavailableError, WorkerError
 from ood.model.upstreams import parse_address
-from ood.proxy.external import loadbalancer
-from ood.proxy.resolver import Address, look_up
+from ood.proxy.external import backend
+from ood.proxy.external.resolver import Address, look_up
 from tests.proxy.external import GET, OK, RemoteTestCase
 
 
@@ -34,7 +34,7 @@ class NameTests(RemoteTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.resolver = Resolver()
-        self.patch(loadbalancer, "look_up", self.resolver.look_up)
+        self.patch(backend, "look_up", self.resolver.look_up)
 
     def found(self, address: str) -> tuple[Address, ...]:
         host, _, port = address.rpartition(":")
@@ -82,6 +82,6 @@ class NameTests(RemoteTestCase):
 
 class ResolvingTests(TestCase):
     async def test_localhost(self) -> None:
-        """Twisted's resolver looks names up, in a thread."""
+        """The system's resolver looks names up, in a thread."""
         found = await look_up(reactor, parse_address("localhost:80"))
         self.assertIn(("127.0.0.1", 80), [one.where for one in found])

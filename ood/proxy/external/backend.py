@@ -2,25 +2,37 @@
 
 from __future__ import annotations
 
+import errno
 import math
 import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.task import deferLater
 
+from ood.common.background import Background
 from ood.common.clock import Throttle
 from ood.common.handshake import Handshake
+from ood.health import HEALTHY, NoAnswerError, Question, ask_status
 from ood.interfaces import Backend, BackendConnection
 from ood.model.status import UpstreamStatus
+from ood.proxy import messages as m
 from ood.proxy.core.forward import loop_mark
 from ood.proxy.core.health import BackendHealth
-from ood.proxy.resolver import Address, begin, known
+from ood.proxy.core.trust import told
+from ood.proxy.external.resolver import Address, begin, known, look_up
 
 if TYPE_CHECKING:
     from ood.model import upstreams
     from ood.proxy.external.loadbalancer import LoadBalancer
-    from ood.proxy.tls.upstream import UpstreamTls
+
+
+EVENT = "health"
+"""The kind of event when an upstream goes or comes back."""
+LOOK_UP_SECONDS = 30.0
+"""Interval of name resolution, as recommended by most cloud providers."""
 
 LOST_SECONDS = 10.0
 """The log reports a server's lost requests no more often: of many, one shows the reason."""
@@ -31,26 +43,23 @@ LOOP_SHOWN_SECONDS = 60.0
 class ExternalBackend(Backend):
     """An external server, as the proxy sees it.
 
-    :param upstream_tls: how to speak TLS to it; None without TLS.
     :ivar server: as configured.
     :ivar weight: its share of the requests.
     :ivar where: its address, or its name.
     :ivar addresses: where to connect to; none while its name is not resolved.
     :ivar requests: requests that it began to answer.
     :ivar failures: requests that it lost, and failed connections.
-    :ivar missed: whether the log contains that it gets no requests.
     """
 
-    def __init__(
-        self,
-        owner: LoadBalancer,
-        instance: int,
-        server: upstreams.Upstream,
-        upstream_tls: UpstreamTls | None = None,
-    ) -> None:
+    def __init__(self, owner: LoadBalancer, instance: int, server: upstreams.Upstream) -> None:
         super().__init__(owner.name, instance, accepting=False)
         self._owner = owner
-        self._upstream_tls = upstream_tls
+        self._shared = shared = owner.shared
+        self._clock = shared.clock
+        tls = server.tls()
+        self._tls = None if tls is None else shared.tls.upstream_tls(tls)
+        self._look_ups = Background()
+        self._checks = Background()
         self._next = 0
         self._timer: IDelayedCall | None = None
         self.where = server.place()
@@ -60,10 +69,10 @@ class ExternalBackend(Backend):
         self.health = BackendHealth()
         self.requests = 0
         self.failures = 0
-        self.missed = False
-        self.loop_mark = loop_mark(owner.secret, owner.name, server.address)
+        self._missed = False  # the log says that it gets no requests
+        self.loop_mark = loop_mark(shared.secret, owner.name, server.address)
         self._looped = -math.inf
-        self._told = Throttle(owner.clock, LOST_SECONDS)
+        self._told = Throttle(shared.clock, LOST_SECONDS)
 
     @property
     def remote(self) -> bool:
@@ -79,7 +88,7 @@ class ExternalBackend(Backend):
         """Whether it works, for people."""
         if self.health.checked is None and not self.health.lost:
             return "launching"
-        well = self.health.usable(self._owner.clock.seconds())
+        well = self.health.usable(self._clock.seconds())
         return "online" if self.addresses and well else "errored"
 
     def configured(self, instance: int, server: upstreams.Upstream) -> None:
@@ -96,21 +105,26 @@ class ExternalBackend(Backend):
     def failed(self, why: str) -> None:
         """It could not be reached, or a request to it was lost."""
         self.failures += 1
-        app, now = self._owner.app, self._owner.clock.seconds()
+        app, now = self._owner.app, self._clock.seconds()
         seconds = app.fail_timeout / 1000
         self._become(self.health.after_failure(why, now, app.max_fails, seconds))
         if self.accepting and self._told.allows():  # else the log contains the reason
-            self._owner.lost(self, why)
+            self._log_lost(why)
 
     def lost(self, why: str) -> None:
         """Count and log a lost request; the server stays in use."""
         self.failures += 1
         if self._told.allows():
-            self._owner.lost(self, why)
+            self._log_lost(why)
+
+    def _log_lost(self, why: str) -> None:
+        """Log why clients see a 502 although the server works."""
+        text = f"upstream {self.server.address} lost a request: {why}"
+        self._shared.tell(m.Remark(self.app, text))
 
     def looped(self) -> None:
         """A request came back.  A client may pretend that, so the server stays in use."""
-        self._looped = self._owner.clock.seconds()
+        self._looped = self._clock.seconds()
         self.lost(f"it leads back to {self.app}")
 
     def refuses_chunks(self) -> None:
@@ -120,7 +134,7 @@ class ExternalBackend(Backend):
     @property
     def loops(self) -> bool:
         """Requests came back recently."""
-        return self._owner.clock.seconds() - self._looped < LOOP_SHOWN_SECONDS
+        return self._clock.seconds() - self._looped < LOOP_SHOWN_SECONDS
 
     def connect(self) -> BackendConnection | None:
         """Open a connection; return None, and count a failure, if that fails at once."""
@@ -139,66 +153,117 @@ class ExternalBackend(Backend):
 
         :raises OSError: the attempt failed at once.
         """
-        return begin(self.addresses[self._next % len(self.addresses)], self._owner.opener)
+        return begin(self.addresses[self._next % len(self.addresses)], self._shared.opener)
 
     def handshake(self) -> Handshake | None:
-        return None if self._upstream_tls is None else self._upstream_tls.handshake()
+        return None if self._tls is None else self._tls.handshake()
 
-    # Called with results of checks and name resolution.
+    # Name resolution and health checks.
 
-    def checked(self, failure: str | None) -> None:
+    def start(self) -> None:
+        if self.addresses:
+            self.start_checks()
+        else:
+            self._look_ups.run("looking a name up", self._follow_name())
+
+    async def _follow_name(self) -> None:
+        """Look its name up regularly; if that fails, the last good addresses hold."""
+        while True:
+            before = self.addresses
+            self.addresses = await look_up(self._shared.reactor, self.where) or before
+            if not self.addresses:
+                self._checked(f"its name {self.where.host} can't be resolved")
+            elif not before:
+                self.health = BackendHealth()
+                self.look()
+                self.start_checks()
+            await deferLater(self._clock, LOOK_UP_SECONDS)
+
+    def start_checks(self) -> None:
+        """Start over with the app's present interval."""
+        _ = self._checks.stop()
+        if self._owner.app.health_interval:
+            self._checks.run("checking an upstream", self._check_regularly())
+        else:
+            self.health = replace(self.health, checked=None)
+            self._checked(None)
+
+    async def _check_regularly(self) -> None:
+        while True:
+            seconds = self._owner.app.health_interval / 1000
+            if self._shared.checks:  # may change: the edge that does it may exit
+                first = self.health.checked is None
+                self._checked(await self._check())
+                if first:
+                    seconds *= self._shared.chance()  # so that not all are checked at once
+            await deferLater(self._clock, seconds)
+
+    async def _check(self) -> str | None:
+        """Connect, and request ``healthPath`` if there is one; return why that failed."""
+        app, reactor = self._owner.app, self._shared.reactor
+        path, seconds = None if self.http2 else app.health_path, app.health_timeout / 1000
+        try:
+            sock, handshake = self.begin(), self.handshake()
+            if path is None:
+                question = Question(
+                    reactor, sock, b"", lambda _: HEALTHY.start, handshake=handshake
+                )
+            else:
+                host = self.server.host or app.hosts(self.app)[0].replace("*.", "")
+                question = ask_status(reactor, sock, path, host, handshake=handshake)
+            status = await question.answer.addTimeout(seconds, self._clock)
+        except OSError as error:
+            return f"it can't be reached: {error.strerror}"
+        except TimeoutError:
+            return f"it doesn't respond within {seconds:g} s"
+        except NoAnswerError as error:
+            return _why(error)
+        if not status:
+            return "its response is not HTTP"
+        return None if status in HEALTHY else f"it responds to {path} with {status}"
+
+    def _checked(self, failure: str | None) -> None:
         if failure is not None:
             self._next += 1  # the next one goes to another address of the name
         self._become(self.health.after_check(failure, self._owner.app.max_fails))
 
-    def learn(self, health: BackendHealth) -> None:
-        self.health = health
-        self.look()
-
     def _become(self, health: BackendHealth) -> None:
         """Update the health; notify other edges if the server's availability changes."""
         before, self.health = self.health, health
-        if _shared(before) != _shared(health):
-            self._owner.found(self)
-        self.look()
-
-    def resolved(self, addresses: tuple[Address, ...]) -> None:
-        """Take the addresses of its name; if the look-up failed, the last good ones hold."""
-        if addresses and not self.addresses:
-            self.health = BackendHealth()
-        if addresses:
-            self.addresses = addresses
-        elif not self.addresses:
-            self.checked(f"its name {self.where.host} can't be resolved")
+        if _availability(before) != _availability(health):
+            self._shared.tell(m.ServerHealth(self.app, self.server.address, health))
         self.look()
 
     # Derived state.
 
     def look(self) -> None:
-        """Decide whether it gets requests now, and when to check again."""
-        now = self._owner.clock.seconds()
-        self.accepting = self._usable(now)
-        self.needs_length = self.health.needs_length
-        if self._timer is not None:
+        """Decide whether it gets requests now, and log a change; look again when a pause ends."""
+        now, health = self._clock.seconds(), self.health
+        self.accepting = bool(self.addresses) and self._owner.app.running and health.usable(now)
+        self.needs_length = health.needs_length
+        self._cancel_timer()
+        if health.out_until > now:
+            self._timer = self._clock.callLater(health.out_until - now, self.look)
+        if self.accepting and self._missed:
+            self._missed = False
+            self._announce("gets requests again")
+        elif not self.accepting and health.reason and not self._missed:
+            self._missed = True
+            self._announce(f"gets no requests: {health.reason}")
+        self._owner.changed()
+
+    def _announce(self, text: str) -> None:
+        self._shared.tell(m.Remark(self.app, f"upstream {self.server.address} {text}", EVENT))
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None and self._timer.active():
             self._timer.cancel()
-            self._timer = None
-        if self.health.out_until > now:
-            seconds = self.health.out_until - now
-            self._timer = self._owner.clock.callLater(seconds, self._again)
-        self._owner.changed(self)
-
-    def _again(self) -> None:
-        self._timer = None
-        self.look()
-
-    def _usable(self, now: float) -> bool:
-        return bool(self.addresses) and self._owner.app.running and self.health.usable(now)
 
     def stop(self) -> None:
         self.accepting = False
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._cancel_timer()
+        _ = self._look_ups.stop()
+        _ = self._checks.stop()
 
     def status(self) -> UpstreamStatus:
         """Return its state, for people."""
@@ -214,6 +279,14 @@ class ExternalBackend(Backend):
         )
 
 
-def _shared(health: BackendHealth) -> tuple[bool | None, float, bool]:
-    """Return the state for other edges."""
+def _availability(health: BackendHealth) -> tuple[bool | None, float, bool]:
     return health.checked, health.out_until, health.needs_length
+
+
+def _why(lost: NoAnswerError) -> str:
+    error = lost.error
+    if error is not None and error.errno == errno.EPROTO:
+        return told(str(error.strerror))  # TLS was not agreed on
+    if error is None or lost.reached:
+        return str(lost)
+    return f"it can't be reached: {error.strerror}"

@@ -79,7 +79,7 @@ class OddCertificateTests(OutgoingTestCase):
     async def test_what_nobody_thought_of(self) -> None:
         """A handshake that fails in any other way is told like all others, and logged."""
 
-        self.external_apps._outgoing = Broken(self.clock)
+        self.external_apps.tls = Broken(self.clock)
         self.assertEqual("it can't be reached", await self.refused(Settings(CA.pair("x"))))
         self.assertEqual(1, len(self.flushLoggedErrors(RuntimeError)))
 

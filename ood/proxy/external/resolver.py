@@ -6,10 +6,8 @@ import socket
 from dataclasses import dataclass
 from typing import Any
 
-from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IAddress, IHostResolution, IResolutionReceiver
-from zope.interface import implementer
+from twisted.internet.threads import deferToThreadPool
 
 from ood.model.upstreams import UpstreamAddress
 from ood.net.connect import connecting_socket
@@ -58,26 +56,14 @@ def _address(host: str, port: int) -> Address:
     return Address(family, (host, port))
 
 
-@implementer(IResolutionReceiver)
-class _Receiver:
-    def __init__(self) -> None:
-        self.found: list[Address] = []
-        self.done: Deferred[tuple[Address, ...]] = Deferred()
-
-    def resolutionBegan(self, resolutionInProgress: IHostResolution) -> None:
-        """Nothing to do: look-ups are not cancelled."""
-
-    def addressResolved(self, address: IAddress) -> None:
-        if isinstance(address, IPv4Address | IPv6Address):
-            self.found.append(_address(address.host, address.port))
-
-    def resolutionComplete(self) -> None:
-        if not self.done.called:
-            self.done.callback(tuple(dict.fromkeys(self.found)))
-
-
 def look_up(reactor: Any, place: UpstreamAddress) -> Deferred[tuple[Address, ...]]:
     """Fire with the addresses of a name; with none if it has none or the look-up fails."""
-    receiver = _Receiver()
-    reactor.nameResolver.resolveHostName(receiver, place.host, place.port)
-    return receiver.done
+
+    def resolve() -> tuple[Address, ...]:
+        try:
+            found = socket.getaddrinfo(place.host, place.port, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError):
+            return ()
+        return tuple(dict.fromkeys(_address(str(one[4][0]), place.port) for one in found))
+
+    return deferToThreadPool(reactor, reactor.getThreadPool(), resolve)
