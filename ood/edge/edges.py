@@ -25,7 +25,6 @@ from ood.edge.processes import EdgeProcess, EdgeProcesses, Launch
 from ood.edge.sitefiles import SiteFilesWatch
 from ood.edge.sync import EdgeSync
 from ood.edge.workers import WorkerSync
-from ood.errors import StartupError
 from ood.interfaces import Backend, IEdge, ReservedRequests
 from ood.model.apptypes import NODE
 from ood.model.document import RULE_FIELDS, App, Document, Settings
@@ -36,7 +35,7 @@ from ood.proxy import messages as m
 from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.core.machine import ClusterState
 from ood.proxy.httpspolicy import HttpsPolicy
-from ood.proxy.state import MACHINES, SIGNED, EdgeState, SiteFiles, Update
+from ood.proxy.state import MACHINES, SIGNED, EdgeState, Update
 
 SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
@@ -132,9 +131,11 @@ class Edges(Service):
         self._certificates = EdgeCertificates(self._sync.state, lambda _: None)
         self._https_policy = HttpsPolicy(self._certificates, *begin.ports)
         self._workers = WorkerSync(reactor, clock, parts.endpoints, self._sync)
-        self._files = SiteFilesWatch(clock, self._background, self._files_changed)
+        self._files = SiteFilesWatch(
+            clock, self._background, lambda files: self._sync.replace(files=files)
+        )
         self._openable = OpenableNews(clock, launch.allow)
-        self._ports = AppPorts(clock, self._port_opened, self._port_closed, self._port_trouble)
+        self._ports = AppPorts(clock, self._sync.listen, self._sync.unlisten, parts.remark)
         parts.certificates.subscribe(self._certificates_changed, self._validating)
         self.servers = ProxyApps(self._servers_settled, parts.counts.traffic)
         for scheme, sockets in (("http", http), ("https", https)):
@@ -286,18 +287,6 @@ class Edges(Service):
     def _validating(self) -> None:
         tokens, challenges = self._parts.certificates.validations()
         self._sync.replace(tokens=dict(tokens), challenges=dict(challenges))
-
-    def _files_changed(self, _app: str, _files: SiteFiles) -> None:
-        self._sync.replace(files=self._files.files())
-
-    def _port_opened(self, app: str, sock: socket.socket) -> None:
-        self._sync.listen(sock, app)
-
-    def _port_closed(self, _app: str, sock: socket.socket) -> None:
-        self._sync.unlisten(sock)
-
-    def _port_trouble(self, app: str, error: StartupError) -> None:
-        self._parts.remark(app, str(error))
 
     # -- IEdge
 

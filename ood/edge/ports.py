@@ -11,30 +11,27 @@ from twisted.logger import Logger
 
 from ood.errors import StartupError
 from ood.model.document import Document
+from ood.net.connect import LOOPBACK
 from ood.net.listen import bind, port_is_free
 from ood.proxy import limits
-
-LOOPBACK = "127.0.0.1"
-"""Where each app also answers, on its own port."""
-
-PortTrouble = Callable[[str, StartupError], None]
-"""``trouble(app, error)``: the app's own port can't be bound."""
-Opened = Callable[[str, socket.socket], None]
-"""``opened(app, sock)``: an edge has to accept connections on the socket."""
 
 
 class AppPorts:
     """The apps' own ports.
 
-    :param opened: called with each socket, which stays open here until ``closed``.
+    :param opened: called with each socket and its app; the socket stays open here until ``closed``.
     :param closed: called with a socket on which edges must stop accepting.
-    :param trouble: called when a port can't be bound.
+    :param trouble: called with an app, and why its port can't be bound.
     """
 
     log = Logger()
 
     def __init__(
-        self, clock: IReactorTime, opened: Opened, closed: Opened, trouble: PortTrouble
+        self,
+        clock: IReactorTime,
+        opened: Callable[[socket.socket, str], None],
+        closed: Callable[[socket.socket], None],
+        trouble: Callable[[str, str], None],
     ) -> None:
         self._clock = clock
         self._opened = opened
@@ -70,7 +67,7 @@ class AppPorts:
 
     def _close(self, name: str) -> None:
         sock = self.open.pop(name)
-        self._closed(name, sock)
+        self._closed(sock)
         sock.close()
 
     def _open_missing(self) -> None:
@@ -100,7 +97,7 @@ class AppPorts:
             self._occupied[name] = port, error
             if str(error) != str(why):  # log it only once
                 self.log.error("{error}", error=str(error))
-                self._trouble(name, error)
+                self._trouble(name, str(error))
             return
         self.open[name] = sock
-        self._opened(name, sock)
+        self._opened(sock, name)

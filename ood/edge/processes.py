@@ -16,7 +16,7 @@ from twisted.logger import Logger
 
 from ood.common.clock import Periodic
 from ood.errors import WorkerError
-from ood.net.link import Link, pair
+from ood.net.link import Link
 from ood.proxy import messages as m
 from ood.proxy.opener import Openable
 from ood.proxy.state import EdgeState, Update
@@ -196,7 +196,7 @@ class EdgeProcesses:
 
     def _start(self) -> None:
         number = next(self._numbers)
-        ours, theirs = pair()
+        ours, theirs = socket.socketpair()
         with theirs:
             kill = self._launch(theirs, msgspec.structs.replace(self.begin, number=number))
         link: Link[m.ToEdge, m.FromEdge] = Link(
@@ -286,7 +286,7 @@ class EdgeProcesses:
 def _introduce(one: EdgeProcess, other: EdgeProcess) -> None:
     """Connect two edges, which share connections and caches."""
     for section in ("peers", "caches"):
-        here, there = pair()
+        here, there = socket.socketpair()
         with here, there:
             for edge, known, sock in ((one, other, here), (other, one, there)):
                 state = EdgeState()

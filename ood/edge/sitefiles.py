@@ -17,7 +17,7 @@ from ood.common.background import Background, InThread
 from ood.model.document import Document
 from ood.model.rules import ERROR_PAGE_BYTES_MAX, REDIRECTS_FILE_BYTES_MAX
 from ood.proxy.core.rules.redirectfile import read_redirects
-from ood.proxy.state import COMMON, NO_FILES, SiteFiles
+from ood.proxy.state import COMMON, SiteFiles
 from ood.proxy.static.files import open_to_all
 from ood.text.encoding import TextError, decode
 
@@ -108,19 +108,19 @@ def _read(named: NamedFiles, stamps: tuple[_Stamp, ...]) -> ReadFiles:
 class SiteFilesWatch:
     """Reads the files that a document names, and again when they change.
 
-    :param told: called with an app's name, or an empty string, and the new content of its files.
+    :param changed: called with the contents of all files, by app.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         background: Background,
-        told: Callable[[str, SiteFiles], None],
+        changed: Callable[[dict[str, SiteFiles]], object],
         in_thread: InThread = deferToThread,
     ) -> None:
         self._clock = clock
         self._background = background
-        self._told = told
+        self._changed = changed
         self._wanted: Mapping[str, NamedFiles] | None = None
         self._found: Mapping[str, ReadFiles] = {}
         self.in_thread = in_thread
@@ -150,19 +150,12 @@ class SiteFilesWatch:
         read = (self._found.get(name) for name in (COMMON, app))
         return tuple(text for one in read if one is not None for text in one.troubles)
 
-    def files(self) -> dict[str, SiteFiles]:
-        """Return the contents of all files, by app."""
-        return {name: one.files for name, one in self._found.items()}
-
     def stop(self) -> None:
         self._wanted = {}
 
     def _take(self, found: Mapping[str, ReadFiles]) -> None:
-        before, self._found = self.files(), found
-        now = self.files()
-        for name in before.keys() | now.keys():
-            if now.get(name, NO_FILES) != before.get(name, NO_FILES):
-                self._told(name, now.get(name, NO_FILES))
+        self._found = found
+        self._changed({name: one.files for name, one in found.items()})
 
     async def _watch(self, wanted: Mapping[str, NamedFiles]) -> None:
         while self._wanted is wanted:

@@ -60,8 +60,8 @@ class EdgeSync:
         for edge in self.edges():
             _send_port(edge, sock.fileno(), port)
 
-    def unlisten(self, *sockets: socket.socket) -> None:
-        self.send(Update(removed={"ports": tuple(one.fileno() for one in sockets)}))
+    def unlisten(self, sock: socket.socket) -> None:
+        self.send(Update(removed={"ports": (sock.fileno(),)}))
 
     def greet(self, edge: Receiver) -> None:
         """Send everything to a new edge, but for what :meth:`open_ports` does."""

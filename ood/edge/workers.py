@@ -10,8 +10,8 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
 
+from ood.common.clock import Periodic
 from ood.edge.sync import EdgeSync, Receiver
-from ood.interfaces import Backend
 from ood.net.accept import Acceptor
 from ood.net.connect import LOOPBACK
 from ood.procmon.endpoints.base import Endpoint, HandoffEndpoint
@@ -55,14 +55,10 @@ class SentWorker:
 
     def __init__(self, endpoint: Endpoint, port: ClusterPort | None) -> None:
         self.endpoint = endpoint
+        self.worker = endpoint.worker
         self.port = port
         self._users: dict[int, m.Use] = {}
         self._givers: set[int] = set()
-
-    @property
-    def worker(self) -> Backend:
-        """The process."""
-        return self.endpoint.worker
 
     def may_be_given(self, edge: int) -> None:
         """Start giving it connections."""
@@ -84,10 +80,6 @@ class SentWorker:
         self.worker.pipes = sum(one.pipes for one in self._users.values())
         self.worker.busy = sum(one.busy for one in self._users.values())
         self.worker.waiting = sum(one.waiting for one in self._users.values())
-
-    def forget(self, edge: int) -> None:
-        self.is_left(edge)
-        self.is_used(edge, None)
 
 
 class WorkerSync:
@@ -112,19 +104,19 @@ class WorkerSync:
         self._by_app: dict[str, list[int]] = {}
         self._changed: dict[str, None] = {}
         self._soon: IDelayedCall | None = None
-        self._timer: IDelayedCall | None = None
+        self._timer = Periodic(clock, LOADS_SECONDS, self._send_loads)
         self._ways = itertools.count(1)
         self.available_changed: Callable[[], None] = lambda: None
 
     def start(self) -> None:
         """Start reporting loads."""
-        self._timer = self._clock.callLater(LOADS_SECONDS, self._send_loads)
+        self._timer.start()
 
     def stop(self) -> None:
         """Report nothing more."""
-        for timer in (self._timer, self._soon):
-            if timer is not None and timer.active():
-                timer.cancel()
+        self._timer.stop()
+        if self._soon is not None and self._soon.active():
+            self._soon.cancel()
         for sent in self._sent.values():
             if sent.port is not None:
                 sent.port.close()
@@ -239,7 +231,6 @@ class WorkerSync:
             self._open_way(edge, sent.endpoint)
 
     def _send_loads(self) -> None:
-        self.start()
         known = self._sync.state.loads
         loads = {number: load for number, load in self._counted() if known.get(number) != load}
         self._sync.send(Update(EdgeState(loads=loads)))
@@ -274,7 +265,8 @@ class WorkerSync:
 
     def gone(self, edge: int) -> None:
         for sent in self._sent.values():
-            sent.forget(edge)
+            sent.is_left(edge)
+            sent.is_used(edge, None)
 
 
 def _availability(pool: EndpointPool) -> Availability:

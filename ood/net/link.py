@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import struct
 from collections.abc import Callable
@@ -119,11 +118,3 @@ class Link(Generic[Sent, Received]):
         self._channel.close()
         close_held(self._descriptors)
         self._descriptors.clear()
-
-
-def pair() -> tuple[socket.socket, socket.socket]:
-    """Return both ends of a stream for a link; programs inherit neither."""
-    ours, theirs = socket.socketpair()
-    for sock in (ours, theirs):
-        os.set_inheritable(sock.fileno(), False)
-    return ours, theirs

@@ -1,17 +1,21 @@
-"""Client connections that workers return, and whether data was read from them.
+"""Client connections that come back from workers: whose they are, and what was read from them.
 
-The kernel counts the bytes read.
+A site's process could lie about both, so the kernel is asked.
 """
 
 from __future__ import annotations
 
 import fcntl
+import os
 import socket
 import struct
 from collections.abc import Collection
+from typing import NamedTuple
 
 from ood.interfaces import Backend
-from ood.net.closing import HeldSocket
+from ood.net.closing import HeldSocket, close_held
+from ood.net.fdchannel import ANCILLARY_BYTES, descriptors_in
+from ood.net.listen import RawSocket
 
 RECEIVED_OFFSET = 128
 """Offset of ``tcpi_bytes_received`` in the kernel's ``struct tcp_info`` (Linux 4.1)."""
@@ -20,6 +24,10 @@ _FIONREAD = 0x541B
 """Linux's number of the request for the number of bytes that wait to be read."""
 FIN = 1
 """The kernel counts a client's FIN as one byte received that is never read."""
+
+
+_FLAGS = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC
+_ROOT = 0
 
 
 class ReturnedSocket(HeldSocket):
@@ -82,3 +90,55 @@ def returned_socket(sock: socket.socket, ports: Collection[int]) -> ReturnedSock
     returned.setblocking(False)
     returned.read_before = before
     return returned
+
+
+class Visitor(NamedTuple):
+    """Both ends of a visitor's connection.
+
+    :ivar address: the visitor's address and port.
+    :ivar local_port: where the connection came in.
+    """
+
+    address: tuple[str, int]
+    local_port: int
+
+
+def visitor_of(sock: RawSocket) -> Visitor | None:
+    """Return the peer of a connection that a site's process sent.
+
+    None if the connection is closed, or was accepted by another user than this process's or root.
+    The site could have created such a connection itself, in a network namespace with any address. A
+    socket's owner is the user who called ``accept``, and only root can change it.
+    """
+    try:
+        if os.fstat(sock.fileno()).st_uid not in (os.geteuid(), _ROOT):
+            return None
+        if sock.family not in (socket.AF_INET, socket.AF_INET6):
+            return None
+        return Visitor(sock.getpeername()[:2], sock.getsockname()[1])
+    except OSError:
+        return None
+
+
+def receive_visitor(stream: RawSocket) -> tuple[bytes, Visitor | None]:
+    """Read one byte, and whose connection came with it.
+
+    :raises OSError: nothing can be read now, or ever.
+    """
+    data, ancillary, _, _ = stream.recvmsg(1, ANCILLARY_BYTES, _FLAGS)
+    descriptors = descriptors_in(ancillary)
+    try:
+        return data, _shown(descriptors[0]) if descriptors else None
+    finally:
+        close_held(descriptors)
+
+
+def _shown(descriptor: int) -> Visitor | None:
+    try:
+        sock = socket.socket(fileno=descriptor)
+    except OSError:
+        return None  # it is no socket
+    try:
+        return visitor_of(sock)
+    finally:
+        sock.detach()

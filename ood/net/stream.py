@@ -7,13 +7,14 @@ methods. It never does so from within its own methods: a failed write sets :attr
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import struct
 import sys
 from fcntl import ioctl
 from termios import TIOCOUTQ
-from typing import Final, cast
+from typing import Final, Protocol, cast
 
 from mypy_extensions import mypyc_attr
 from twisted.internet.interfaces import IReactorFDSet, IReadWriteDescriptor
@@ -22,7 +23,6 @@ from zope.interface import classImplements
 
 from ood.common.handshake import Handshake, WriteFirstError
 from ood.net.closing import HeldSocket
-from ood.net.filepart import FilePart, OpenFile
 from ood.net.listen import RawSocket
 
 READ_BYTES: Final = 16_384
@@ -43,6 +43,50 @@ SEND_LAST: Final = DONTWAIT | int(socket.MSG_MORE)
 """For what is sent right before the socket is closed: data and end then share a packet."""
 
 
+SEND_BYTES_MAX = 1 << 20
+"""Size of one call: data outside of the page cache blocks, and other connections have to wait."""
+
+
+class OpenFile(Protocol):
+    """:ivar descriptor: for reading."""
+
+    descriptor: int
+
+    def close(self) -> None:
+        """Close it; a second call does nothing."""
+
+
+class FilePart:
+    """The unsent rest of a part of a file.
+
+    :ivar left: its size.
+    """
+
+    __slots__ = ("_file", "_position", "left")
+
+    def __init__(self, file: OpenFile, start: int, length: int) -> None:
+        self._file = file
+        self._position = start
+        self.left = length
+
+    def send(self, descriptor: int) -> int:
+        """Send as much as possible; return its size.
+
+        :raises BlockingIOError: the socket's buffer is full.
+        :raises OSError: the connection is broken, or the file was truncated.
+        """
+        count = min(self.left, SEND_BYTES_MAX)
+        sent = os.sendfile(descriptor, self._file.descriptor, self._position, count)
+        if not sent:
+            raise OSError(errno.EIO, "the file has become shorter")
+        self._position += sent
+        self.left -= sent
+        return sent
+
+    def close(self) -> None:
+        self._file.close()
+
+
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Stream:
     """A connected (or connecting) stream socket: TCP, or one end of a unix pair.
@@ -54,7 +98,6 @@ class Stream:
     :param handshake: what both sides have to do before anything is said on the connection.
     :ivar sock: the socket.
     :ivar backlog: bytes accepted by :meth:`write` that the kernel has not taken yet.
-    :ivar queued_bytes: bytes that were ever part of the backlog.
     :ivar connecting: the connection is not established yet; writes are kept.
     :ivar broken: the peer can no longer be written to; nobody was called.
     :ivar error: why the connection failed, if the socket said so.
@@ -78,7 +121,6 @@ class Stream:
         "closed",
         "connecting",
         "error",
-        "queued_bytes",
         "sock",
     )
 
@@ -92,7 +134,6 @@ class Stream:
     ) -> None:
         self.sock = sock
         self.backlog = 0
-        self.queued_bytes = 0
         self.connecting = connecting
         self.broken = False
         self.closed = False
@@ -236,13 +277,6 @@ class Stream:
                 self.broken = True
             self.close()
 
-    def detach(self) -> RawSocket:
-        """Leave the reactor and give the socket away; :meth:`gone` is called."""
-        self.closed = True
-        self._release()
-        self.gone()
-        return self.sock
-
     # The reactor's side.
 
     def fileno(self) -> int:
@@ -357,7 +391,6 @@ class Stream:
     def _grown(self, size: int) -> None:
         before = self.backlog
         self.backlog = before + size
-        self.queued_bytes += size
         self._start_writing()
         if not before:
             self.backed_up()

@@ -6,7 +6,7 @@ import socket
 from typing import Final
 
 from ood.net.connect import keep_alive
-from ood.net.filepart import FilePart
+from ood.net.stream import FilePart
 from ood.proxy import limits
 from ood.proxy.connections import NEVER, ClientStream
 from ood.proxy.context import ProxyContext

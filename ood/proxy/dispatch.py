@@ -12,7 +12,7 @@ from ood.errors import UnavailableError
 from ood.interfaces import IBackends
 from ood.net.ktls import KtlsEnd, sealed
 from ood.net.listen import RawSocket
-from ood.net.visitor import visitor_of
+from ood.net.returned import visitor_of
 from ood.proxy import http2
 from ood.proxy.client import ClientConnection
 from ood.proxy.connections import NEVER

@@ -24,7 +24,7 @@ from ood.proxy.opener import Opener
 from ood.proxy.pool import WorkerPools
 from ood.proxy.pushes import EdgePushes
 from ood.proxy.reverseproxy import ReverseProxy
-from ood.proxy.state import MACHINES, NO_FILES, EdgeState, Update
+from ood.proxy.state import MACHINES, EdgeState, Update
 
 
 class Edge:
@@ -85,7 +85,7 @@ class Edge:
             ({"cluster"}, self._join),
             ({"certificates", "names", "signer"}, lambda _: self._certificates.changed()),
             ({"settings", "sites"}, self._converge),
-            ({"files"}, self._use_files),
+            ({"files"}, lambda _: self._context.sites.use_files(state.files)),
             ({"health"}, self._learn_health),
             ({"availability", "workers", "loads"}, self._workers.learn),
             ({"availability", "sites"}, self._let_sleep),
@@ -205,12 +205,6 @@ class Edge:
             name: one for name, one in self._statuses.items() if name in self._external.apps
         }
         self._proxy.converge(document)
-
-    def _use_files(self, update: Update) -> None:
-        for app in (*update.removed.get("files", ()), *update.changed.files):
-            self._context.sites.use_files(
-                cast(str, app), self._state.files.get(cast(str, app), NO_FILES)
-            )
 
     def _learn_health(self, update: Update) -> None:
         for (app, address), health in update.changed.health.items():

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import msgspec
 
-from ood.net.visitor import Visitor, receive_visitor
+from ood.net.returned import Visitor, receive_visitor
 from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.forward import NO_ADDRESS, told_peer

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import reduce
+from operator import or_
+from typing import Any
 
 import msgspec
 
@@ -16,10 +19,14 @@ class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False)
     """A message: its kind comes first."""
 
 
-# -- messages from the service, besides :class:`~ood.proxy.state.Update`
+class _Order(_Message, frozen=True):
+    """A message from the service, besides :class:`~ood.proxy.state.Update`."""
 
 
-class Begin(_Message, frozen=True):
+ToEdge = _Order | Update
+
+
+class Begin(_Order, frozen=True):
     """The first message.
 
     :ivar number: which edge this is, from 1.
@@ -38,7 +45,7 @@ class Allow(_Message, frozen=True):
     """For the fork server: files to open for edges; the descriptor is a file with their list."""
 
 
-class Adopt(_Message, frozen=True):
+class Adopt(_Order, frozen=True):
     """The descriptor is a client's idle connection, from a worker.
 
     :ivar heir: the number of the process that should get it; 0: any may.
@@ -47,20 +54,20 @@ class Adopt(_Message, frozen=True):
     heir: int
 
 
-class MisroutedRequests(_Message, frozen=True):
+class MisroutedRequests(_Order, frozen=True):
     """The descriptor is a stream of requests that a worker of ``app`` got for other hosts."""
 
     app: str
 
 
-class Signed(_Message, frozen=True):
+class Signed(_Order, frozen=True):
     """The answer to :class:`Sign`."""
 
     name: str
     certificate: Certificate | None
 
 
-class Answered(_Message, frozen=True):
+class Answered(_Order, frozen=True):
     """The answer to :class:`Push`."""
 
     number: int
@@ -68,36 +75,36 @@ class Answered(_Message, frozen=True):
     text: str = ""
 
 
-class Settle(_Message, frozen=True):
+class Settle(_Order, frozen=True):
     """Accept no more connections; answer with :class:`Done` when the earlier ones are served."""
 
     number: int
 
 
-class Rest(_Message, frozen=True):
+class Rest(_Order, frozen=True):
     """Leave visitors to other edges for a moment; answer with :class:`Done`."""
 
     number: int
 
 
-class Resume(_Message, frozen=True):
+class Resume(_Order, frozen=True):
     """Take visitors again."""
 
 
-class Probe(_Message, frozen=True):
+class Probe(_Order, frozen=True):
     """Ask for something on each port for visitors; answer with :class:`Done`."""
 
     number: int
 
 
-class AwaitServers(_Message, frozen=True):
+class AwaitServers(_Order, frozen=True):
     """Answer with :class:`Done` when it is known whether the servers of an app answer."""
 
     number: int
     app: str
 
 
-class ClearCache(_Message, frozen=True):
+class ClearCache(_Order, frozen=True):
     """Forget an app's stored responses; answer with :class:`Done`.
 
     :ivar path: only those to this path and all below it; empty for all.
@@ -108,43 +115,25 @@ class ClearCache(_Message, frozen=True):
     path: str = ""
 
 
-class RunHealthChecks(_Message, frozen=True):
+class RunHealthChecks(_Order, frozen=True):
     """Check the servers of apps of type proxy, for all edges."""
 
 
-class Retire(_Message, frozen=True):
+class Retire(_Order, frozen=True):
     """Accept no new clients, and exit when all have disconnected, even if the service ends
     first.
     """
 
 
-class Stop(_Message, frozen=True):
+class Stop(_Order, frozen=True):
     """End when all answers are given."""
 
 
-ToEdge = (
-    Begin
-    | Update
-    | Adopt
-    | MisroutedRequests
-    | Signed
-    | Answered
-    | Settle
-    | Rest
-    | Resume
-    | Probe
-    | AwaitServers
-    | ClearCache
-    | RunHealthChecks
-    | Retire
-    | Stop
-)
+class FromEdge(_Message, frozen=True):
+    """A message from an edge."""
 
 
-# -- messages from edges
-
-
-class Done(_Message, frozen=True):
+class Done(FromEdge, frozen=True):
     """A numbered request was fulfilled, or can't be.
 
     :ivar error: why not.
@@ -155,32 +144,32 @@ class Done(_Message, frozen=True):
     hint: str = ""
 
 
-class Quiet(_Message, frozen=True):
+class Quiet(FromEdge, frozen=True):
     """A process that takes no more has acknowledged all that this edge gave it."""
 
     number: int
 
 
-class Lacked(_Message, frozen=True):
+class Lacked(FromEdge, frozen=True):
     """A process had no file descriptor for a connection."""
 
     number: int
 
 
-class Wake(_Message, frozen=True):
+class Wake(FromEdge, frozen=True):
     """A request waits for an app that sleeps."""
 
     app: str
 
 
-class Misbehaved(_Message, frozen=True):
+class Misbehaved(FromEdge, frozen=True):
     """A process broke the protocol."""
 
     number: int
     why: str
 
 
-class Use(_Message, frozen=True):
+class Use(FromEdge, frozen=True):
     """How the edge uses a process; see :class:`~ood.interfaces.Backend`."""
 
     number: int
@@ -230,14 +219,14 @@ class Totals(msgspec.Struct, frozen=True, array_like=True, gc=False):
     passed_through: int = 0
 
 
-class Counted(_Message, frozen=True):
+class Counted(FromEdge, frozen=True):
     """New counts; also a sign of life."""
 
     totals: Totals
     apps: tuple[AppCounts, ...] = ()
 
 
-class CacheUse(_Message, frozen=True):
+class CacheUse(FromEdge, frozen=True):
     """An app's :class:`~ood.proxy.cache.store.AppUse` since the edge began."""
 
     app: str
@@ -247,7 +236,7 @@ class CacheUse(_Message, frozen=True):
     size: int
 
 
-class AccessLines(_Message, frozen=True):
+class AccessLines(FromEdge, frozen=True):
     """Lines of an app's access log.
 
     :ivar lines: each with the number of the worker that answered, or -1.
@@ -259,7 +248,7 @@ class AccessLines(_Message, frozen=True):
     lost: int
 
 
-class Remark(_Message, frozen=True):
+class Remark(FromEdge, frozen=True):
     """A message of ood for an app's log.
 
     :ivar kind: kind of the event to publish, too; empty for none.
@@ -270,7 +259,7 @@ class Remark(_Message, frozen=True):
     kind: str = ""
 
 
-class Log(_Message, frozen=True):
+class Log(FromEdge, frozen=True):
     """A line for ood's own log."""
 
     level: str
@@ -278,7 +267,7 @@ class Log(_Message, frozen=True):
     text: str
 
 
-class ServerHealth(_Message, frozen=True):
+class ServerHealth(FromEdge, frozen=True):
     """An edge's finding about a server of an app of type proxy, for the other edges."""
 
     app: str
@@ -286,19 +275,19 @@ class ServerHealth(_Message, frozen=True):
     health: BackendHealth
 
 
-class Servers(_Message, frozen=True):
+class Servers(FromEdge, frozen=True):
     """The state of an app of type proxy."""
 
     status: AppStatus
 
 
-class Sign(_Message, frozen=True):
+class Sign(FromEdge, frozen=True):
     """A client asks for a local name."""
 
     name: str
 
 
-class Push(_Message, frozen=True):
+class Push(FromEdge, frozen=True):
     """A forge announces a push."""
 
     number: int
@@ -307,24 +296,10 @@ class Push(_Message, frozen=True):
     body: bytes
 
 
-FromEdge = (
-    Done
-    | Quiet
-    | Wake
-    | Lacked
-    | Misbehaved
-    | Use
-    | Counted
-    | AccessLines
-    | Remark
-    | Log
-    | CacheUse
-    | Servers
-    | ServerHealth
-    | Sign
-    | Push
-)
+def _decoder(*kinds: type) -> msgspec.msgpack.Decoder[Any]:
+    return msgspec.msgpack.Decoder(reduce(or_, kinds))
 
-TO_EDGE: msgspec.msgpack.Decoder[ToEdge] = msgspec.msgpack.Decoder(ToEdge)
-TO_FORK_SERVER: msgspec.msgpack.Decoder[Begin | Allow] = msgspec.msgpack.Decoder(Begin | Allow)
-FROM_EDGE: msgspec.msgpack.Decoder[FromEdge] = msgspec.msgpack.Decoder(FromEdge)
+
+TO_EDGE: msgspec.msgpack.Decoder[ToEdge] = _decoder(Update, *_Order.__subclasses__())
+TO_FORK_SERVER: msgspec.msgpack.Decoder[Begin | Allow] = _decoder(Begin, Allow)
+FROM_EDGE: msgspec.msgpack.Decoder[FromEdge] = _decoder(*FromEdge.__subclasses__())

@@ -54,7 +54,7 @@ class RuleEngine:
         self._checks = DeferredSemaphore(limits.PASSWORD_THREADS)
         self._checking: Counter[str | int] = Counter()
         self._warning = Throttle(clock, limits.GREETING_WARNING_SECONDS)
-        self._files: dict[str, SiteFiles] = {}
+        self._files: Mapping[str, SiteFiles] = {}
         self.client_cas: dict[str | None, bytes] = {}
 
     # From the document.
@@ -71,20 +71,15 @@ class RuleEngine:
             if app is None or app.maintenance is None:
                 for waiting in list(self._holding.get(name, ())):
                     waiting.callback(None)
-        self._files = {
-            name: one for name, one in self._files.items() if name in {COMMON, *self._sites}
-        }
-        self._spread_files()
+        self.use_files(self._files)
 
     def _rules(self, name: str, app: App) -> SiteRules:
         before = self._sites.get(name)
         return before if before is not None and before.app == app else SiteRules(name, app, before)
 
-    def use_files(self, app: str, files: SiteFiles) -> None:
-        self._files[app] = files
-        self._spread_files()
-
-    def _spread_files(self) -> None:
+    def use_files(self, files: Mapping[str, SiteFiles]) -> None:
+        """Use the contents of the sites' files, by app."""
+        self._files = files
         self.client_cas = {app: one.client_ca for app, one in self._files.items() if one.client_ca}
         common = self._files.get(COMMON, NO_FILES).error_pages
         for name, site in self._sites.items():

@@ -59,12 +59,9 @@ class AccessLog:
         self._lines.append(line)
         self._bytes += len(line)
         if self.followers:
-            self._tell(line, instance)
-
-    def _tell(self, line: bytes, instance: int) -> None:
-        shown = as_line(line[:-1], instance)
-        for follower in list(self.followers):
-            follower(shown)
+            shown = as_line(line[:-1], instance)
+            for follower in list(self.followers):
+                follower(shown)
 
     def take(self) -> tuple[bytes, int]:
         """Return the buffer and its number of lines."""
@@ -114,7 +111,6 @@ class AccessLogs:
         self._logs: dict[str, AccessLog] = {}
         self._due: set[AccessLog] = set()
         self._timer: IDelayedCall | None = None
-        self._busy = False
         self._written: Deferred[None] = succeed(None)
         self._failing: set[AccessLog] = set()
 
@@ -128,29 +124,21 @@ class AccessLogs:
 
     def _wants(self, log: AccessLog) -> None:
         self._due.add(log)
-        self._arm()
-
-    def _arm(self) -> None:
         if self._timer is None:
             self._timer = self._clock.callLater(FLUSH_SECONDS, self._flush)
 
     def _flush(self) -> None:
         self._timer = None
-        if self._busy:
-            self._arm()  # the disk is slow: one write at a time
-            return
-        self._busy = True
+        if not self._written.called:
+            return  # the disk is slow; the write under way takes these lines, too
         self._written = Deferred.fromCoroutine(self._write())
         _ = self._written.addErrback(
             lambda failure: self.log.failure("writing access logs failed", failure=failure)
         )
 
     async def _write(self) -> None:
-        try:
-            while self._due:
-                await self._write_one(self._due.pop())
-        finally:
-            self._busy = False
+        while self._due:
+            await self._write_one(self._due.pop())
 
     async def _write_one(self, log: AccessLog) -> None:
         data, lines = log.take()

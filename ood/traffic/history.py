@@ -11,10 +11,9 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredLock, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
-from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from ood.common.background import InThread, Pending
+from ood.common.background import InThread, Pending, in_slices
 from ood.common.clock import wall_time
 from ood.errors import UnavailableError
 from ood.interfaces import IHistory
@@ -95,9 +94,6 @@ class HistoryKeeper(Service):
 
     async def _stop(self) -> None:
         await self._pending.ended()
-        self._close()
-
-    def _close(self) -> None:
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -110,48 +106,30 @@ class HistoryKeeper(Service):
         self._wait()
         if not self._busy:  # the disk may take longer than a minute
             self._busy = True
-            work = self._pending.wait_for(Deferred.fromCoroutine(self._take_down()))
-            _ = work.addErrback(self._failed)
+            _ = self._pending.wait_for(Deferred.fromCoroutine(self._record()))
 
-    def _failed(self, failure: Failure) -> None:
-        self.log.failure("the history of apps failed", failure=failure)
-
-    async def _take_down(self) -> None:
+    async def _record(self) -> None:
+        end = round(self._seconds() / MINUTE) * MINUTE
         try:
-            await self._take_down_minute()
+            rows = await in_slices(self._clock, self._rows(end - MINUTE), APPS_A_TURN)
+            await self._write(end, [row for row in rows if row])
+        except Exception:
+            self.log.failure("the history of apps failed")
         finally:
             self._busy = False
 
-    async def _take_down_minute(self) -> None:
-        end = round(self._seconds() / MINUTE) * MINUTE
-        rows: list[Row] = []
-        for part in self._parts():
-            rows += [row for entry in part if (row := self._row(entry, end - MINUTE))]
-            await self._next_turn()
-        await self._write(end, rows)
-
-    def _parts(self) -> Iterator[Sequence[AppTraffic]]:
+    def _rows(self, begin: int) -> Iterator[Row | None]:
+        known = {one.entry: one for one in self._counted.values()}
         apps = [entry for entry in self._traffic.every() if entry.app]
-        self._counted = {entry.app: self._last(entry) for entry in apps}
-        for first in range(0, len(apps), APPS_A_TURN):
-            yield apps[first : first + APPS_A_TURN]
+        self._counted = {entry.app: known.get(entry) or _Counted(entry) for entry in apps}
+        return (self._row(one, begin) for one in [*self._counted.values()])
 
-    def _last(self, entry: AppTraffic) -> _Counted:
-        """Return an app's counts at the last record."""
-        last = self._counted.get(entry.app)
-        return last if last is not None and last.entry is entry else _Counted(entry)
-
-    def _next_turn(self) -> Deferred[None]:
-        turn: Deferred[None] = Deferred()
-        self._clock.callLater(0, turn.callback, None)
-        return turn
-
-    def _row(self, entry: AppTraffic, begin: int) -> Row | None:
+    def _row(self, before: _Counted, begin: int) -> Row | None:
         """Return the record of an app since the last one; None if nothing happened."""
+        entry = before.entry
         counts = entry.tallies.values()
         errors = sum(one.classes[5] for one in counts)
         now = _Counted(entry, errors, histogram.added(one.buckets for one in counts))
-        before = self._last(entry)
         self._counted[entry.app] = now
         buckets = [new - old for new, old in zip(now.buckets, before.buckets, strict=True)]
         cpu, memory = self._usage(entry.app)

@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
 from ood.model.document import Document
-from ood.net.filepart import FilePart
+from ood.net.stream import FilePart
 from ood.traffic import histogram
 from ood.traffic.records import OFF, RequestRecord
 

@@ -8,6 +8,7 @@ import secrets
 import subprocess
 import sys
 from pathlib import Path
+from socket import socketpair
 
 from msgspec.structs import replace
 from psutil import Process
@@ -15,7 +16,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edge import helper
 from ood.edge.helper import start_helper
-from ood.net.link import pair
 from ood.proxy.messages import Begin
 from tests.procmon.test_fdstore import saved
 
@@ -23,14 +23,14 @@ BEGIN = Begin(1, b"", (0, 0), 100)
 NO_MORE_IMPORTS = """
 import sys
 from ood.edge.helper import start_helper
-from ood.net.link import pair
+from socket import socketpair
 from ood.proxy.messages import Begin
 
 _, store = start_helper()
 store.end()
 sys.meta_path.clear()
 launch, store = start_helper()
-ours, theirs = pair()
+ours, theirs = socketpair()
 with theirs:
     kill = launch(theirs, Begin(1, b"", (0, 0), 100))
 said = ours.recv(100)
@@ -60,7 +60,7 @@ class HelperTests(SynchronousTestCase):
         reader, writer = os.pipe()
         launch, store = start_helper()
         token = secrets.token_hex()  # only now, since the helper is a fork of the tests
-        ours, theirs = pair()
+        ours, theirs = socketpair()
         with ours, theirs:
             store.keep(replace(saved(os.getpid(), reader, writer), token=token))
             kill = launch(theirs, BEGIN)

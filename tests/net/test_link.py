@@ -8,7 +8,6 @@ from twisted.internet import reactor
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import TestCase
 
-from ood.net import link
 from ood.net.link import Link
 from ood.proxy import messages as m
 from ood.proxy.state import EdgeState, SiteFiles, Update
@@ -22,7 +21,7 @@ class LinkTests(TestCase):
     def setUp(self) -> None:
         self.came: list[tuple[m.ToEdge, socket.socket | None]] = []
         self.ended: list[str] = []
-        here, there = link.pair()
+        here, there = socket.socketpair()
         self.service = self.end(here, m.FROM_EDGE, "service")
         self.edge = self.end(there, m.TO_EDGE, "edge")
 

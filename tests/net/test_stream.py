@@ -152,7 +152,7 @@ class StreamTests(SynchronousTestCase):
 
     def test_a_file_on_a_held_socket(self) -> None:
         """A site with a copy of the socket could make it blocking again."""
-        stream = Recorder(self.reactor, held(self.stream.detach()))
+        stream = Recorder(self.reactor, held(self.stream.sock.dup()))
         self.addCleanup(stream.close)
         file = MemoryFile(1)
         self.addCleanup(file.close)
@@ -193,15 +193,6 @@ class StreamTests(SynchronousTestCase):
         self.stream.close()
         self.assertEqual(["failed", "gone"], self.stream.told)
         self.assertFalse(self.reading())
-
-    def test_detach(self) -> None:
-        """The socket goes to another owner, open and out of the reactor."""
-        self.stream.resume_reading()
-        sock = self.stream.detach()
-        self.assertFalse(self.reading())
-        self.peer.send(b"x")
-        self.assertEqual(b"x", sock.recv(1))
-        sock.close()
 
 
 class ConnectingTests(SynchronousTestCase):

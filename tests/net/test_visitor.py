@@ -8,7 +8,7 @@ from unittest import skipIf
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.net.visitor import Visitor, receive_visitor, visitor_of
+from ood.net.returned import Visitor, receive_visitor, visitor_of
 from tests.support.descriptors import open_descriptors
 
 SITE_USER = 12_345

@@ -11,7 +11,6 @@ from twisted.internet.defer import Deferred
 from ood.common.background import Background
 from ood.edge.ports import AppPorts
 from ood.edge.sitefiles import SiteFilesWatch
-from ood.errors import StartupError
 from ood.interfaces import ICertificates
 from ood.model.document import Document
 from ood.proxy.reverseproxy import ReverseProxy
@@ -28,7 +27,7 @@ class ProxyAlone(ReverseProxy):
         clock: Any,
         apps: Any,
         http: Sequence[socket.socket] = (),
-        trouble: Callable[[str, StartupError], None] = lambda _app, _error: None,
+        trouble: Callable[[str, str], None] = lambda _app, _error: None,
         *,
         https: Sequence[socket.socket] = (),
         certificates: ICertificates | None = None,
@@ -44,8 +43,8 @@ class ProxyAlone(ReverseProxy):
         self.files = SiteFilesWatch(clock, self._reading, self.context.sites.use_files)
         self.ports = AppPorts(
             clock,
-            lambda app, sock: self.listen(sock.dup(), app),
-            lambda _, sock: self.unlisten(sock.getsockname()[1]),
+            lambda sock, app: self.listen(sock.dup(), app),
+            lambda sock: self.unlisten(sock.getsockname()[1]),
             trouble,
         )
 

@@ -25,7 +25,7 @@ from ood.proxy.static.handler import WAY as STATIC
 from ood.traffic.traffic import OpenRequest
 
 if TYPE_CHECKING:
-    from ood.net.filepart import FilePart
+    from ood.net.stream import FilePart
     from ood.proxy.static.files import File
     from ood.proxy.upstream import UpstreamConnection
 

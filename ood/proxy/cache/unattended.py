@@ -12,7 +12,7 @@ from ood.proxy.downstream import Handler
 from ood.traffic.traffic import OpenRequest
 
 if TYPE_CHECKING:
-    from ood.net.filepart import FilePart
+    from ood.net.stream import FilePart
     from ood.proxy.static.files import File
     from ood.proxy.upstream import UpstreamConnection
 

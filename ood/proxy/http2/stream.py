@@ -20,7 +20,7 @@ from ood.traffic.traffic import PAGE, OpenRequest
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ood.net.filepart import FilePart
+    from ood.net.stream import FilePart
     from ood.proxy.http2.connection import Http2Connection
     from ood.proxy.static.files import File
     from ood.proxy.upstream import UpstreamConnection

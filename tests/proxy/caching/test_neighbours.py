@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from socket import socketpair
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import TestCase
 
-from ood.net.link import pair
 from ood.proxy.cache.neighbours import UNUSED_SECONDS, CacheNeighbours
 from ood.proxy.cache.store import CacheStore
 from ood.proxy.core.caching.storing import Usage
@@ -34,7 +34,7 @@ class NeighbourTests(TestCase):
         self.introduce(0, 1)
 
     def introduce(self, one: int, other: int) -> None:
-        here, there = pair()
+        here, there = socketpair()
         self.edges[one].add(other + 1, here)
         self.edges[other].add(one + 1, there)
 
