@@ -22,8 +22,7 @@ from twisted.web.http_headers import Headers
 import ood
 from ood.certs.errors import AcmeError
 from ood.common.background import cancellable
-from ood.net.httpsclient import HttpsConnections, TooLongError, by_name, whole_body
-from ood.net.urls import request_url
+from ood.net.httpsclient import HttpsConnections, TooLongError, by_name, request_url, whole_body
 from ood.text.certificates import read_certificates
 
 REQUEST_SECONDS = 40.0

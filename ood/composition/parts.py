@@ -49,7 +49,7 @@ from ood.edge.apps import StaticApps
 from ood.edge.counts import EdgeCounts
 from ood.edge.edges import Edges
 from ood.edge.edges import Parts as EdgeParts
-from ood.edge.processes import Launch
+from ood.edge.helper import ForkServer
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
@@ -103,7 +103,7 @@ class Parts:
         open_files: int,
         systemd: SystemdNotifier,
         *,
-        launch: Launch,
+        launch: ForkServer,
         fdstore: FdStore,
         left: Inheritance,
     ) -> None:

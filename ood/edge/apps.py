@@ -77,14 +77,7 @@ class ProxyApp(_AppWithoutProgram):
     def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
         super().__init__(name, document, traffic)
         self._settled = settled
-        self._told: dict[int, AppStatus] = {}
-
-    def learn(self, edge: int, status: AppStatus | None) -> None:
-        """Process an edge's report; None means that the edge has exited."""
-        if status is None:
-            self._told.pop(edge, None)
-        else:
-            self._told[edge] = status
+        self.reports: dict[int, AppStatus] = {}  # by edge
 
     def settled(self) -> Deferred[None]:
         """Fire when a server answers, or the app is stopped; fail when none answers."""
@@ -99,7 +92,7 @@ class ProxyApp(_AppWithoutProgram):
 
     def status(self) -> AppStatus:
         """Return its live state: as the first edge sees it, with the requests of all."""
-        told = [self._told[edge] for edge in sorted(self._told)]
+        told = [self.reports[edge] for edge in sorted(self.reports)]
         if not told:
             return self._status("launching")
         return self._status(told[0].state, trouble=told[0].trouble, upstreams=_added(told))
@@ -146,11 +139,11 @@ class ProxyApps:
     def learn(self, edge: int, status: AppStatus) -> None:
         """Process an edge's report about an app's servers."""
         if status.name in self.apps:
-            self.apps[status.name].learn(edge, status)
+            self.apps[status.name].reports[edge] = status
 
     def gone(self, edge: int) -> None:
         for app in self.apps.values():
-            app.learn(edge, None)
+            app.reports.pop(edge, None)
 
 
 @implementer(IApp)

@@ -18,10 +18,11 @@ from ood.common.background import Background
 from ood.edge.apps import ProxyApps
 from ood.edge.caches import EdgeCaches
 from ood.edge.counts import EdgeCounts
-from ood.edge.openable import OpenableNews
+from ood.edge.helper import ForkServer
+from ood.edge.openable import AllowedFiles
 from ood.edge.ports import AppPorts
 from ood.edge.probes import EdgeProbes
-from ood.edge.processes import EdgeProcess, EdgeProcesses, Launch
+from ood.edge.processes import EdgeProcess, EdgeProcesses
 from ood.edge.sitefiles import SiteFilesWatch
 from ood.edge.sync import EdgeSync
 from ood.edge.workers import WorkerSync
@@ -33,9 +34,8 @@ from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy import limits
 from ood.proxy import messages as m
 from ood.proxy.certificates import EdgeCertificates
-from ood.proxy.core.machine import ClusterState
 from ood.proxy.httpspolicy import HttpsPolicy
-from ood.proxy.state import MACHINES, SIGNED, EdgeState, Update
+from ood.proxy.state import MACHINES, SIGNED, ClusterState, EdgeState, Update
 
 SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
@@ -104,7 +104,7 @@ class Edges(Service):
         self,
         reactor: Any,
         clock: IReactorTime,
-        launch: Launch,
+        launch: ForkServer,
         parts: Parts,
         *,
         http: list[socket.socket],
@@ -134,7 +134,7 @@ class Edges(Service):
         self._files = SiteFilesWatch(
             clock, self._background, lambda files: self._sync.replace(files=files)
         )
-        self._openable = OpenableNews(clock, launch.allow)
+        self._openable = AllowedFiles(clock, launch.allow)
         self._ports = AppPorts(clock, self._sync.listen, self._sync.unlisten, parts.remark)
         parts.certificates.subscribe(self._certificates_changed, self._validating)
         self.servers = ProxyApps(self._servers_settled, parts.counts.traffic)

@@ -39,7 +39,7 @@ def _needed(document: Document) -> Iterator[tuple[Kind, str]]:
                     yield "tls", file
 
 
-class OpenableNews:
+class AllowedFiles:
     """Reports changes of the allowed files and sockets.
 
     :param allow: called with the new set.

@@ -15,10 +15,10 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from ood.common.clock import Periodic
+from ood.edge.helper import ForkServer
 from ood.errors import WorkerError
 from ood.net.link import Link
 from ood.proxy import messages as m
-from ood.proxy.opener import Openable
 from ood.proxy.state import EdgeState, Update
 
 SILENT_SECONDS = 10.0
@@ -33,19 +33,6 @@ USUAL_MAX = 4
 """Default limit for the number of edges: most sites' workers need the other processors more."""
 ROOMY_BYTES = 1_000_000_000
 """A machine with less memory has one edge by default."""
-
-
-class Launch(Protocol):
-    """Starts edges."""
-
-    def allow(self, openable: Openable) -> None:
-        """Set the files that may be opened for edges."""
-
-    def close(self) -> None:
-        """Start no more."""
-
-    def __call__(self, sock: socket.socket, begin: m.Begin) -> Callable[[], None]:
-        """Start an edge that communicates over ``sock``; return a function that kills it."""
 
 
 class EdgeProcess:
@@ -115,14 +102,18 @@ class EdgeOwner(Protocol):
 class EdgeProcesses:
     """All edges.
 
-    :param launch: starts an edge.
     :ivar begin: initial message to each edge, except its number.
     """
 
     log = Logger()
 
     def __init__(
-        self, reactor: Any, clock: IReactorTime, launch: Launch, begin: m.Begin, owner: EdgeOwner
+        self,
+        reactor: Any,
+        clock: IReactorTime,
+        launch: ForkServer,
+        begin: m.Begin,
+        owner: EdgeOwner,
     ) -> None:
         self._reactor = reactor
         self._clock = clock

@@ -12,9 +12,7 @@ from mypy_extensions import mypyc_attr
 @dataclass(eq=False)
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Backend:
-    """A worker or server that takes requests, as the proxy sees it.
-
-    :ivar app: the app's name.
+    """:ivar app: the app's name.
     :ivar instance: the worker's number within the app.
     :ivar accepting: false once it drains or has died; then it gets no new connections.
     :ivar pipes: number of upstream connections to it, counted by the proxy.
@@ -24,6 +22,9 @@ class Backend:
     :ivar visited: time of the last request of such a client, set by the proxy.
     :ivar number: unique number of the worker.
     :ivar weight: its share of the requests.
+    :ivar elsewhere: whether it represents another machine of the cluster, with the workers there.
+    :ivar remote: whether it is no process of ood, so that lost requests may be repeated with
+        another one at once. A worker of ood may have died because of the request.
     :ivar turn: its credit in weighted round robin.
     :ivar head_bytes: maximum size of a request's head, by default Node's limit.
     :ivar http2: whether it only speaks HTTP/2, without TLS; None if unknown.
@@ -50,23 +51,13 @@ class Backend:
     host: bytes = b""
     needs_length: bool = False
     turn: int = 0
+    elsewhere: bool = False
+    remote: bool = False
 
     @property
     def place(self) -> bytes:
         """Its place within the app, which its successor takes over."""
         return b"%d" % self.instance
-
-    @property
-    def elsewhere(self) -> bool:
-        """Whether it represents another machine of the cluster, with the workers there."""
-        return False
-
-    @property
-    def remote(self) -> bool:
-        """Whether it is a server elsewhere, whose lost requests may be repeated with another one. A
-        worker of ood may have died because of the request.
-        """
-        return False
 
     def answered(self) -> None:
         """Record that it has started a response."""

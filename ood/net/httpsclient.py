@@ -1,4 +1,4 @@
-"""Persistent connections of an HTTPS client, and the bodies of responses."""
+"""For HTTPS clients: persistent connections, the bodies of responses, and URLs for treq."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from hyperlink import URL
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.interfaces import (
@@ -214,3 +215,15 @@ async def whole_body(response: Any, bytes_max: int) -> bytes:
 
     await receive_body(response, received)
     return bytes(whole)
+
+
+class _AddressUrl(URL):
+    def to_uri(self) -> URL:
+        """Return this URL: hyperlink refuses an IPv6 address, which is no host name."""
+        return self
+
+
+def request_url(url: str) -> URL:
+    """Return a URL that treq accepts, even with an IPv6 address as its host."""
+    parsed = URL.from_text(url)
+    return _AddressUrl.from_text(url) if ":" in parsed.host else parsed

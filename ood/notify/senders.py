@@ -101,7 +101,7 @@ def web_post() -> Post:
     import treq  # noqa: PLC0415 - some MB that most services never need
     from twisted.web.http_headers import Headers  # noqa: PLC0415
 
-    from ood.net.urls import request_url  # noqa: PLC0415
+    from ood.net.httpsclient import request_url  # noqa: PLC0415
 
     def post(url: str, body: bytes) -> Deferred[int]:
         return Deferred.fromCoroutine(sent(url, body))

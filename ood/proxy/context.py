@@ -47,6 +47,7 @@ class ProxyContext:
     :param ports: for HTTP and HTTPS; 0 if disabled.
     :param tell: writes to an app's log.
     :param secret: key for sticky cookies; random if absent.
+    :param opener: opens files for which this process lacks the rights.
 
     :ivar apps: the workers or servers of each app.
     :ivar traffic: counts and logs requests.
@@ -81,12 +82,16 @@ class ProxyContext:
         ports: tuple[int, int],
         *,
         traffic: Traffic,
-        tell: Tell,
-        secret: bytes | None,
+        tell: Tell = lambda _app, _text: None,
+        secret: bytes | None = None,
+        opener: Opener | None = None,
     ) -> None:
         self.reactor = NestedPoller(reactor)
         self.clock = clock
         self.apps = apps
+        self.certificates = certificates
+        self.ports = ports
+        self._opener = opener
         self.traffic = traffic
         self.background = Background()
         self.live = ConnectionRegistry(clock, self._forget_requests)
@@ -115,13 +120,12 @@ class ProxyContext:
         self.machines: Machines | None = None
         self.draining = False
 
-    def converge(self, document: Document, opener: Opener | None) -> None:
-        """:param opener: opens files for which this process lacks the rights."""
+    def converge(self, document: Document) -> None:
         apps = document.apps
         self.repeated.forget(self)
         self.routes = Table(apps)
-        self.statics = statics(document, opener)
-        self.frontends = frontends(document, opener)
+        self.statics = statics(document, self._opener)
+        self.frontends = frontends(document, self._opener)
         self.compressing = {name for name, app in apps.items() if app.compress}
         self.any_worker = {
             name for name, app in apps.items() if app.type == NODE and app.stickiness() == "off"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from functools import partial
 from typing import cast
 
@@ -23,10 +22,8 @@ from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
 from ood.proxy.core.heads import Preface, Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.fastpath import serve_fast
-from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection
+from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection, peek
 from ood.proxy.pending import Head, PendingConnection, ProxyProtocolConnection, look
-
-_PEEK = socket.MSG_PEEK | socket.MSG_DONTWAIT
 
 
 class Dispatcher:
@@ -65,13 +62,10 @@ class Dispatcher:
         self._look(incoming)
 
     def _look(self, incoming: UnreadConnection) -> None:
-        try:
-            data = incoming.sock.recv(HEAD_BYTES_MAX, _PEEK)
-        except BlockingIOError:
+        data = peek(incoming.sock, HEAD_BYTES_MAX)
+        if data is None:
             self._pending(incoming).wait(0)
             return
-        except OSError:
-            data = b""
         if not data:
             incoming.sock.close()
             return
@@ -191,9 +185,8 @@ class Dispatcher:
 
     def _proxied(self, sock: RawSocket) -> bool:
         """Serve a connection here if its first request is there and can be read."""
-        try:
-            data = sock.recv(HEAD_BYTES_MAX, _PEEK)
-        except OSError:
+        data = peek(sock, HEAD_BYTES_MAX)
+        if not data:
             return False
         head = look(self._context, data)
         if not isinstance(head, Request):
@@ -218,13 +211,10 @@ class Dispatcher:
         incoming = self._incoming(sock)
         if incoming is None:
             return
-        try:
-            data = sock.recv(HEAD_BYTES_MAX, _PEEK)
-        except BlockingIOError:  # it came back from a worker that was idle with it
+        data = peek(sock, HEAD_BYTES_MAX)
+        if data is None:  # it came back from a worker that was idle with it
             self._pending(incoming).wait_idle()
             return
-        except OSError:
-            data = b""
         # A client that uses TLS with the app can't read a page.
         if data[:1] not in (b"", bytes([HANDSHAKE])):
             head = look(self._context, data)

@@ -18,6 +18,7 @@ from ood.net.returned import returned_socket
 from ood.proxy import messages as m
 from ood.proxy.cache.neighbours import CacheNeighbours
 from ood.proxy.certificates import EdgeCertificates
+from ood.proxy.context import ProxyContext
 from ood.proxy.counts import Reporter, totals_of
 from ood.proxy.external.loadbalancer import ExternalApps
 from ood.proxy.opener import Opener
@@ -64,20 +65,18 @@ class Edge:
         self._workers = WorkerPools(reactor, clock, tell, lambda: self._external.apps)
         self._certificates = EdgeCertificates(state, tell)
         self._pushes = EdgePushes(state.pushes, tell)
-        self._proxy = ReverseProxy(
+        self._context = ProxyContext(
             reactor,
             clock,
             self._workers,
             self._certificates,
             begin.ports,
-            open_files=begin.open_files,
             traffic=self._reporter.traffic,
             secret=begin.secret,
             tell=lambda app, text: tell(m.Remark(app, text)),
             opener=opener,
-            number=begin.number,
         )
-        self._context = self._proxy.context
+        self._proxy = ReverseProxy(reactor, self._context, begin.open_files, begin.number)
         self._context.pushes = self._pushes
         self._caches = CacheNeighbours(reactor, clock, begin.number, self._context.cache)
         self._cache_uses: dict[str, m.CacheUse] = {}

@@ -20,6 +20,7 @@ from ood.proxy.core.passedon import BODY_WANTED, declined, is_declined, passed_o
 from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, changed
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.relay import RequestRelay, ResponseRelay
+from ood.proxy.sticky import ByCookie
 from ood.proxy.tunnel import open_tunnel
 from ood.proxy.upstream import UpstreamConnection
 from ood.traffic.traffic import MACHINE
@@ -174,7 +175,7 @@ class Exchange(Handler):
     def upstream_connected(self) -> None:
         upstream = self._upstream
         assert upstream is not None
-        self._counted.way, self._counted.worker = upstream.way, upstream.instance
+        self._counted.way, self._counted.worker = upstream.way, upstream.worker.instance
         if upstream.way == MACHINE:
             upstream.head = passed_on_head(self._routed)
             self._body_asked = not self._request.length
@@ -222,7 +223,7 @@ class Exchange(Handler):
     def carry_on(self, upstream: UpstreamConnection) -> None:
         """Wait for the answer of ``upstream``, which has the request already."""
         upstream.user, self._upstream, self._sent = self, upstream, True
-        self._counted.way, self._counted.worker = upstream.way, upstream.instance
+        self._counted.way, self._counted.worker = upstream.way, upstream.worker.instance
         self._downstream.touch(limits.WATCH_SECONDS)
 
     # The client's events.
@@ -320,7 +321,7 @@ class Exchange(Handler):
         :param lost: the connection that broke. If its worker is a process of ours, the next try
             waits until a worker that died is known to be dead.
         """
-        pause = lost is not None and not lost.remote
+        pause = lost is not None and not lost.worker.remote
         app, retries = self._routed.app, self._context.retries
         again = not self._sent or (not self._repeated and retries.may(app, self._request))
         if self._tries >= limits.DISPATCH_TRIES_MAX or self._held or not again:
@@ -380,7 +381,7 @@ class Exchange(Handler):
     def _begin_reply(self, response: Response, data: bytes) -> None:
         upstream = self._upstream
         assert upstream is not None
-        if upstream.remote:
+        if upstream.worker.remote:
             if upstream.way == MACHINE and is_declined(response):
                 upstream.worker.declined("it has no worker")
                 self._drop_upstream()
@@ -402,12 +403,10 @@ class Exchange(Handler):
         shown, filters = response, NO_FILTERS
         if self._routed.changes:
             shown, filters = changed(response, self._routed.changes)
-        if self._affinity is not None:
+        if isinstance(self._affinity, ByCookie):
             shown = self._affinity.shown(shown, upstream.worker, self._context.live.now)
         if response.length == len(data) and not filters:
-            self._upstream = (
-                None  # it goes back first: the reply may start the client's next request
-            )
+            self._upstream = None  # it goes back first: the reply may start the next request
             clean = self._sending is None or self._sending.done
             upstream.give_back(response, self._downstream, clean=clean)
             self._end()

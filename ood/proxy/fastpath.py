@@ -60,7 +60,7 @@ def serve_fast(
         upstream.close()
         return False
     counted = OpenRequest(context.traffic, app, request, peer.address, "1.1")
-    counted.way, counted.worker = upstream.way, upstream.instance
+    counted.way, counted.worker = upstream.way, upstream.worker.instance
     FastPath(context, incoming, request, upstream, counted)
     return True
 

@@ -18,9 +18,9 @@ from ood.proxy.core.grammar import HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.core.secure import PUSHES, VALIDATIONS
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.exchange import Exchange
+from ood.proxy.httpspolicy import PUSHES, VALIDATIONS
 from ood.proxy.listener import EntryPoint
 from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import socket
 from collections import Counter
@@ -17,13 +16,16 @@ from twisted.python.failure import Failure
 from zope.interface import classImplements
 
 from ood.common.clock import Throttle
+from ood.net.accept import EXHAUSTED
 from ood.net.listen import RawSocket
 from ood.proxy import limits
 from ood.proxy.core.forward import Peer
 from ood.proxy.selfprobe import SelfProbe, reply
 
 _log = Logger()
-_EXHAUSTED = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
+
+_PEEK = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
+
 _MORE_DESCRIPTORS = "raise the limit of open files"
 
 
@@ -80,6 +82,16 @@ def admit(receiver: Receiver, sock: RawSocket, address: Any, entry: EntryPoint) 
     except Exception:
         _log.failure("port {port}: a connection failed", port=entry.port)
         sock.close()
+
+
+def peek(sock: RawSocket, size: int) -> bytes | None:
+    """Return a connection's unread bytes; empty if it has ended, None if nothing has come yet."""
+    try:
+        return sock.recv(size, _PEEK)
+    except BlockingIOError:
+        return None
+    except OSError:
+        return b""
 
 
 class _Accepting(Protocol):
@@ -197,7 +209,7 @@ class Listener:
 
     def _accept_failed(self, error: OSError) -> None:
         """Pause when the system has no more descriptors; other errors concern one client."""
-        if error.errno in _EXHAUSTED:
+        if error.errno in EXHAUSTED:
             self._cannot(f"{os.strerror(error.errno)}; {_MORE_DESCRIPTORS}")
 
     def _cannot(self, why: str) -> None:

@@ -20,12 +20,10 @@ from ood.proxy.context import ProxyContext
 from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
 from ood.proxy.core.heads import Preface, Request, classify
 from ood.proxy.core.proxyheader import ProxyHeader, read_proxy_header
-from ood.proxy.listener import PendingLimiter, UnreadConnection
+from ood.proxy.listener import PendingLimiter, UnreadConnection, peek
 
 Head = Request | Preface | MalformedError
 """Kinds of a connection's first bytes."""
-
-_PEEK = socket.MSG_PEEK | socket.MSG_DONTWAIT
 
 
 def look(context: ProxyContext, data: bytes) -> Head:
@@ -98,23 +96,13 @@ class PendingConnection:
         return "PendingConnection"
 
     def doRead(self) -> None:
-        data = self._peek()
-        if data is not None:
+        data = peek(self._incoming.sock, HEAD_BYTES_MAX)
+        if data is None:
+            return
+        if len(data) > self._peeked:
             self._looked(data)
-
-    def _peek(self) -> bytes | None:
-        """Return the unread bytes if there are more than before; close if no more can come."""
-        try:
-            data = self._incoming.sock.recv(HEAD_BYTES_MAX, _PEEK)
-        except BlockingIOError:
-            return None
-        except OSError:
-            data = b""
-        if len(data) <= self._peeked:
-            # the client has closed or reset its side
-            self.reset()
-            return None
-        return data
+        else:
+            self.reset()  # the client has closed or reset its side
 
     def _looked(self, data: bytes) -> None:
         head = look(self._context, data)

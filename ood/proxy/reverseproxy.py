@@ -3,31 +3,26 @@
 from __future__ import annotations
 
 import socket
-import sys
 from collections.abc import Awaitable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorFDSet, IReactorTime
+from twisted.internet.interfaces import IReactorFDSet
 from twisted.internet.task import deferLater
 
 from ood.errors import UnavailableError
-from ood.interfaces import IBackendsByApp, ICertificates
 from ood.model.document import Document
 from ood.net.sifted import sifted
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
-from ood.proxy.core.machine import ClusterState
 from ood.proxy.dispatch import Dispatcher
-from ood.proxy.errorlog import Tell
 from ood.proxy.handedback import HandedBackStream
 from ood.proxy.listener import EntryPoint, Listener, Receiver
-from ood.proxy.opener import Opener
 from ood.proxy.peers import Peers
+from ood.proxy.state import ClusterState
 from ood.proxy.tls.acceptor import TlsAcceptor
-from ood.traffic.traffic import Traffic
 
 if TYPE_CHECKING:
     from ood.proxy.machines.cluster import MachineAcceptor
@@ -39,38 +34,20 @@ class ReverseProxy(Service):
     It listens on the sockets that :meth:`listen` gets.
 
     :param open_files: this process's limit of descriptors, most of which are for clients.
-    :param opener: opens files for which this process lacks the rights.
     :param number: of its edge.
-    :ivar context: takes the other arguments.
     :ivar peers: the other edges.
     """
 
     name = "proxy"
 
     def __init__(
-        self,
-        reactor: IReactorFDSet,
-        clock: IReactorTime,
-        apps: IBackendsByApp,
-        certificates: ICertificates,
-        ports: tuple[int, int],
-        *,
-        traffic: Traffic,
-        open_files: int = sys.maxsize,
-        secret: bytes | None = None,
-        tell: Tell = lambda _app, _text: None,
-        opener: Opener | None = None,
-        number: int = 1,
+        self, reactor: IReactorFDSet, context: ProxyContext, open_files: int, number: int
     ) -> None:
-        self.context = context = ProxyContext(
-            reactor, clock, apps, certificates, ports, traffic=traffic, tell=tell, secret=secret
-        )
-        self.peers = Peers(reactor, clock, number, context.sites)
-        self._opener = opener
+        self.context = context
+        self.peers = Peers(reactor, context.clock, number, context.sites)
         self._ceiling = max(open_files - limits.DESCRIPTORS_KEPT_BACK, open_files // 2)
-        self._public_ports = ports
         self._dispatcher = Dispatcher(context)
-        self._tls = TlsAcceptor(context, certificates, self._dispatcher)
+        self._tls = TlsAcceptor(context, self._dispatcher)
         self._cluster: MachineAcceptor | None = None
         self._listeners: list[Listener] = []
         self._misrouted: dict[str, set[HandedBackStream]] = {}
@@ -122,7 +99,7 @@ class ReverseProxy(Service):
         self._dispatcher.entries.pop(port, None)
 
     def _public(self) -> list[Listener]:
-        return [one for one in self._listeners if one.entry.port in self._public_ports]
+        return [one for one in self._listeners if one.entry.port in self.context.ports]
 
     def rest(self) -> None:
         """Leave visitors to other processes until :meth:`resume`, but not for long."""
@@ -218,7 +195,7 @@ class ReverseProxy(Service):
         self.context.reactor.stop()
 
     def converge(self, document: Document) -> None:
-        self.context.converge(document, self._opener)
+        self.context.converge(document)
         self.peers.converge(document)
         self._tls.converge(document)
         self._misrouted = {name: self._misrouted.get(name, set()) for name in document.apps}

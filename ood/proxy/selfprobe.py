@@ -56,7 +56,6 @@ class SelfProbe(Stream):
         self.write(_REQUEST)
 
     def connected(self) -> None:
-        """Wait for the answer."""
         self.resume_reading()
 
     def received(self, data: bytes) -> None:

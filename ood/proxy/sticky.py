@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from ood.common.rendezvous import address_key, by_key
 from ood.interfaces import Backend, IBackends
@@ -19,16 +19,6 @@ if TYPE_CHECKING:
 
 SECRET_BYTES = 32
 """Length of the key for the cookies' hashes: that of the hash itself."""
-
-
-class Affinity(Protocol):
-    """How a request's client finds its worker again."""
-
-    def worker(self, backends: IBackends, tried: Collection[Backend]) -> Backend | None:
-        """Return the worker that the request goes to; None if any may have it."""
-
-    def shown(self, response: Response, worker: Backend, now: float) -> Response:
-        """Add a cookie that leads back to ``worker`` to the response."""
 
 
 class ByAddress:
@@ -51,10 +41,6 @@ class ByAddress:
                 return machine
         ready = [one for one in backends.workers() if one.accepting and one not in tried]
         return by_key(ready, self._key) if ready else None
-
-    def shown(self, response: Response, worker: Backend, now: float) -> Response:  # noqa: ARG002
-        """Nothing to add: the client's address is enough."""
-        return response
 
 
 class ByCookie:
@@ -144,7 +130,7 @@ class Stickiness:
             return False
         return self._machines.by_address(app, address) is not None
 
-    def affinity(self, routed: RoutedRequest) -> Affinity | None:
+    def affinity(self, routed: RoutedRequest) -> ByAddress | ByCookie | None:
         """Return how the client stays with its worker; None if it need not."""
         mode = self._modes.get(routed.app)
         if mode is None:

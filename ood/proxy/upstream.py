@@ -18,7 +18,7 @@ from ood.proxy.connections import NEVER, TICK_SECONDS, ConnectionRegistry
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import may_forward
 from ood.proxy.core.trust import told
-from ood.traffic.traffic import PIPE, TCP
+from ood.traffic.traffic import MACHINE, PIPE, TCP
 
 if TYPE_CHECKING:
     from ood.proxy.core.heads import Request, Response
@@ -47,15 +47,12 @@ class UpstreamConnection(Stream):
     """One connection to a worker, used by one request after another.
 
     :ivar pipe: it is a unix pipe into the worker.
-    :ivar remote: the worker is no process of ours.
     :ivar way: the value of ``via`` in access logs.
-    :ivar instance: the worker's number.
     :ivar user: its present user; None while it is idle.
     :ivar head: a request's head, sent together with the following data.
     :ivar used: how many requests it has served before the present one.
     :ivar bound: a client is logged in on it and alone may use it.
     :ivar late: it was given up because it was not ready in time.
-    :ivar connect_seconds: how long the worker may take to accept.
     """
 
     __slots__ = (
@@ -64,15 +61,12 @@ class UpstreamConnection(Stream):
         "_poll",
         "_upstreams",
         "bound",
-        "connect_seconds",
         "deadline",
         "head",
         "idle_limit",
         "idle_since",
-        "instance",
         "late",
         "pipe",
-        "remote",
         "used",
         "user",
         "way",
@@ -80,29 +74,22 @@ class UpstreamConnection(Stream):
     )
 
     def __init__(
-        self,
-        upstreams: UpstreamPool,
-        connections: AppConnections,
-        upstream: BackendConnection,
-        connecting: bool,
+        self, upstreams: UpstreamPool, connections: AppConnections, upstream: BackendConnection
     ) -> None:
         self._handshake = handshake = upstream.handshake
         reactor, sock = upstreams.reactor, upstream.sock
-        super().__init__(reactor, sock, connecting=connecting, handshake=handshake)
+        super().__init__(reactor, sock, connecting=not upstream.pipe, handshake=handshake)
         self._upstreams = upstreams
         self._connections = connections
         self._poll = select.poll()  # takes a third of the time of an attempt to read
         self._poll.register(sock.fileno(), select.POLLIN)
         self.worker = upstream.worker
         self.pipe = upstream.pipe
-        self.remote = upstream.worker.remote
-        self.way = PIPE if upstream.pipe else TCP
-        self.instance = upstream.worker.instance
+        self.way = MACHINE if upstream.worker.elsewhere else PIPE if upstream.pipe else TCP
         self.user: UpstreamUser | None = None
         self.head = b""
         self.used = 0
         self.late = False
-        self.connect_seconds = limits.CONNECT_SECONDS
         self.bound = False
         self.idle_since = 0.0
         self.idle_limit = limits.UPSTREAM_IDLE_SECONDS
@@ -425,7 +412,7 @@ class UpstreamPool:
             from ood.proxy.machines.upstream import MachineUpstream  # noqa: PLC0415 - see there
 
             kind = MachineUpstream
-        connection = kind(self, present, upstream, not upstream.pipe)
+        connection = kind(self, present, upstream)
         if upstream.pipe:
             connection.resume_reading()
         else:
@@ -433,7 +420,9 @@ class UpstreamPool:
                 upstream.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if upstream.worker.remote:
                 keep_alive(upstream.sock)
-            connection.deadline = self.live.now + connection.connect_seconds
+            near = upstream.worker.elsewhere
+            seconds = limits.MACHINE_CONNECT_SECONDS if near else limits.CONNECT_SECONDS
+            connection.deadline = self.live.now + seconds
         upstream.worker.pipes += 1
         upstream.worker.busy += 1
         present.total += 1

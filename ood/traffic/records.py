@@ -17,7 +17,7 @@ OFF = "off"
 """Value of the key ``accessLog`` without a log; other values are keys of :data:`WRITERS`."""
 
 _UNSAFE = re.compile(r"[^ !#-\[\]-~]")
-_MOMENT = re.compile(rb"\[(\d\d/[A-Z][a-z]{2}/\d{4}:\d\d:\d\d:\d\d \+0000)\]")
+_MOMENT = re.compile(rb"\[(\d\d)/([A-Z][a-z]{2})/(\d{4}):(\d\d:\d\d:\d\d) \+0000\]")
 _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
 
@@ -159,8 +159,5 @@ def time_of(line: bytes) -> str:
     match = _MOMENT.search(line)
     if match is None:
         return ""
-    text = match[1].decode("ascii")
-    day, month, rest = text.split("/")
-    number = _MONTHS.index(month) + 1 if month in _MONTHS else 0
-    year, clock = rest.split(":", 1)
-    return f"{year}-{number:02d}-{day}T{clock[:8]}.000Z" if number else ""
+    day, month, year, clock = (one.decode("ascii") for one in match.groups())
+    return f"{year}-{_MONTHS.index(month) + 1:02d}-{day}T{clock}.000Z" if month in _MONTHS else ""

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edge.openable import KEPT_SECONDS, OpenableNews, openable
+from ood.edge.openable import KEPT_SECONDS, AllowedFiles, openable
 from ood.model.document import App, Document
 from ood.model.upstreams import UPSTREAMS
 from ood.proxy.opener import Openable
@@ -42,7 +42,7 @@ class OpenableTests(SynchronousTestCase):
         """The new is allowed at once, the old until edges need it no more."""
         clock = Clock()
         told: list[Openable] = []
-        news = OpenableNews(clock, told.append)
+        news = AllowedFiles(clock, told.append)
         for root in ("/a", "/b", "/b", "/c"):
             news.converge(Document(apps={"docs": site(root)}))
         self.assertEqual([{"/a"}, {"/a", "/b"}, {"/a", "/b", "/c"}], [one["site"] for one in told])

@@ -8,7 +8,7 @@ from treq.client import HTTPClient
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.net.urls import request_url
+from ood.net.httpsclient import request_url
 
 
 class UrlTests(SynchronousTestCase):

@@ -18,9 +18,10 @@ from h2.events import (
     TrailersReceived,
 )
 
+from ood.proxy.core.h2 import Field
 from ood.proxy.http2.connection import Http2Connection
 from ood.proxy.http2.fast import FastSession
-from ood.proxy.http2.session import Field, Http2Session
+from ood.proxy.http2.session import Http2Session
 from ood.proxy.listener import EntryPoint, UnreadConnection
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire
 

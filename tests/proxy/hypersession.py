@@ -12,17 +12,9 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes, Settings
 
+from ood.proxy.core.h2 import Field
 from ood.proxy.http2 import session as limits
-from ood.proxy.http2.session import (
-    Closed,
-    Data,
-    Ended,
-    Field,
-    Head,
-    Http2Error,
-    SessionEvent,
-    Trailers,
-)
+from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
 
 _CONFIGURATION = H2Configuration(client_side=False, header_encoding=None)
 _SETTINGS = {

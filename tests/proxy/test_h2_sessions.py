@@ -20,13 +20,13 @@ from h2.events import (
 from h2.settings import SettingCodes
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.proxy.core.h2 import Field
 from ood.proxy.http2 import session as limits
 from ood.proxy.http2.fast import FastSession
 from ood.proxy.http2.session import (
     Closed,
     Data,
     Ended,
-    Field,
     Head,
     Http2Error,
     Http2Session,

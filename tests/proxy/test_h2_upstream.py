@@ -10,8 +10,9 @@ from twisted.internet import reactor
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 
+from ood.proxy.core.h2 import Field
 from ood.proxy.http2.fast import FastSession
-from ood.proxy.http2.session import Closed, Data, Field, Head, Trailers
+from ood.proxy.http2.session import Closed, Data, Head, Trailers
 from tests.proxy.external import RemoteTestCase
 from tests.proxy.h2client import GET, POST, Client, Http2TestCase
 from tests.proxy.support import LOOPBACK, Server, Wire

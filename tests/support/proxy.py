@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -13,6 +14,7 @@ from ood.edge.ports import AppPorts
 from ood.edge.sitefiles import SiteFilesWatch
 from ood.interfaces import ICertificates
 from ood.model.document import Document
+from ood.proxy.context import ProxyContext
 from ood.proxy.reverseproxy import ReverseProxy
 from ood.testing.certificates import FakeCertificates
 from ood.traffic.traffic import Traffic
@@ -31,11 +33,15 @@ class ProxyAlone(ReverseProxy):
         *,
         https: Sequence[socket.socket] = (),
         certificates: ICertificates | None = None,
+        open_files: int = sys.maxsize,
         **more: Any,
     ) -> None:
         ports = _port(http), _port(https)
         more.setdefault("traffic", Traffic(clock))
-        super().__init__(reactor, clock, apps, certificates or FakeCertificates(), ports, **more)
+        context = ProxyContext(
+            reactor, clock, apps, certificates or FakeCertificates(), ports, **more
+        )
+        super().__init__(reactor, context, open_files, 1)
         for scheme, sockets in (("http", http), ("https", https)):
             for sock in sockets:
                 self.listen(sock, None, scheme)

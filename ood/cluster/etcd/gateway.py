@@ -22,8 +22,7 @@ from zope.interface import implementer
 
 from ood.common.background import cancellable
 from ood.errors import OodError
-from ood.net.httpsclient import HttpsConnections, by_name, receive_body
-from ood.net.urls import request_url
+from ood.net.httpsclient import HttpsConnections, by_name, receive_body, request_url
 
 CONNECT_SECONDS = 2.0
 """Timeout of a connection within a site; then the next endpoint is tried."""

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from ood.common.signing import key_pem, unsigned
-from ood.proxy.core.machine import MachinesCertificate
+from ood.proxy.state import MachinesCertificate
 
 LIFETIME = timedelta(days=36_500)
 """It is replaced when a machine leaves, not at a certain time, so that nobody can be too late

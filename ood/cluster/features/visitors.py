@@ -29,7 +29,7 @@ from ood.model.apptypes import PROXY, STATIC
 from ood.model.cluster import VISITORS_PORT, runs_on
 from ood.model.document import App
 from ood.net.listen import bind
-from ood.proxy.core.machine import ClusterState, MachineState
+from ood.proxy.state import ClusterState, MachineState
 
 PREFIX = "visitors/"
 KEYS = f"{PREFIX}keys"

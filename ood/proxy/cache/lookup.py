@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -17,10 +18,10 @@ from ood.proxy.cache.unattended import Unattended
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.caching import reuse
-from ood.proxy.core.caching.changes import Invalidation
+from ood.proxy.core.caching.fields import named
 from ood.proxy.core.caching.reuse import State
-from ood.proxy.core.heads import Request
-from ood.proxy.core.routed import RoutedRequest
+from ood.proxy.core.heads import Request, Response
+from ood.proxy.core.routed import BodyFilter, RoutedRequest
 from ood.proxy.downstream import Downstream
 from ood.proxy.paused import PausedRequest
 from ood.traffic.traffic import OpenRequest
@@ -163,3 +164,36 @@ def refresh(request: CachedRequest, entry: Entry | None) -> None:
     counted = OpenRequest(context.traffic, routed.app, head, peer.address, "1.1", logged=False)
     client = Unattended(context.live, peer, counted)
     Fetch(request, client, entry, flight, refresh).start()
+
+
+class Invalidation:
+    """Finds the stored responses that a request with another method has outdated (RFC 9111 4.4).
+
+    :param host: the request's.
+    :param changed: called with each target that has changed.
+    """
+
+    def __init__(self, target: bytes, host: bytes, changed: Callable[[bytes], None]) -> None:
+        self._target = target
+        self._host = host.lower()
+        self._changed = changed
+
+    def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
+        if 200 <= response.status < 400:
+            self._changed(self._target)
+            told = named(response.fields)
+            for name in (b"location", b"content-location"):
+                target = self._own(told.get(name, b""))
+                if target:
+                    self._changed(target)
+        return response, None
+
+    def _own(self, url: bytes) -> bytes:
+        """Return the target of a URL on the same host; empty for others."""
+        if url[:1] == b"/" and url[1:2] != b"/":
+            return url.partition(b"#")[0]
+        scheme, _, rest = url.partition(b"://")
+        host, slash, path = rest.partition(b"/")
+        if scheme.lower() in (b"http", b"https") and host.lower() == self._host:
+            return slash + path.partition(b"#")[0] or b"/"
+        return b""

@@ -3,11 +3,14 @@
 Each edge has a copy of all stored responses, and tells the others what it adds and removes. These
 ways were measured, in microseconds for one response:
 
-==========================  =======  ========  ========= Size                        2,000 B  20,000
-B  200,000 B ==========================  =======  ========  ========= in the edge's own memory
-0.1      0.1       0.1 in memory that all share    0.8      2         21 asked for at a neighbour
-110      75        240 copied to one more edge     2        2         98 ==========================
-=======  ========  =========
+==========================  =======  ========  =========
+Size                        2,000 B  20,000 B  200,000 B
+==========================  =======  ========  =========
+in the edge's own memory    0.1      0.1       0.1
+in memory that all share    0.8      2         21
+asked for at a neighbour    110      75        240
+copied to one more edge     2        2         98
+==========================  =======  ========  =========
 
 Responses are read far more often than they are stored, and there are four edges at most by default.
 Asking a neighbour costs more than all the rest of a request. Shared memory would hold four times as

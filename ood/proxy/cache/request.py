@@ -69,9 +69,6 @@ class CachedRequest:
         if shown is None or second != entry.second:
             shown, _, _ = reuse.answer(stored, self.fields, now, get=True, status=HIT)
             entry.second, entry.shown = second, shown
-        counted = client.counted
-        if counted is not None:
-            counted.way = CACHE
         context.repeated.learn(context, self.routed, self.asked, entry, shown)
         StoredBody(client, stored.body, 0, len(stored.body)).send(shown)
 
@@ -81,9 +78,6 @@ class CachedRequest:
         :param status: see :data:`HIT`.
         """
         head, begin, end = reuse.answer(stored, self.fields, now, get=self.get, status=status)
-        counted = client.counted
-        if counted is not None:
-            counted.way = CACHE
         StoredBody(client, stored.body, begin, end).send(head)
 
 
@@ -93,6 +87,8 @@ class StoredBody(Handler):
     __slots__ = ("_body", "_end", "_position")
 
     def __init__(self, client: Downstream, body: bytes, begin: int, end: int) -> None:
+        if client.counted is not None:
+            client.counted.way = CACHE
         self._downstream = client
         self._body = body
         self._position = begin

@@ -43,7 +43,11 @@ class CachedSites:
 
     def converge(self, document: Document) -> None:
         apps = document.apps.items()
-        self.unsaid = {name: seconds(app) for name, app in apps if is_cached(app)}
+        self.unsaid = {
+            name: 0.0 if app.cache is True else app.cache / 1000
+            for name, app in apps
+            if app.cache and app.running and app.type != STATIC  # files are read as fast as memory
+        }
         self.open = frozenset(name for name, app in apps if OPEN.issuperset(app.proxied_because()))
         if self._stopped:
             self.unsaid = {}
@@ -69,16 +73,6 @@ class CachedSites:
             peer.prefix,
             request.target,
         )
-
-
-def is_cached(app: App) -> bool:
-    """Whether responses of the app are kept.  Files are read as fast as memory."""
-    return bool(app.cache) and app.running and app.type != STATIC
-
-
-def seconds(app: App) -> float:
-    """Return the time that the administrator has set; 0 if only the app's own word counts."""
-    return 0.0 if app.cache is True else app.cache / 1000
 
 
 def _mark(name: str, app: App) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred
 
@@ -14,6 +14,9 @@ from ood.proxy.core.caching.reuse import fitting
 from ood.proxy.core.caching.stored import Stored
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
+
+if TYPE_CHECKING:
+    from ood.proxy.cache.neighbours import CacheNeighbours
 
 VARIANTS_MAX: Final = 32
 """Responses to one URL for requests that differ in their fields."""
@@ -96,22 +99,6 @@ NOT_SIMPLE = frozenset(
 )
 
 
-class Neighbours(Protocol):
-    """Receives changes for other edges."""
-
-    def kept(self, stored: Stored, asked_at: float) -> None:
-        """A response was stored for which the app was asked at ``asked_at``."""
-
-    def dropped(self, key: bytes, now: float) -> None:
-        """Invalidate a stored response."""
-
-    def took_off(self, key: bytes) -> None:
-        """The app is asked, and others may wait for its answer."""
-
-    def landed(self, key: bytes, *, shared: bool) -> None:
-        """They need no longer wait."""
-
-
 class CacheStore:
     """Stores responses up to a limit; unused ones are removed first.
 
@@ -130,7 +117,7 @@ class CacheStore:
         self.incoming = 0
         self.flights: dict[bytes, Flight] = {}
         self.uses: dict[str, AppUse] = {}
-        self.neighbours: Neighbours | None = None
+        self.neighbours: CacheNeighbours | None = None
         self._entries: dict[bytes, list[Entry]] = {}
         self._asked: dict[bytes, Asked] = {}
         self._passed: dict[bytes, float] = {}

@@ -9,6 +9,7 @@ from functools import cache
 from typing import Any
 
 from ood.proxy.core.framing import CHUNKED
+from ood.proxy.core.grammar import collect
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import BodyFilter
 
@@ -124,10 +125,7 @@ class Compression:
         """Return the response with its coding, and the encoder of its body."""
         if response.status == 304 and self._marked:
             return response.changed(self._again(response.fields)), None
-        told: dict[bytes, bytes] = {}
-        for name, value in _TOLD.findall(b"\n" + response.fields):
-            key = name.lower()
-            told[key] = told[key] + b"," + value if key in told else value
+        told = collect(_TOLD.findall(b"\n" + response.fields))
         if not _may_be_coded(told):
             return response, None
         fields = response.fields + _vary(told.get(b"vary", b""))

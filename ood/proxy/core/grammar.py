@@ -49,7 +49,9 @@ class MalformedError(Exception):
         self.why = why
 
 
-def collect(pairs: Iterable[tuple[bytes, bytes]], single: Set[bytes]) -> dict[bytes, bytes]:
+def collect(
+    pairs: Iterable[tuple[bytes, bytes]], single: Set[bytes] = frozenset()
+) -> dict[bytes, bytes]:
     """Return fields by lower-case name; repeated ones are joined by commas.
 
     :param single: names that may occur only once.

@@ -114,12 +114,9 @@ def tls12_keys(
     fixed = cipher.salt or _NONCE_BYTES
     size = 2 * (cipher.key + fixed)
     block = _prf(master, b"key expansion" + server_random + client_random, size, cipher.digest)
-    cuts = (cipher.key, cipher.key, fixed, fixed)
-    parts, at = [], 0
-    for cut in cuts:
-        parts.append(block[at : at + cut])
-        at += cut
-    client_key, server_key, client_nonce, server_nonce = parts
+    key, nonces = cipher.key, block[2 * cipher.key :]
+    client_key, server_key = block[:key], block[key : 2 * key]
+    client_nonce, server_nonce = nonces[:fixed], nonces[fixed:]
     if cipher.salt:
         used = [content for kind, content in records(sent) if kind == _HANDSHAKE][-1][:8]
         following = (int.from_bytes(used, "big") + 1) % (1 << 64)

@@ -52,7 +52,7 @@ class ExternalBackend(Backend):
     """
 
     def __init__(self, owner: LoadBalancer, instance: int, server: upstreams.Upstream) -> None:
-        super().__init__(owner.name, instance, accepting=False)
+        super().__init__(owner.name, instance, accepting=False, remote=True)
         self._owner = owner
         self._shared = shared = owner.shared
         self._clock = shared.clock
@@ -73,10 +73,6 @@ class ExternalBackend(Backend):
         self.loop_mark = loop_mark(shared.secret, owner.name, server.address)
         self._looped = -math.inf
         self._told = Throttle(shared.clock, LOST_SECONDS)
-
-    @property
-    def remote(self) -> bool:
-        return True
 
     @property
     def place(self) -> bytes:

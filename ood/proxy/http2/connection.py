@@ -203,6 +203,9 @@ class Http2Connection(ClientStream):
         """End all requests after the connection was lost."""
         self.context.buffers.holds(self, 0)
         self.live.discard(self)
+        self._lose_streams()
+
+    def _lose_streams(self) -> None:
         streams, self._streams = self._streams, {}
         self._waiting.clear()
         for stream in streams.values():
@@ -387,11 +390,7 @@ class Http2Connection(ClientStream):
             return
         data, _ = self.session.take()
         self._ending = True
-        self._waiting.clear()
-        streams, self._streams = self._streams, {}
-        for stream in streams.values():
-            self.live.discard(stream)
-            stream.lost()
+        self._lose_streams()
         if data:
             self.write(data)
         if self.broken:

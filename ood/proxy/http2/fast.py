@@ -8,18 +8,10 @@ from typing import Any
 import ngh2
 from ngh2 import Setting
 
+from ood.proxy.core.h2 import Field
 from ood.proxy.core.heads import RESPONSE_FIELDS_MAX, RESPONSE_HEAD_BYTES_MAX
 from ood.proxy.http2 import session as limits
-from ood.proxy.http2.session import (
-    Closed,
-    Data,
-    Ended,
-    Field,
-    Head,
-    Http2Error,
-    SessionEvent,
-    Trailers,
-)
+from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
 
 _CONFIGURATION = ngh2.Configuration(
     auto_window_update=False,

@@ -12,9 +12,7 @@ from typing import Protocol, TypeAlias
 import msgspec
 
 from ood.proxy.core.grammar import HEAD_BYTES_CEILING
-
-Field: TypeAlias = tuple[bytes, bytes]
-"""A header field with a lower-case name; pseudo-header fields begin with a colon."""
+from ood.proxy.core.h2 import Field
 
 STREAMS_MAX = 128
 """Concurrent requests on a connection: browsers send about a hundred at most. For a client that

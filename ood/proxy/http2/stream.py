@@ -8,13 +8,12 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.core import forward, localreply
 from ood.proxy.core.grammar import MalformedError
-from ood.proxy.core.h2 import StreamError, accepts, field_list, trailer_lines, trailer_list
+from ood.proxy.core.h2 import Field, StreamError, accepts, field_list, trailer_lines, trailer_list
 from ood.proxy.core.heads import Request, Response, parse_response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BODY_WORTH, ReadPatience
 from ood.proxy.dates import present
 from ood.proxy.downstream import Handler
-from ood.proxy.http2.session import Field
 from ood.traffic.traffic import PAGE, OpenRequest
 
 if TYPE_CHECKING:
@@ -37,7 +36,7 @@ _FOR_HTTP1_ONLY = frozenset((b"sec-websocket-accept",))
 class Http2Stream:
     """A :class:`~ood.proxy.downstream.Downstream` that shares its connection with others.
 
-    :param ended: the client sends no more on it.
+    :ivar body_ended: the client sends no more on it.
     :ivar handler: serves the request; None once it has ended.
     :ivar unsent: size of its data that waits for the client's window.
     :ivar appetite: the client's reading rate.
@@ -45,7 +44,6 @@ class Http2Stream:
     """
 
     __slots__ = (
-        "_body_ended",
         "_connection",
         "_ended",
         "_held_up",
@@ -56,6 +54,7 @@ class Http2Stream:
         "_request",
         "_trailers",
         "appetite",
+        "body_ended",
         "counted",
         "deadline",
         "handler",
@@ -77,7 +76,7 @@ class Http2Stream:
         self._connection = connection
         self._request = request
         self._left = request.length  # of the body, where its length is known
-        self._body_ended = ended
+        self.body_ended = ended
         self._trailers = b""
         self._pending = bytearray()
         self._paused = True
@@ -100,11 +99,6 @@ class Http2Stream:
     def held(self) -> tuple[int, int]:
         """Size of data that waits for the client, and for the app."""
         return self.unsent, len(self._pending)
-
-    @property
-    def body_ended(self) -> bool:
-        """Whether the client sends no more on it."""
-        return self._body_ended
 
     @property
     def broken(self) -> bool:
@@ -191,7 +185,7 @@ class Http2Stream:
         self._count()
         self._pending.clear()
         self.deadline = self._connection.live.now + limits.BODY_IDLE_SECONDS
-        if not self._body_ended:
+        if not self.body_ended:
             self._connection.wrote(self)
 
     def _count(self) -> None:
@@ -261,7 +255,7 @@ class Http2Stream:
 
     def _check_end(self) -> None:
         handler = self.handler
-        if handler is None or not self._body_ended or self._paused or self._pending:
+        if handler is None or not self.body_ended or self._paused or self._pending:
             return  # while it is paused, not even the request's head may have been sent
         if self._raw or self._request.length:
             handler.body_ended(self._trailers)
@@ -301,8 +295,8 @@ class Http2Stream:
 
     def body_over(self) -> None:
         """Record that the client sends no more on this stream."""
-        if not self._body_ended:
-            self._body_ended = True
+        if not self.body_ended:
+            self.body_ended = True
             self._check_end()
 
     def fail(self, code: int) -> None:
@@ -332,7 +326,7 @@ class Http2Stream:
             return False
         handler = self.handler
         if handler is None:
-            if unsent or self._body_ended:
+            if unsent or self.body_ended:
                 return bool(unsent)
             connection.session.reset(self.number, NO_ERROR)  # RFC 9113 8.1
             connection.schedule()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ood.interfaces import BackendConnection
 from ood.net.stream import DONTWAIT, READ_BYTES, WRITE_HIGH_BYTES, WRITE_LOW_BYTES
 from ood.proxy.core.framing import Body, encode_chunk, encode_end, new_body
@@ -12,10 +10,7 @@ from ood.proxy.core.h2 import StreamError, request_list, response_lines, trailer
 from ood.proxy.core.heads import parse_request
 from ood.proxy.http2.fast import ClientSession
 from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
-from ood.proxy.upstream import UpstreamConnection
-
-if TYPE_CHECKING:
-    from ood.proxy.upstream import AppConnections, UpstreamPool
+from ood.proxy.upstream import AppConnections, UpstreamConnection, UpstreamPool
 
 _OWN_FIELDS_BYTES = 4_096
 """ood's additions to a request's head are shorter."""
@@ -41,13 +36,9 @@ class Http2Upstream(UpstreamConnection):
     )
 
     def __init__(
-        self,
-        upstreams: UpstreamPool,
-        connections: AppConnections,
-        upstream: BackendConnection,
-        connecting: bool,
+        self, upstreams: UpstreamPool, connections: AppConnections, upstream: BackendConnection
     ) -> None:
-        super().__init__(upstreams, connections, upstream, connecting)
+        super().__init__(upstreams, connections, upstream)
         self.pipe = False  # fields identify the client there, too: no guard reads X-Ood-Peer
         self._session = ClientSession()
         self._stream = 0

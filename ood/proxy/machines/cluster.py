@@ -10,11 +10,11 @@ from ood.common.handshake import Handshake
 from ood.model.upstreamtls import Tls
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import ClientHello
-from ood.proxy.core.machine import ClusterState, MachinesCertificate
 from ood.proxy.counters import TlsCounters
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.machines.client import MachineConnection
 from ood.proxy.machines.registry import Machines
+from ood.proxy.state import ClusterState, MachinesCertificate
 from ood.proxy.tls.contexts import HTTP1, common_context, show
 from ood.proxy.tls.handshake import TlsHandshake, TlsServer
 from ood.proxy.tls.socket import TlsSocket, as_raw

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Collection, Iterator, Mapping
-from functools import partial
 from typing import NamedTuple
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
@@ -16,7 +15,7 @@ from ood.common.rendezvous import address_key, by_key
 from ood.interfaces import Backend, BackendConnection, IBackends
 from ood.net.connect import connecting_socket
 from ood.proxy.core import balance, cookie
-from ood.proxy.core.machine import MachineState
+from ood.proxy.state import MachineState
 
 VANISHED_SECONDS = 10.0
 """Time for which a machine that doesn't respond is avoided; if it is gone, the cluster knows by
@@ -29,9 +28,6 @@ DECLINED_SECONDS = 0.5
 just gone.
 """
 
-Handshakes = Callable[[str], Handshake]
-"""``handshakes(machine)`` returns the handshake for a new connection."""
-
 
 class MachineBackend(Backend):
     """A machine that serves an app, for the proxy.
@@ -41,17 +37,9 @@ class MachineBackend(Backend):
     """
 
     def __init__(self, machine: Machine, app: str) -> None:
-        super().__init__(app, -1, http2=False)
+        super().__init__(app, -1, http2=False, elsewhere=True, remote=True)
         self.machine = machine
         self.until = 0.0
-
-    @property
-    def elsewhere(self) -> bool:
-        return True
-
-    @property
-    def remote(self) -> bool:
-        return True
 
     @property
     def place(self) -> bytes:
@@ -60,12 +48,14 @@ class MachineBackend(Backend):
 
     def connect(self) -> BackendConnection | None:
         """Start a connection; return None if that fails at once."""
+        machine, state = self.machine, self.machine.state
+        family = socket.AF_INET6 if ":" in state.address else socket.AF_INET
         try:
-            sock = self.machine.connect()
+            sock = connecting_socket(family, (state.address, state.port))
         except OSError:
             self.refused()
             return None
-        handshake = self.machine.handshake()
+        handshake = machine.registry.handshakes(machine.name)
         return BackendConnection(sock=sock, worker=self, pipe=False, handshake=handshake)
 
     def vanished(self) -> None:
@@ -82,21 +72,16 @@ class MachineBackend(Backend):
 
 
 class Machine:
-    """:ivar handshake: returns the handshake for a new connection.
-    :ivar state: its last reported state.
+    """:ivar state: its last reported state.
     :ivar until: it gets nothing before that, on the monotonic clock.
     """
 
     def __init__(
-        self,
-        name: str,
-        clock: IReactorTime,
-        state: MachineState,
-        handshake: Callable[[], Handshake],
+        self, name: str, clock: IReactorTime, state: MachineState, registry: Machines
     ) -> None:
         self.name = name
         self.clock = clock
-        self.handshake = handshake
+        self.registry = registry
         self._backends: dict[str, MachineBackend] = {}
         self._places: dict[str, frozenset[bytes]] = {}
         self.state = state
@@ -123,15 +108,6 @@ class Machine:
             places = self._places[app] = cookie.places(self.state.secret, app, count)
         return cookie.place_of(wanted) in places
 
-    def connect(self) -> socket.socket:
-        """Return a connecting socket.
-
-        :raises OSError: the connection failed at once.
-        """
-        state = self.state
-        family = socket.AF_INET6 if ":" in state.address else socket.AF_INET
-        return connecting_socket(family, (state.address, state.port))
-
 
 class Machines:
     """The other machines of the cluster.
@@ -139,7 +115,7 @@ class Machines:
     :ivar handshakes: returns the handshake for a new connection to a machine.
     """
 
-    def __init__(self, clock: IReactorTime, handshakes: Handshakes) -> None:
+    def __init__(self, clock: IReactorTime, handshakes: Callable[[str], Handshake]) -> None:
         self._clock = clock
         self.handshakes = handshakes
         self._me = b""
@@ -157,12 +133,8 @@ class Machines:
             if name in self._others:
                 self._others[name].learn(state)
             elif name != me:
-                handshake = partial(self._handshake, name)
-                self._others[name] = Machine(name, self._clock, state, handshake)
+                self._others[name] = Machine(name, self._clock, state, self)
         self.look()
-
-    def _handshake(self, name: str) -> Handshake:
-        return self.handshakes(name)
 
     # -- choosing a worker
 

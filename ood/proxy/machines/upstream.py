@@ -4,16 +4,10 @@ from __future__ import annotations
 
 import errno
 import socket
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
-from ood.interfaces import BackendConnection
-from ood.proxy import limits
 from ood.proxy.machines.registry import MachineBackend
 from ood.proxy.upstream import UpstreamConnection
-from ood.traffic.traffic import MACHINE
-
-if TYPE_CHECKING:
-    from ood.proxy.upstream import AppConnections, UpstreamPool
 
 SILENT_MILLISECONDS = 1500
 """Time without a TCP acknowledgement after which a connection is closed."""
@@ -31,17 +25,6 @@ class MachineUpstream(UpstreamConnection):
     """
 
     __slots__ = ()
-
-    def __init__(
-        self,
-        upstreams: UpstreamPool,
-        connections: AppConnections,
-        upstream: BackendConnection,
-        connecting: bool,
-    ) -> None:
-        super().__init__(upstreams, connections, upstream, connecting)
-        self.way = MACHINE
-        self.connect_seconds = limits.MACHINE_CONNECT_SECONDS
 
     def handshaking(self) -> None:
         """Enable detection of a lost machine."""

@@ -23,7 +23,6 @@ from ood.proxy.core.static import conditional, media
 from ood.proxy.core.static.conditional import Piece, Version
 from ood.proxy.core.static.media import SNIFFED_BYTES, charset_of
 from ood.proxy.core.static.paths import PAGE_SUFFIX, StaticPath, place_of
-from ood.proxy.dates import dated
 from ood.proxy.opener import Opener
 from ood.proxy.static.files import Ask, File, Root, UnreadableError
 
@@ -242,13 +241,23 @@ class _Search(msgspec.Struct, frozen=True):
         modified = min(file.version_ns // 1_000_000_000, now)
         version = Version(etag, modified, file.size)
         piece = conditional.decide(version, asked, get=request.method == b"GET")
-        fields = [b"Date: %b\r\n" % dated(int(now)), *_content_fields(piece, version, kind, coding)]
+        fields = [
+            b"Date: %b\r\n" % conditional.http_date(now),
+            *_content_fields(piece, version, kind, coding),
+        ]
         if piece.status < 400:
-            fields.append(b"ETag: %b\r\nLast-Modified: %b\r\n" % (etag, dated(modified)))
+            fields.append(
+                b"ETag: %b\r\nLast-Modified: %b\r\n" % (etag, conditional.http_date(modified))
+            )
             fields.append(b"Cache-Control: %b\r\n" % (self.site.cache_control or ASK_AGAIN))
         if varies:
             fields.append(b"Vary: Accept-Encoding\r\n")
-        return _made(request, file, piece, b"".join(fields))
+        length = 0 if request.method == b"HEAD" else piece.length
+        reason = localreply.TITLES[piece.status].encode()
+        response = Response(piece.status, reason, b"".join(fields), length)
+        if not length:
+            file.close()
+        return Answer(response, file if length else None, piece.start, length)
 
 
 def _content_fields(piece: Piece, version: Version, kind: str, coding: str) -> list[bytes]:
@@ -267,12 +276,3 @@ def _content_fields(piece: Piece, version: Version, kind: str, coding: str) -> l
         last = piece.start + piece.length - 1
         fields.append(b"Content-Range: bytes %d-%d/%d\r\n" % (piece.start, last, version.size))
     return fields
-
-
-def _made(request: Request, file: File, piece: Piece, fields: bytes) -> Answer:
-    length = 0 if request.method == b"HEAD" else piece.length
-    response = Response(piece.status, localreply.TITLES[piece.status].encode(), fields, length)
-    if not length:
-        file.close()
-        return Answer(response)
-    return Answer(response, file, piece.start, length)

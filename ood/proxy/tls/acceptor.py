@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from ood.common.clock import Throttle
-from ood.interfaces import Certificate, ICertificates
+from ood.interfaces import Certificate
 from ood.model.document import Document
 from ood.proxy import counters, http2
 from ood.proxy.client import ClientConnection
@@ -47,12 +47,10 @@ class TlsAcceptor(TlsServer):
 
     log = Logger()
 
-    def __init__(
-        self, context: ProxyContext, certificates: ICertificates, dispatcher: Dispatcher
-    ) -> None:
+    def __init__(self, context: ProxyContext, dispatcher: Dispatcher) -> None:
         super().__init__(context, context.tls_counters)
         self._dispatcher = dispatcher
-        self._certificates = certificates
+        self._certificates = context.certificates
         self._warning = Throttle(context.clock, WARNING_SECONDS)
         self._default_hosts: tuple[str, ...] = ()
         self._passing: frozenset[str] = frozenset()

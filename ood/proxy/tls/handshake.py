@@ -36,7 +36,7 @@ from ood.proxy.core.clienthello import (
 )
 from ood.proxy.core.forward import UNCERTIFIED
 from ood.proxy.counters import TlsCounters
-from ood.proxy.listener import PendingLimiter, UnreadConnection
+from ood.proxy.listener import PendingLimiter, UnreadConnection, peek
 from ood.proxy.tls.contexts import ACME, HTTP1
 from ood.proxy.tls.kernel import KernelHandshake, Support
 from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, hold
@@ -49,7 +49,6 @@ STEPS_PER_TURN_MAX = 16
 """Maximum number of steps in a turn, whatever the time."""
 
 _DONTWAIT = socket.MSG_DONTWAIT
-_PEEK = socket.MSG_PEEK | _DONTWAIT
 _NOTHING_AWAITED = "TLSv1.3"
 """In this version a server's last messages are session tickets, for which no client waits."""
 
@@ -196,12 +195,9 @@ class TlsHandshake:
     # The first message.
 
     def _look(self) -> None:
-        try:
-            data = self._sock.recv(HELLO_BYTES_MAX, _PEEK)
-        except BlockingIOError:
+        data = peek(self._sock, HELLO_BYTES_MAX)
+        if data is None:
             return
-        except OSError:
-            data = b""
         if len(data) <= self._peeked:
             self._lose(counters.LOST)
         elif data[0] != HANDSHAKE:

@@ -199,12 +199,14 @@ class KernelHandshake:
         """
         cipher = CIPHERS.get(self.connection.get_cipher_name() or "")
         if cipher is None or cipher.number not in self._support.ciphers:
-            return self._stay()
+            self.stay()
+            return False
         keys = self._keys(cipher)
         try:
             self._sock.setsockopt(socket.IPPROTO_TCP, _TCP_ULP, b"tls")
         except OSError:
-            return self._stay()
+            self.stay()
+            return False
         _give(self._sock, keys)
         return True
 
@@ -222,15 +224,11 @@ class KernelHandshake:
 
     def stay(self) -> None:
         """Let OpenSSL use the socket directly."""
-        self._stay()
-
-    def _stay(self) -> bool:
         self._secrets.clear()
         library = SSL._lib  # type: ignore[attr-defined]
         if library.SSL_set_fd(self.connection._ssl, self._sock.fileno()) != 1:
             raise SSL.Error([("ood", "", "the socket can't be used")])
         self._sock.setblocking(False)
-        return False
 
 
 def _give(sock: RawSocket, keys: KtlsKeys) -> None:

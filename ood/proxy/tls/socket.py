@@ -189,13 +189,8 @@ class TlsSocket:
         """Close, after sending close_notify if the response was complete; if necessary later."""
         if self._mute or self._partial:
             self._sock.close()
-            return
-        try:
-            self._say_end()
-        except BlockingIOError:
+        elif not self.try_to_end():
             self._unsaid(self)
-        else:
-            self._sock.close()
 
     def try_to_end(self) -> bool:
         """Send close_notify and close; return false if the kernel's buffer is still full."""

@@ -8,6 +8,7 @@ import os
 import socket
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -185,16 +186,12 @@ def _verdict(found: x509.Certificate, number: int, depth: int, ca_file: str) -> 
 def _stranger(found: x509.Certificate, wanted: str) -> str:
     """Return the error if a certificate isn't valid for ``wanted``."""
     names = _names(found)
-    try:
-        identity: IPAddress_ID | DNS_ID = IPAddress_ID(ipaddress.ip_address(wanted))
-    except ValueError:
-        identity = DNS_ID(wanted)
-    try:
-        if names:
+    identity = IPAddress_ID(ipaddress.ip_address(wanted)) if _is_address(wanted) else DNS_ID(wanted)
+    if names:
+        with suppress(VerificationError):
             verify_service_identity(extract_patterns(found), [identity], [])
-    except VerificationError:
-        return trust.mismatch(names, wanted)
-    return "" if names else trust.mismatch(names, wanted)
+            return ""
+    return trust.mismatch(names, wanted)
 
 
 def _names(found: x509.Certificate) -> list[str]:
@@ -229,7 +226,7 @@ class UpstreamTls:
         connection.set_app_data(_Judgement(self.tls))
         connection.set_connect_state()
         if http2:
-            _offer_only(connection, HTTP2)
+            connection.set_alpn_protos([HTTP2])
         if not _is_address(self.tls.server_name):
             connection.set_tlsext_host_name(self.tls.server_name.encode("ascii"))
         if self._session is not None:
@@ -255,13 +252,6 @@ def _is_resumed(connection: SSL.Connection) -> bool:
     """Whether a session was resumed; pyOpenSSL has no method for it."""
     library = SSL._lib  # type: ignore[attr-defined]
     return bool(library.SSL_session_reused(connection._ssl))
-
-
-def _offer_only(connection: SSL.Connection, protocol: bytes) -> None:
-    """Offer a single protocol by ALPN; pyOpenSSL has no method for a connection."""
-    library = SSL._lib  # type: ignore[attr-defined]
-    offered = bytes([len(protocol)]) + protocol
-    library.SSL_set_alpn_protos(connection._ssl, offered, len(offered))
 
 
 def _is_address(name: str) -> bool:

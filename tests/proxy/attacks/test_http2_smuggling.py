@@ -14,7 +14,8 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import blockingCallFromThread, deferToThread
 
-from ood.proxy.http2.session import Field, Http2Session
+from ood.proxy.core.h2 import Field
+from ood.proxy.http2.session import Http2Session
 from tests.proxy.attacks.oracle import OracleTestCase, Told
 from tests.proxy.attacks.test_smuggling import RULES
 from tests.proxy.h2client import Answer, Client, Http2TestCase

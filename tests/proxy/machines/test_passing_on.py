@@ -18,8 +18,8 @@ from ood.cluster.features.machinekeys import new_certificate
 from ood.common.clock import wall_time
 from ood.interfaces import Refused
 from ood.model.document import App, Document
-from ood.proxy.core.machine import ClusterState
 from ood.proxy.machines.client import MachineConnection
+from ood.proxy.state import ClusterState
 from tests.proxy.machines.support import CLOSING, OK, MachinesTestCase
 
 GET = b"GET /a?b HTTP/1.1\r\nHost: site.localhost\r\n\r\n"

@@ -9,8 +9,13 @@ from ood.model.rules import Redirect
 from ood.model.schema import check_app
 from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.core.heads import Request, Response, parse_request, parse_response
-from ood.proxy.core.secure import hsts_change, https_location, is_local, validation_token
-from ood.proxy.httpspolicy import HttpsPolicy
+from ood.proxy.httpspolicy import (
+    HstsChange,
+    HttpsPolicy,
+    https_location,
+    is_local,
+    validation_token,
+)
 from ood.proxy.listener import EntryPoint
 from ood.proxy.state import EdgeState
 from ood.testing.certificates import make_certificate
@@ -84,10 +89,12 @@ class PureTests(SynchronousTestCase):
 
     def test_hsts(self) -> None:
         """The field is added once; the app's own word counts."""
-        changed, _ = hsts_change(9).change(answer(b"A: b\r\n"))
+        changed, _ = HstsChange(b"Strict-Transport-Security: max-age=9\r\n").change(
+            answer(b"A: b\r\n")
+        )
         self.assertEqual(b"A: b\r\nStrict-Transport-Security: max-age=9\r\n", changed.fields)
         own = b"A: b\r\nstrict-transport-security: max-age=1\r\n"
-        changed, _ = hsts_change(9).change(answer(own))
+        changed, _ = HstsChange(b"Strict-Transport-Security: max-age=9\r\n").change(answer(own))
         self.assertEqual(own, changed.fields)
 
     def test_keys(self) -> None:

@@ -39,13 +39,11 @@ def fitting(variants: Iterable[Stored], asked: Mapping[bytes, bytes]) -> Stored 
     :param asked: the request's fields by their names in lower case.
     """
     for stored in variants:
-        if _selected(stored, asked) and _is_for(stored, asked):
+        if all(selected(name, asked) == value for name, value in stored.selecting) and _is_for(
+            stored, asked
+        ):
             return stored
     return None
-
-
-def _selected(stored: Stored, asked: Mapping[bytes, bytes]) -> bool:
-    return all(selected(name, asked) == value for name, value in stored.selecting)
 
 
 def _is_for(stored: Stored, asked: Mapping[bytes, bytes]) -> bool:

@@ -7,6 +7,7 @@ import re
 import msgspec
 
 from ood.proxy.core.forward import Peer
+from ood.proxy.core.grammar import collect
 from ood.proxy.core.rules.networks import Networks, read_address
 
 HOPS_MAX = 32
@@ -33,19 +34,16 @@ def real_peer(peer: Peer, fields: bytes, trusted: Networks) -> Peer:
     isn't a trusted proxy is the client; everything left of it may be forged. ``X-Forwarded-For``
     has precedence over ``Forwarded``.
     """
-    found: dict[bytes, bytes] = {}
-    for name, value in _FIELDS.findall(b"\n" + fields):
-        key = name.lower()
-        found[key] = found[key] + b"," + value if key in found else value
+    found = collect(_FIELDS.findall(b"\n" + fields))
     if b"x-forwarded-for" in found:
-        hops = [one.strip(b" \t") for one in found[b"x-forwarded-for"].split(b",")]
+        hops = _list(found[b"x-forwarded-for"]) or [b""]
         protos = _list(found.get(b"x-forwarded-proto", b""))
         hosts = _list(found.get(b"x-forwarded-host", b""))
     else:
         elements = _elements(found.get(b"forwarded", b""))
         hops = [one.get(b"for", b"") for one in elements]
-        protos = [one.get(b"proto", b"") for one in elements] if elements else []
-        hosts = [one.get(b"host", b"") for one in elements] if elements else []
+        protos = [one.get(b"proto", b"") for one in elements]
+        hosts = [one.get(b"host", b"") for one in elements]
         protos = protos or _list(found.get(b"x-forwarded-proto", b""))
         hosts = hosts or _list(found.get(b"x-forwarded-host", b""))
     address, port, place = _client(peer, hops, trusted)

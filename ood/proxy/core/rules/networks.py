@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
+from functools import lru_cache
 
 ADDRESSES_REMEMBERED_MAX = 4096
 """Maximum number of cached addresses, because there can be any number of clients."""
@@ -26,11 +27,12 @@ class Networks:
     """Networks with a decision; the longest match wins.
 
     :param said: the decision of each network; for duplicates, no wins.
+    :ivar find: returns the decision for an address; None if no network matches.
     """
 
     def __init__(self, said: Iterable[tuple[str, bool]]) -> None:
         self._lengths: dict[int, list[tuple[int, dict[int, bool]]]] = {4: [], 6: []}
-        self._known: dict[str, bool | None] = {}
+        self.find = lru_cache(ADDRESSES_REMEMBERED_MAX)(self._look_up)
         tables: dict[tuple[int, int], dict[int, bool]] = {}
         for text, word in said:
             network = ipaddress.ip_network(text)
@@ -41,17 +43,8 @@ class Networks:
         for version, shift in sorted(tables):
             self._lengths[version].append((shift, tables[version, shift]))
 
-    def find(self, address: str) -> bool | None:
-        """Return the decision for ``address``; None if no network matches."""
-        try:
-            return self._known[address]
-        except KeyError:
-            if len(self._known) >= ADDRESSES_REMEMBERED_MAX:
-                self._known.clear()
-            word = self._known[address] = self._look_up(read_address(address))
-            return word
-
-    def _look_up(self, address: Address | None) -> bool | None:
+    def _look_up(self, text: str) -> bool | None:
+        address = read_address(text)
         if address is None:
             return None
         number = int(address)

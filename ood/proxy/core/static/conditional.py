@@ -6,8 +6,11 @@ import re
 from calendar import timegm
 from collections.abc import Mapping
 from email.utils import formatdate
+from functools import lru_cache
 
 import msgspec
+
+from ood.proxy.core.grammar import collect
 
 RANGES_MAX = 16
 """Maximum number of ranges; for more the whole file is sent, because only attackers request
@@ -60,8 +63,8 @@ def entity_tag(modified_ns: int, size: int, coding: str = "") -> bytes:
     return f'"{modified_ns:x}-{size:x}{suffix}"'.encode("ascii")
 
 
+@lru_cache(maxsize=256)  # the present, and the times of popular files, recur
 def http_date(seconds: float) -> bytes:
-    """Format a time for HTTP."""
     return formatdate(seconds, usegmt=True).encode("ascii")
 
 
@@ -70,11 +73,7 @@ def asked(fields: bytes) -> dict[bytes, bytes]:
 
     Repeated ones are joined, as lists are.
     """
-    found: dict[bytes, bytes] = {}
-    for name, value in _FIELDS.findall(b"\n" + fields):
-        key, one = name.lower(), value.rstrip()
-        found[key] = found[key] + b", " + one if key in found else one
-    return found
+    return collect(_FIELDS.findall(b"\n" + fields))
 
 
 def decide(version: Version, fields: Mapping[bytes, bytes], *, get: bool) -> Piece:
