@@ -50,7 +50,6 @@ class _AppWithoutProgram:
         """Return None."""
 
     def deaths(self) -> DeathList:
-        """Return an empty list."""
         return DeathList()
 
     def _status(self, state: str, **more: Any) -> AppStatus:
@@ -151,7 +150,6 @@ class StaticApp(_AppWithoutProgram):
     """A static app, which is always up to date, because nothing runs."""
 
     def settled(self) -> Deferred[None]:
-        """Fire at once."""
         return succeed(None)
 
     def restart(self, candidate: App | None = None) -> Deferred[None]:  # noqa: ARG002

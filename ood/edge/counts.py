@@ -50,7 +50,6 @@ class EdgeCounts:
         )
 
     def take_lines(self, told: m.AccessLines) -> None:
-        """Write lines to an app's access log."""
         log = self._access.of(told.app)
         log.lost += told.lost
         for instance, line in told.lines:

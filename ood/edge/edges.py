@@ -194,13 +194,11 @@ class Edges(Service):
         return tuple(sock.fileno() for sock in self._visitors)
 
     async def close(self) -> None:
-        """Start no more edges."""
         self._edges.close()
 
     # -- the wanted state
 
     def converge(self, document: Document) -> None:
-        """Serve the sites of ``document``."""
         self._count = document.settings.edges
         self._files.converge(document)
         self._openable.converge(document)

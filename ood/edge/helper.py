@@ -120,7 +120,6 @@ class ForkServer:
                 socket.send_fds(self._sock, [_encode(m.Allow())], [file.fileno()])
 
     def close(self) -> None:
-        """Start no more."""
         self._sock.close()
 
 

@@ -270,7 +270,6 @@ class EdgeProcesses:
             kill.cancel()
 
     def close(self) -> None:
-        """Start no more."""
         self._launch.close()
 
 

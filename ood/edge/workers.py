@@ -109,11 +109,9 @@ class WorkerSync:
         self.available_changed: Callable[[], None] = lambda: None
 
     def start(self) -> None:
-        """Start reporting loads."""
         self._timer.start()
 
     def stop(self) -> None:
-        """Report nothing more."""
         self._timer.stop()
         if self._soon is not None and self._soon.active():
             self._soon.cancel()
@@ -130,7 +128,6 @@ class WorkerSync:
             self._soon = self._clock.callLater(0, self.send)
 
     def send(self) -> None:
-        """Send changes to the edges."""
         if self._soon is not None and self._soon.active():
             self._soon.cancel()
         self._soon = None

@@ -75,7 +75,6 @@ class Acceptor:
         self.close()
 
     def close(self) -> None:
-        """Accept no more."""
         if self._pause is not None:
             self._pause.cancel()
             self._pause = None

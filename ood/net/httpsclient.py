@@ -123,12 +123,10 @@ class HttpsConnections:
         self._closing = Waiters()
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
-        """Return the endpoint for the host of ``uri``."""
         host = uri.host.decode("ascii")
         return _Endpoint(*self._way(host, uri.port), partial(self._note, host))
 
     def _note(self, host: str, connection: Any, there: bool) -> None:
-        """Record a new or closed connection."""
         if there:
             self._hosts[connection] = host
             return

@@ -51,7 +51,6 @@ class Side(Protocol):
             transport.loseConnection()
 
     def abort(self) -> None:
-        """Close the connection at once."""
         transport: Any = self.transport
         if self.connected:
             transport.abortConnection()

@@ -20,7 +20,6 @@ class SiftedSocket(HeldSocket):
     """Such a stream, of which only the bytes are read."""
 
     def recv(self, bufsize: int, flags: int = 0, /) -> bytes:
-        """Return up to ``bufsize`` bytes."""
         flags |= socket.MSG_CMSG_CLOEXEC
         data, ancillary, _, _ = self.recvmsg(bufsize, ANCILLARY_BYTES, flags)
         if ancillary:

@@ -83,7 +83,6 @@ class SystemdNotifier:
         self._kept.clear()
 
     def ready(self) -> None:
-        """Report readiness."""
         self._tell("READY=1")
 
     def stopping(self, seconds: float = 0.0) -> None:

@@ -338,7 +338,6 @@ class ClientConnection(ClientStream):
             handler.client_flushed()
 
     def drained(self) -> None:
-        """Notify the handler that there is space."""
         if self.handler is not None:
             self.handler.client_drained()
         else:

@@ -123,7 +123,6 @@ class NestedPoller:
             self._changed(fd, known=True)
 
     def removeAll(self) -> list[Descriptor]:
-        """Forget all descriptors; return them."""
         known: list[Descriptor] = [*self._readers.values(), *self._writers.values()]
         for fd in {*self._readers, *self._writers}:
             self._readers.pop(fd, None)
@@ -289,7 +288,6 @@ class ConnectionRegistry:
         self._stop_timer()
 
     def reset(self) -> None:
-        """Close all members at once."""
         for member in list(self._members):
             member.reset()
 
@@ -327,9 +325,9 @@ class ClientStream(Stream):
 
     __slots__ = (
         "_acknowledged",
-        "_appetite",
         "_behind",
         "_context",
+        "_read_rate",
         "deadline",
         "lingering",
         "live",
@@ -339,7 +337,7 @@ class ClientStream(Stream):
         super().__init__(context.reactor, sock)
         self._context = context
         self._behind = False
-        self._appetite: ReadPatience | None = None
+        self._read_rate: ReadPatience | None = None
         self._acknowledged = 0
         self.lingering = False
         self.live = context.live
@@ -376,17 +374,17 @@ class ClientStream(Stream):
 
     def backed_up(self) -> None:
         self._behind = True
-        if self._appetite is None:
-            self._appetite = ReadPatience(self.live.now)
-        self._look(self._appetite)
-        self._appetite.begin(self.live.now)
+        if self._read_rate is None:
+            self._read_rate = ReadPatience(self.live.now)
+        self._look(self._read_rate)
+        self._read_rate.begin(self.live.now)
 
     def keeps_up(self) -> bool:
         """Check after some of the backlog was sent; return False if the client is too slow."""
         if not self.backlog:
             self._behind = False
-        appetite = self._appetite
-        if not self._behind or appetite is None or appetite.until > self.live.now:
+        read_rate = self._read_rate
+        if not self._behind or read_rate is None or read_rate.until > self.live.now:
             return True
         return not self.too_slow()
 
@@ -398,15 +396,15 @@ class ClientStream(Stream):
         slowly from a large buffer also acknowledges nothing for minutes, so data that it has
         accepted quickly extends its deadline accordingly.
         """
-        if not self._behind or self._appetite is None:
+        if not self._behind or self._read_rate is None:
             return True
-        self._look(self._appetite)
-        self.deadline = self._appetite.until
+        self._look(self._read_rate)
+        self.deadline = self._read_rate.until
         return self.deadline <= self.live.now
 
-    def _look(self, appetite: ReadPatience) -> None:
+    def _look(self, read_rate: ReadPatience) -> None:
         before, self._acknowledged = self._acknowledged, self._count()
-        appetite.took(self._acknowledged - before, self.live.now)
+        read_rate.took(self._acknowledged - before, self.live.now)
 
     def _count(self) -> int:
         try:

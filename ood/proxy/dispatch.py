@@ -159,7 +159,6 @@ class Dispatcher:
         return UnreadConnection(sock, address, entry, proxied)
 
     def entry_of(self, port: int) -> EntryPoint:
-        """Return where connections to a local port come in."""
         return self.entries.get(port) or EntryPoint(port)
 
     # Hand-off to workers.

@@ -92,7 +92,6 @@ class Edge:
         )
 
     def start(self) -> None:
-        """Listen to the service, and serve."""
         self._proxy.startService()
         self._reporter.start()
         self._link.start()
@@ -193,7 +192,6 @@ class Edge:
             self._proxy.join(self._state.cluster)
 
     def _converge(self, _update: Update) -> None:
-        """Apply the present sites."""
         state = self._state
         document = Document(settings=state.settings or Settings(), apps={**state.sites})
         self._reporter.traffic.converge(document)

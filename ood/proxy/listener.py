@@ -131,7 +131,6 @@ class Listener:
         self._reactor.addReader(self)
 
     def stop(self) -> None:
-        """Accept no more, and close."""
         if self._pause is not None:
             self._pause.cancel()
             self._pause = None

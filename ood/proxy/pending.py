@@ -127,7 +127,6 @@ class PendingConnection:
         self._take(self._incoming, head, peeked)
 
     def connectionLost(self, _reason: Failure) -> None:
-        """The reactor found the connection lost."""
         self.reset()
 
     def _leave(self) -> None:

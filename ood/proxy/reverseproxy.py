@@ -107,7 +107,6 @@ class ReverseProxy(Service):
             listener.rest(limits.REST_SECONDS)
 
     def resume(self) -> None:
-        """Take visitors again."""
         for listener in self._public():
             listener.resume()
 

@@ -113,7 +113,6 @@ class RuleEngine:
     # For requests.
 
     def real_peer(self, peer: Peer, request: Request) -> Peer:
-        """Return the client of a request."""
         if self.trusts(peer.address):
             return real_peer(peer, request.fields, self._trusted)
         return peer

@@ -59,11 +59,9 @@ class SelfProbe(Stream):
         self.resume_reading()
 
     def received(self, data: bytes) -> None:
-        """Take a part of the answer."""
         self._data += data
 
     def ended(self) -> None:
-        """Take the end of the answer."""
         self.close()
 
     def gone(self) -> None:

@@ -149,7 +149,6 @@ class SiteRules:
         return found
 
     def use_files(self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None) -> None:
-        """Set the content of the site's files."""
         for one in (self, *self.below.values()):
             one.error_pages, one.listed = error_pages, listed
 

@@ -76,7 +76,6 @@ def moment(time: int) -> str:
 
 
 def common(record: RequestRecord) -> bytes:
-    """Format in the common log format."""
     return _common(record).encode("ascii") + b"\n"
 
 

@@ -379,7 +379,6 @@ class Traffic:
         return entry
 
     def every(self) -> Sequence[AppTraffic]:
-        """Return the statistics of all apps, by name."""
         return [self._apps[name] for name in sorted(self._apps)]
 
     def converge(self, document: Document) -> None:

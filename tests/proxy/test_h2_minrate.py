@@ -29,25 +29,25 @@ WINDOW_MAX = 2**31 - 1
 class AppetiteTests(SynchronousTestCase):
     def test_a_drip(self) -> None:
         """A byte now and then does not help."""
-        appetite = ReadPatience(0)
+        read_rate = ReadPatience(0)
         for second in range(int(WINDOW_SECONDS)):
-            appetite.took(1, second)
-        self.assertLess(appetite.until, WINDOW_SECONDS + 2)
+            read_rate.took(1, second)
+        self.assertLess(read_rate.until, WINDOW_SECONDS + 2)
 
     def test_a_steady_one(self) -> None:
         """Who takes enough for the time that passes may go on for ever."""
-        appetite = ReadPatience(0)
+        read_rate = ReadPatience(0)
         for second in range(0, 100_000, 40):
-            self.assertGreater(appetite.until, second)
-            appetite.took(40 * 101, second)
+            self.assertGreater(read_rate.until, second)
+            read_rate.took(40 * 101, second)
 
     def test_much_at_once(self) -> None:
         """It takes time to be read; but not for ever."""
-        appetite = ReadPatience(0)
-        appetite.took(5_000_000, 0)
-        self.assertGreater(appetite.until, 240)
-        appetite.took(10**9, 0)
-        self.assertEqual(appetite.until, DIGESTING_SECONDS_MAX)
+        read_rate = ReadPatience(0)
+        read_rate.took(5_000_000, 0)
+        self.assertGreater(read_rate.until, 240)
+        read_rate.took(10**9, 0)
+        self.assertEqual(read_rate.until, DIGESTING_SECONDS_MAX)
 
 
 class Reader:

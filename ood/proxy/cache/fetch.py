@@ -98,7 +98,6 @@ class Fetch(Handler):
         self.peer = client.peer
 
     def start(self) -> None:
-        """Ask the app."""
         request, entry = self._request, self._entry
         routed, asked = request.routed, request.asked
         if entry is not None and request.get:
@@ -245,7 +244,6 @@ class Fetch(Handler):
         self._head, self._parts, self._size = None, [], 0
 
     def _store(self) -> None:
-        """Keep the whole response."""
         response, found, request = self._head, self._usage, self._request
         if response is None or found is None:
             return

@@ -143,7 +143,6 @@ class CacheNeighbours:
                 self._cache.land(key, flight)
 
     def stop(self) -> None:
-        """Stop sharing."""
         for link in self._links.values():
             link.close()
         self._links.clear()

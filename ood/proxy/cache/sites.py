@@ -54,7 +54,6 @@ class CachedSites:
         self._marks = {name: _mark(name, app) for name, app in apps} if self.unsaid else {}
 
     def stop(self) -> None:
-        """Stop storing responses."""
         self._stopped, self.unsaid = True, {}
 
     def key(self, routed: RoutedRequest) -> bytes:

@@ -49,7 +49,6 @@ def _pattern(name: bytes) -> re.Pattern[bytes]:
 
 
 def value(secret: bytes, worker: Backend) -> bytes:
-    """Return the cookie's value for ``worker``."""
     place = _place(worker.app, worker.place)
     return _part(secret, place) + _part(secret, b"%b\0%d" % (place, worker.number))
 

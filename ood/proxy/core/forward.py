@@ -118,7 +118,6 @@ def forwarded_fields(peer: Peer, host: bytes) -> bytes:
 
 
 def may_forward(request: Request) -> bool:
-    """Whether Max-Forwards allows forwarding a request."""
     if request.method not in _WITH_MAX_FORWARDS:
         return True
     found = _MAX_FORWARDS.search(b"\n" + request.fields)

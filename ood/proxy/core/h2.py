@@ -197,7 +197,6 @@ def field_list(status: int, lines: bytes) -> list[Field]:
 
 
 def trailer_list(lines: bytes) -> list[Field]:
-    """Convert trailers to HTTP/2."""
     return field_list(0, lines)[1:]
 
 

@@ -28,7 +28,6 @@ class BackendHealth:
     needs_length: bool = False
 
     def usable(self, now: float) -> bool:
-        """Whether it should get requests."""
         return self.checked is not False and now >= self.out_until
 
     def after_check(self, failure: str | None, fails_max: int) -> BackendHealth:
@@ -59,6 +58,5 @@ class BackendHealth:
         return replace(self, lost=lost, out_until=until, reason=why)
 
     def after_answer(self) -> BackendHealth:
-        """Return the health after a successful request."""
         reason = self.reason if self.checked is False else ""
         return replace(self, lost=0, out_until=0.0, reason=reason)

@@ -137,7 +137,6 @@ def misdirected() -> LocalReply:
 
 
 def unauthorized(realm: str) -> LocalReply:
-    """Return the page that asks for name and password."""
     challenge = f'WWW-Authenticate: Basic realm="{realm}", charset="UTF-8"\r\n'
     return LocalReply(
         401, "Please sign in with your user name and password.", fields=challenge.encode("ascii")
@@ -145,7 +144,6 @@ def unauthorized(realm: str) -> LocalReply:
 
 
 def forbidden() -> LocalReply:
-    """Return the page for a client that may not enter."""
     return LocalReply(403, "Access from your address is not allowed.")
 
 
@@ -159,7 +157,6 @@ def no_client_certificate(*, asked: bool) -> LocalReply:
 
 
 def rate_limited(seconds: int) -> LocalReply:
-    """Return the page for a client that asks too often."""
     return LocalReply(429, "Too many requests. Please try again shortly.", retry_after=seconds)
 
 
@@ -171,7 +168,6 @@ def busy() -> LocalReply:
 
 
 def maintenance(message: str, retry_after: int) -> LocalReply:
-    """Return the page of a site that is being worked on."""
     text = message or "This site is down for maintenance and will be back soon."
     return LocalReply(503, text, retry_after=retry_after, name="maintenance")
 
@@ -209,7 +205,6 @@ def buffers_full() -> LocalReply:
 
 
 def unknown_host(host: bytes | None) -> LocalReply:
-    """Return the page for a Host that no app answers to."""
     name = (host or b"").decode("latin-1")
     return LocalReply(
         404,

@@ -112,7 +112,6 @@ class ReadPatience:
         self._idle = now + WINDOW_SECONDS
 
     def took(self, size: int, now: float) -> None:
-        """Count read data."""
         past = now - WINDOW_SECONDS
         idle = max(self._idle, past) + size / BYTES_PER_SECOND_MIN
         self._idle = min(idle, now + WINDOW_SECONDS)

@@ -40,7 +40,6 @@ class RetryPolicy:
             del self.deadly[next(iter(self.deadly))]
 
     def answered(self, app: str, request: Request) -> None:
-        """Record a response to ``request``."""
         self.deadly.pop(_key(app, request), None)
 
 

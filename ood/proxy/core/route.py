@@ -53,7 +53,6 @@ class Table(dict[bytes | None, str | None]):
         self.default = chosen[0] if chosen else next(iter(apps)) if len(apps) == 1 else None
 
     def __missing__(self, host: bytes | None) -> str | None:
-        """Determine and cache the app."""
         if len(self) >= REMEMBERED_HOSTS_MAX:
             self.clear()
         app = self[host] = self.default if host is None else self._look_up(normalise(host))

@@ -262,7 +262,6 @@ class ExternalBackend(Backend):
         _ = self._checks.stop()
 
     def status(self) -> UpstreamStatus:
-        """Return its state, for people."""
         return UpstreamStatus(
             address=self.server.address,
             state=self.state,

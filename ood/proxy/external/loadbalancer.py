@@ -86,7 +86,6 @@ class LoadBalancer:
         return False
 
     def workers(self) -> Sequence[Backend]:
-        """Return the servers that can take a request."""
         return self._candidates(())
 
     def _candidates(self, tried: Collection[Backend]) -> list[ExternalBackend]:
@@ -103,7 +102,6 @@ class LoadBalancer:
         return [one for one in ready if not one.server.backup] or ready
 
     def choose(self, tried: Collection[Backend]) -> ExternalBackend | None:
-        """Return the server that gets the next request."""
         ready = self._candidates(tried)
         if len(ready) < 2:
             return ready[0] if ready else None
@@ -167,7 +165,6 @@ class LoadBalancer:
         return WorkerError(f"{self.name}: {message}", f"ood status {quote(self.name)}")
 
     def troubles(self) -> tuple[str, ...]:
-        """Return the problems of servers, for people."""
         found = []
         for server in self._servers.values():
             where = server.server.address

@@ -45,7 +45,7 @@ class Http2Connection(ClientStream):
     together.
 
     :ivar session: encodes and decodes frames.
-    :ivar appetite: the client's reading rate over all streams.
+    :ivar read_rate: the client's reading rate over all streams.
     :ivar framing: detects abuse.
     :ivar keeps: whether a request's body is waiting for its app.
     """
@@ -63,11 +63,11 @@ class Http2Connection(ClientStream):
         "_underway",
         "_unwatched",
         "_waiting",
-        "appetite",
         "context",
         "framing",
         "keeps",
         "peer",
+        "read_rate",
         "session",
     )
 
@@ -92,7 +92,7 @@ class Http2Connection(ClientStream):
         self._resets_at = context.live.now
         self.session = session
         self.context = context
-        self.appetite = ReadPatience(context.live.now)
+        self.read_rate = ReadPatience(context.live.now)
         self.framing = FrameFlood(context.live.now)
         context.live.add(self)
 
@@ -360,8 +360,8 @@ class Http2Connection(ClientStream):
                 if not self._behind:
                     self._await_room()
                 return self.live.now + limits.BODY_IDLE_SECONDS
-            return max(stream.appetite.until, self.appetite.until)
-        return stream.appetite.until
+            return max(stream.read_rate.until, self.read_rate.until)
+        return stream.read_rate.until
 
     def drain(self) -> None:
         """Finish open streams, then close the connection."""

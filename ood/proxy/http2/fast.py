@@ -50,7 +50,6 @@ class Session:
         self._failed = False
 
     def receive(self, data: bytes) -> list[SessionEvent]:
-        """Decode received data to events."""
         try:
             self._connection.receive_data(data)
         except ngh2.NGH2Error as error:
@@ -81,14 +80,12 @@ class Session:
         return Closed(event.stream_id, event.error_code, by_peer)
 
     def send(self, stream: int, data: bytes, *, ended: bool) -> None:
-        """Send a piece of a body."""
         try:
             self._connection.send_data(stream, data, end_stream=ended)
         except _GONE:
             return
 
     def end(self, stream: int, trailers: Sequence[Field]) -> None:
-        """End a body, with trailers if there are any."""
         try:
             if trailers:
                 self._connection.send_trailers(stream, trailers)
@@ -168,7 +165,6 @@ class ClientSession(Session):
 
     @property
     def ending(self) -> bool:
-        """Whether the server accepts no more requests on it."""
         return self._failed or not self._connection.can_send_request
 
     def request(self, fields: Sequence[Field], *, ended: bool) -> int:

@@ -102,7 +102,6 @@ class Http2Upstream(UpstreamConnection):
     # From the app.
 
     def received(self, data: bytes) -> None:
-        """Pass a response to the user."""
         out, lost = self._read(data)
         user = self.user
         if user is None:

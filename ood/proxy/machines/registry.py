@@ -63,7 +63,6 @@ class MachineBackend(Backend):
         self.machine.until = self.machine.clock.seconds() + VANISHED_SECONDS
 
     def refused(self) -> None:
-        """Record that its machine refuses connections."""
         self.machine.until = self.machine.clock.seconds() + REFUSED_SECONDS
 
     def declined(self, why: str) -> None:  # noqa: ARG002 - it is always the same

@@ -35,7 +35,6 @@ _WANTS_PAGE = re.compile(rb"\n(?i:accept):[^\r\n]*text/html")
 
 
 def from_site(routed: RoutedRequest, site: StaticSite) -> Answer | LocalReply:
-    """Return the answer of a static app."""
     if not site.running:
         hint = f"Start it: ood start {quote(routed.app)}"
         return localreply.unavailable(f"{routed.app} is stopped", hint, 0)

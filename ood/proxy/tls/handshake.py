@@ -70,7 +70,6 @@ class HandshakeQueue:
             self._timer = self._clock.callLater(0, self._turn)
 
     def stop(self) -> None:
-        """Drop all queued steps."""
         self._line.clear()
         if self._timer is not None:
             self._timer.cancel()
@@ -179,7 +178,6 @@ class TlsHandshake:
 
     @property
     def address(self) -> str:
-        """The client's address."""
         return self.incoming.address[0]
 
     def start(self) -> None:
@@ -406,7 +404,6 @@ class TlsHandshake:
         self._lose(counters.LOST)
 
     def expired(self) -> None:
-        """Close after the timeout."""
         if self._state is _State.READY:
             self.reset()
         else:

@@ -67,7 +67,6 @@ class TlsPassthrough(Stream):
     # The client's side.
 
     def received(self, data: bytes) -> None:
-        """Relay data of the client."""
         upstream = self._upstream
         assert upstream is not None
         upstream.write(data)
@@ -84,11 +83,9 @@ class TlsPassthrough(Stream):
         self._half_closed()
 
     def flushed(self) -> None:
-        """Count that as activity."""
         self._moved()
 
     def drained(self) -> None:
-        """Resume reading from the app."""
         if self._upstream is not None:
             self._upstream.resume_reading()
 
@@ -105,11 +102,9 @@ class TlsPassthrough(Stream):
     # The app's side.
 
     def upstream_connected(self) -> None:
-        """Relay received and future data."""
         self.resume_reading()
 
     def upstream_received(self, data: bytes) -> None:
-        """Relay data of the app."""
         self.write(data)
         if self.broken:
             self.reset()
@@ -123,12 +118,10 @@ class TlsPassthrough(Stream):
         self._half_closed()
 
     def upstream_drained(self) -> None:
-        """Resume reading from the client."""
         if not self._ended:
             self.resume_reading()
 
     def upstream_failed(self) -> None:
-        """Close the client's side."""
         self._upstream = None
         self.reset()
 

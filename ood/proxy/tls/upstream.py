@@ -70,7 +70,6 @@ class UpstreamTlsContexts:
         self._known: OrderedDict[Tls, _Known] = OrderedDict()
 
     def upstream_tls(self, tls: Tls) -> UpstreamTls:
-        """Return the TLS state for a server."""
         return UpstreamTls(self, tls)
 
     def context(self, tls: Tls) -> SSL.Context:

@@ -66,7 +66,6 @@ class AccessRules:
         self._otherwise = not allowed
 
     def enters(self, address: str) -> bool:
-        """Whether a client may enter."""
         word = self._networks.find(address)
         return self._otherwise if word is None else word
 

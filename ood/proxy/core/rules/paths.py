@@ -44,7 +44,6 @@ class Patterns(Generic[V]):
         return self.find_below(path) if value is None else (value, b"")
 
     def find_exact(self, path: bytes) -> V | None:
-        """Return the value for exactly this path."""
         return self._exact.get(path)
 
     def find_below(self, path: bytes) -> tuple[V, bytes] | None:
