@@ -10,9 +10,9 @@ from ood.cli.session import CommandContext
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import UnavailableError
-from ood.model.display import every_key
 from ood.model.document import App
 from ood.model.schema import APP_KEYS
+from ood.model.schema.key import every_key
 from ood.model.sitefile import exported
 
 STDOUT = "-"

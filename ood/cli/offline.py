@@ -13,9 +13,9 @@ from twisted.internet.defer import maybeDeferred
 
 from ood.common.home import Home
 from ood.errors import OodError, StartupError
-from ood.model.display import settings_in_force
 from ood.model.document import Document
 from ood.model.schema import changed_settings, check_settable
+from ood.model.schema.settings import settings_in_force
 from ood.model.together import check_change
 from ood.store.file import FileStore
 

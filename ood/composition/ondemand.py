@@ -13,7 +13,7 @@ from ood.common.paths import MEMBER_FILE
 from ood.composition.foundation import Foundation
 from ood.interfaces import IAppData, IClusterFounder
 from ood.model.document import App
-from ood.model.upstreamtls import Tls
+from ood.model.upstreams import Tls
 
 if TYPE_CHECKING:
     from ood.cluster.features.clusterpart import ClusterPart

@@ -22,7 +22,7 @@ from ood.detect.directory import Directory
 from ood.errors import ConflictError, Fault, InvalidError
 from ood.model.apptypes import JOB, PROXY, STATIC
 from ood.model.document import App, Document
-from ood.model.files import index_names
+from ood.model.rules import index_names
 from ood.model.schema import changed_app
 from ood.model.status import Advice
 

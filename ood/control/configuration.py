@@ -18,7 +18,6 @@ from ood.control.parts import Parts, changed
 from ood.control.users import NEW, choose_user
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
-from ood.model.display import every_key, settings_in_force
 from ood.model.document import App, Document, free_port, to_plain
 from ood.model.schema import (
     APP_KEYS,
@@ -28,6 +27,8 @@ from ood.model.schema import (
     check_app,
     check_settable,
 )
+from ood.model.schema.key import every_key
+from ood.model.schema.settings import settings_in_force
 from ood.model.together import check_change, check_listeners
 from ood.net import interfaces
 

@@ -13,11 +13,10 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.document import App, to_plain
+from ood.model.document import BY_HAND, FOUND, App, to_plain
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import APP_KEYS, check_app, parse_value
-from ood.model.sources import BY_HAND, FOUND
 
 SHARED = "shared"
 """Paths that releases share; the app's own files are added to them."""

@@ -18,9 +18,8 @@ from ood.common.background import Background
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.document import App
-from ood.model.pushes import PushHook, address_of, is_signed, read_push, secret_of
+from ood.model.pushes import PushHook, address_of, is_signed, may_be_git, read_push, secret_of
 from ood.model.release import Order, Step
-from ood.model.sources import may_be_git
 from ood.model.status import AppStatus
 
 BUSY_SECONDS = 5.0

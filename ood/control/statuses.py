@@ -11,8 +11,7 @@ import msgspec
 
 from ood.control.machines import Machines
 from ood.control.parts import Parts
-from ood.model.display import HTTPS_PORT
-from ood.model.document import App
+from ood.model.document import HTTPS_PORT, App
 from ood.model.schema import changed_settings
 from ood.model.status import Advice, AppCertificate, AppStatus
 

@@ -16,8 +16,7 @@ from ood.errors import WorkerError
 from ood.interfaces import IApp
 from ood.model.apptypes import PROXY, STATIC
 from ood.model.death import DeathList
-from ood.model.display import urls
-from ood.model.document import App, Document
+from ood.model.document import App, Document, urls
 from ood.model.status import AppStatus, UpstreamStatus
 from ood.traffic.traffic import Traffic
 

@@ -28,7 +28,8 @@ from ood.edge.sync import EdgeSync
 from ood.edge.workers import WorkerSync
 from ood.interfaces import Backend, IEdge, ReservedRequests
 from ood.model.apptypes import NODE
-from ood.model.document import RULE_FIELDS, App, Document, Settings
+from ood.model.document import App, Document, Settings
+from ood.model.schema.site import RULE_FIELDS
 from ood.net.closing import held
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy import limits

@@ -55,13 +55,8 @@ def _api_tls(value: Any) -> ApiTls:
     keys = {"address", *FILES}
     if set(value) != keys:
         raise ValueError(f"must have exactly these keys: {', '.join(sorted(keys))}")
-    paths = {key: _path(key, value[key]) for key in FILES}
-    return ApiTls(
-        address=_address(value["address"]),
-        cert=paths["cert"],
-        key=paths["key"],
-        client_ca=paths["clientCa"],
-    )
+    cert, key, client_ca = (_path(key, value[key]) for key in FILES)
+    return ApiTls(address=_address(value["address"]), cert=cert, key=key, client_ca=client_ca)
 
 
 def _path(key: str, value: Any) -> str:
@@ -71,14 +66,12 @@ def _path(key: str, value: Any) -> str:
         raise ValueError(f"{key} {error}") from None
 
 
-_TEXT = {"type": "string"}
-
 API_TLS = ValueType(
     _api_tls,
     '{"address": "IP:PORT", "cert": FILE, "key": FILE, "clientCa": FILE}',
     {
         "type": "object",
-        "properties": dict.fromkeys(("address", *FILES), _TEXT),
+        "properties": dict.fromkeys(("address", *FILES), valuetypes.STRING),
         "required": ["address", *FILES],
         "additionalProperties": False,
     },

@@ -1,4 +1,4 @@
-"""Values that describe how an app's program runs: arguments, environment, number, schedule."""
+"""Values that describe an app's program: source, arguments, environment, number, schedule."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from ood.model.valuetypes import (
     BOOLEAN,
     STRING,
     ValueType,
+    as_object,
     as_text,
-    from_json,
+    checked_text,
     list_of,
     no_control,
     port,
     show,
-    type_name,
     whole,
 )
 
@@ -117,12 +117,7 @@ def _env_value(value: Any) -> str:
 
 
 def _environment(value: Any) -> dict[str, str]:
-    if isinstance(value, str):
-        if not value.lstrip().startswith("{"):
-            raise ValueError("is not a JSON object; one variable: --set env.NAME VALUE")
-        value = from_json(value)
-    if not isinstance(value, dict):
-        raise ValueError(f"is {type_name(value)}, not an object")
+    value = as_object(value, "variable: --set env.NAME VALUE")
     for name in value:
         if not _ENV_NAME.fullmatch(name):
             raise ValueError(f"{show(name)} is not a valid variable name")
@@ -169,4 +164,32 @@ PORTS = ValueType(
     lambda value: _ports.parse([value] if type(value) is int else value),
     _ports.allowed,
     {"type": "array", "items": port().json_schema},
+)
+
+
+_REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}")
+REF = checked_text(
+    _REF.fullmatch, "{} is not a valid branch, tag or commit", "a branch, tag or commit"
+)
+
+
+def _is_below(path: str) -> bool:
+    return not path.startswith("/") and {"", ".", ".."}.isdisjoint(path.rstrip("/").split("/"))
+
+
+_below = checked_text(_is_below, "{} is not a path below the app's directory", "").parse
+DIRECTORY = ValueType(lambda value: _below(value).rstrip("/"), "a path such as apps/web", STRING)
+SHARED = list_of(_below, "paths relative to the app's directory, such as uploads,data.db")
+
+
+def _texts(value: Any) -> dict[str, str]:
+    if not isinstance(value, dict) or not all(isinstance(one, str) for one in value.values()):
+        raise ValueError("is not an object with strings")
+    return dict(value)
+
+
+TEXTS = ValueType(
+    _texts,
+    'an object such as {"NAME": "value"}',
+    {"type": "object", "additionalProperties": {"type": "string"}},
 )

@@ -17,14 +17,11 @@ import msgspec
 
 from ood.model.apitls import ApiTls
 from ood.model.apptypes import LASTING, NODE, PROGRAMS, PROXY, SITES
-from ood.model.files import CACHE_KEYS, COMPRESS_KEYS, FILE_KEYS
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeChoice
 from ood.model.notify import NotifyTarget
-from ood.model.rulekeys import RULE_KEYS
 from ood.model.rules import EVERY_REQUEST, Maintenance, PathRule, Redirect, Route, headers_with
 from ood.model.services import Service
-from ood.model.tls import HTTPS_FIELDS
 from ood.model.upstreams import Upstream
 
 INSPECT = re.compile(r"--inspect(-brk|-wait)?(=|$)")
@@ -46,8 +43,19 @@ def required_keys(kind: type[msgspec.Struct]) -> tuple[str, ...]:
 SCHEMA_VERSION = 1
 """Version of the document's format; newer ones are refused."""
 
+HTTP_PORT, HTTPS_PORT = 80, 443
+"""The default ports of URLs."""
+
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 """The default CA."""
+
+
+FOUND = "found"
+"""Origin of a value that was detected in the release."""
+
+
+BY_HAND = "set"
+"""Origin of a default that a user chose, so that no release changes it."""
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -102,7 +110,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_d
 
     def ports(self, *, root: bool) -> tuple[int, int]:
         """Return the actual HTTP and HTTPS ports."""
-        http, https = (80, 443) if root else (8080, 8443)
+        http, https = (HTTP_PORT, HTTPS_PORT) if root else (8080, 8443)
         return (
             http if self.http_port is None else self.http_port,
             https if self.https_port is None else self.https_port,
@@ -131,7 +139,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     :ivar maintenance: set during maintenance.
     :ivar answers: choices for its sources; see :class:`~ood.model.release.Order`.
     :ivar origins: where values come from that nobody set by hand, by key or ``KEY.ENTRY``:
-        :data:`~ood.model.sources.FOUND`, or the name of the site's own file.
+        :data:`~ood.model.document.FOUND`, or the name of the site's own file.
     """
 
     port: int = 0
@@ -337,23 +345,6 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         return {}
 
 
-RULE_FIELDS = tuple(
-    name
-    for key, name in names_by_key(App).items()
-    if key
-    in (
-        *RULE_KEYS,
-        *HTTPS_FIELDS,
-        *FILE_KEYS,
-        *COMPRESS_KEYS,
-        *CACHE_KEYS,
-        "machines",
-        "maintenance",
-    )
-)
-"""Fields of an app that concern ood only, not the app's workers."""
-
-
 class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     schema: int = SCHEMA_VERSION
     settings: Settings = Settings()
@@ -402,3 +393,20 @@ def free_port(document: Document, is_free: Callable[[int], bool] = lambda _: Tru
     taken = {app.port for app in document.apps.values()}
     candidates = (port for port in range(FIRST_APP_PORT, 65536) if port not in taken)
     return next(port for port in candidates if is_free(port))
+
+
+def urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
+    """Return the URLs of an app."""
+    app = document.apps[name]
+    if not app.is_site:
+        return ()
+    http, https = document.settings.ports(root=root)
+    scheme, number, usual = "http", http, HTTP_PORT
+    if app.tls == "passthrough":  # it would not understand anything else
+        scheme, number, usual = "https", https, HTTPS_PORT
+    port = "" if number == usual else f":{number}"
+    away = {*app.redirects}  # these only lead elsewhere
+    names = (host for host in app.hosts(name) if not host.startswith("*") and host not in away)
+    hosts = names if number else ()
+    own = f"{scheme}://127.0.0.1:{app.port}"
+    return (*(f"{scheme}://{host}{port}" for host in hosts), own)

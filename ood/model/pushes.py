@@ -94,3 +94,8 @@ def _field(fields: bytes, name: str) -> bytes | None:
     pattern = rb"\n(?i:" + re.escape(name.encode()) + rb"):[ \t]*([^\r]*)"
     found = re.search(pattern, b"\n" + fields)
     return None if found is None else found[1].strip()
+
+
+def may_be_git(source: str, ref: str | None) -> bool:
+    """Whether a source may be a git repository, rather than a package or local files."""
+    return ref is not None or source.endswith(".git") or not source.startswith(("/", "npm:"))

@@ -111,3 +111,16 @@ EVERY_REQUEST: tuple[str, ...] = (
     "cache",
 )
 """Keys that make ood proxy every request, so that no connection is handed off."""
+
+
+def index_names(index: str) -> tuple[str, ...]:
+    """Return the possible names of a directory's index page, the best one first.
+
+    Windows programs may write ``index.htm``, or use capitals.
+    """
+    stem, dot, end = index.rpartition(".")
+    if end.lower() not in ("html", "htm"):
+        return (index,)
+    ends = dict.fromkeys((end, "html", "htm", "HTML", "HTM"))
+    stems = dict.fromkeys((stem, stem.capitalize(), stem.upper()))
+    return tuple(f"{one}{dot}{other}" for one in stems for other in ends)

@@ -1,10 +1,13 @@
-"""Types and keys of sites' rules."""
+"""Parses sites' rules: routes, redirects, headers, access, limits, and rules for a path."""
 
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable, Mapping
 from typing import Any
+
+import msgspec
 
 from ood.model import valuetypes
 from ood.model.hostnames import parse_url
@@ -24,6 +27,7 @@ from ood.model.rules import (
     REDIRECTS_FILE_BYTES_MAX,
     REDIRECTS_FILE_LINES_MAX,
     Maintenance,
+    PathRule,
     Redirect,
     Route,
 )
@@ -86,12 +90,7 @@ def object_of(entry: Entry, allowed: str, one: str, schema: Mapping[str, Any]) -
     """
 
     def parse(value: Any) -> dict[str, Any]:
-        if isinstance(value, str):
-            if not value.lstrip().startswith("{"):
-                raise ValueError(f"is not a JSON object; one entry: {one}")
-            value = valuetypes.from_json(value)
-        if not isinstance(value, dict):
-            raise ValueError(f"is {valuetypes.type_name(value)}, not an object")
+        value = valuetypes.as_object(value, f"entry: {one}")
         if len(value) > LIST_LENGTH_MAX:
             raise ValueError(f"has {len(value)} entries, more than {LIST_LENGTH_MAX}")
         found: dict[str, Any] = {}
@@ -393,4 +392,81 @@ MAINTENANCE = ValueType(
         "type": "object",
         "properties": {"message": {"type": "string"}, "hold": {"type": "integer"}},
     },
+)
+
+
+OFF = ("off", "none", "false", False)
+"""Values that switch off the site's own setting."""
+_EXTENSION = re.compile(r"\*\.[A-Za-z0-9_-]{1,20}")
+_LIKE_HEADERS = re.compile(r"headers?\.(.+)")
+
+
+def _or_off(parse: Callable[[Any], Any], off: Any) -> Callable[[Any], Any]:
+    return lambda value: off if value in OFF or value == off else parse(value)
+
+
+def _users(value: Any) -> tuple[str, ...]:
+    found: tuple[str, ...] = USER_NAMES.parse(value)
+    if not found and isinstance(value, str):
+        raise ValueError("names nobody; off requires no password")
+    return found
+
+
+_RULE_PARSERS: Mapping[str, Callable[[Any], Any]] = {
+    "allow": NETWORKS.parse,
+    "deny": NETWORKS.parse,
+    "basicAuth": _or_off(_users, ()),
+    "rateLimit": _or_off(RATE.parse, ""),
+    "rateLimitBurst": valuetypes.integer(1, 1_000_000).parse,
+    "bodyLimit": _or_off(BODY_SIZE.parse, 0),
+    "responseTimeout": _or_off(valuetypes.DURATION.parse, 0),
+    "requestBuffering": valuetypes.BOOLEAN.parse,
+    "headers": RESPONSE_HEADERS.parse,
+}
+
+
+def _written(text: str) -> dict[str, Any]:
+    """Convert ``KEY=VALUE ...`` to an object."""
+    found: dict[str, Any] = {}
+    for word in shlex.split(text):
+        key, equals, value = word.partition("=")
+        if not equals:
+            raise ValueError(f"has {valuetypes.show(word)}, which is not KEY=VALUE")
+        header = _LIKE_HEADERS.fullmatch(key)
+        if header is not None:
+            found.setdefault("headers", {})[header[1]] = value
+        else:
+            found[key] = value
+    return found
+
+
+def _rule(name: str, value: Any) -> tuple[str, PathRule]:
+    extension = _EXTENSION.fullmatch(name) is not None
+    path = name.lower() if extension else parse_prefix(name)
+    if isinstance(value, str):
+        value = valuetypes.from_json(value) if value.lstrip().startswith("{") else _written(value)
+    if not isinstance(value, dict) or not value:
+        raise ValueError(f"must have some of: {', '.join(_RULE_PARSERS)}")
+    unknown = sorted(set(value) - {*_RULE_PARSERS})
+    if unknown:
+        raise ValueError(
+            f"has {valuetypes.show(unknown[0])}; possible are {', '.join(_RULE_PARSERS)}"
+        )
+    if extension and set(value) != {"headers"}:
+        raise ValueError("is for headers only: apps may take /admin/x.css for /admin")
+    parsed = {}
+    for key, one in value.items():
+        try:
+            parsed[key] = _RULE_PARSERS[key](one)
+        except ValueError as error:
+            raise ValueError(f"has a {key} that {error}") from None
+    return path, msgspec.convert(parsed, PathRule)
+
+
+RULES = object_of(
+    _rule,
+    'an object such as {"/admin": {"allow": ["10.0.0.0/8"]}, "*.js": {"headers": {...}}}, with '
+    + ", ".join(_RULE_PARSERS),
+    '--set rules./admin allow=10.0.0.0/8, or "basicAuth=off rateLimit=5/m headers.NAME=VALUE"',
+    {"type": ["string", "object"]},
 )

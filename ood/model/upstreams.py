@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
 import msgspec
 
-from ood.model import upstreamtls, valuetypes
+from ood.model import valuetypes
 from ood.model.hostnames import parse_host
-from ood.model.upstreamtls import Tls
-from ood.model.valuetypes import ValueType
+from ood.model.valuetypes import BOOLEAN, TEXT, ValueType
 
 UPSTREAMS_MAX = 64
 """Maximum number of upstreams of an app: each is checked every second."""
@@ -24,6 +24,10 @@ UNIX_PATH_BYTES_MAX = 107
 """Longest path of a unix socket in the kernel."""
 PORTS = {"http://": 80, "https://": 443, "h2c://": 80}
 """Default ports by scheme."""
+
+TLS_FILES = ("caFile", "certFile", "keyFile")
+TLS_KEYS = ("serverName", *TLS_FILES, "verify")
+"""Keys of an upstream that require ``https://``."""
 
 _TLS_WORDS = "serverName=NAME, caFile=PATH, certFile=PATH, keyFile=PATH or verify=false"
 _BRACKETS = re.compile(r"\[([0-9A-Fa-f:.]+)\](?::(.*))?")
@@ -55,13 +59,33 @@ class UpstreamAddress:
         return f"{begin}{host}:{self.port}"
 
 
+class Tls(msgspec.Struct, frozen=True):
+    """:ivar server_name: the name to verify, and to send as SNI.
+    :ivar ca_file: trusted CAs instead of the system's.
+    :ivar cert_file: client certificate.
+    :ivar key_file: its key.
+    :ivar verify: whether to verify the server's certificate.
+    """
+
+    server_name: str
+    ca_file: str = ""
+    cert_file: str = ""
+    key_file: str = ""
+    verify: bool = True
+
+    def named_files(self) -> dict[str, str]:
+        """Return the files that it needs, by key."""
+        paths = dict(zip(TLS_FILES, (self.ca_file, self.cert_file, self.key_file), strict=True))
+        return {key: path for key, path in paths.items() if path}
+
+
 class Upstream(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     """:ivar address: ``HOST:PORT``, ``https://HOST:PORT``, ``h2c://HOST:PORT`` or ``unix:PATH``.
     :ivar weight: its share of the requests, relative to the others'.
     :ivar backup: it only gets requests while none of the others is available.
     :ivar host: the ``Host`` that it gets instead of the client's; empty for that one.
     :ivar server_name: the name in its certificate, if it isn't the address's host.
-    :ivar ca_file: see :class:`~ood.model.upstreamtls.Tls`, also for the other fields.
+    :ivar ca_file: see :class:`Tls`, also for the other fields.
     """
 
     address: str
@@ -153,7 +177,7 @@ def _written(value: Any) -> dict[str, Any]:
             plain["backup"] = True
         elif key == "weight" and equals:
             plain["weight"] = int(text) if text.isdecimal() else text
-        elif key in ("host", *upstreamtls.KEYS) and text:
+        elif key in ("host", *TLS_KEYS) and text:
             plain[key] = text
         else:
             raise ValueError(
@@ -164,7 +188,7 @@ def _written(value: Any) -> dict[str, Any]:
 
 def _upstream(value: Any) -> Upstream:
     plain = _written(value)
-    unknown = sorted(set(plain) - {"address", "weight", "backup", "host", *upstreamtls.KEYS})
+    unknown = sorted(set(plain) - {"address", "weight", "backup", "host", *TLS_KEYS})
     if unknown:
         raise ValueError(f"an upstream has no {unknown[0]}")
     address, weight = plain.get("address"), plain.get("weight", 1)
@@ -176,9 +200,68 @@ def _upstream(value: Any) -> Upstream:
     if not isinstance(backup, bool):
         raise ValueError(f"{address}: backup is neither true nor false")
     place = parse_address(address)
-    options = upstreamtls.parse_options(plain, address, secure=place.secure)
+    options = _tls_options(plain, address, secure=place.secure)
     host = _host(plain.get("host", ""), address)
     return Upstream(str(place), weight, backup, host, **options)
+
+
+def _tls_options(plain: Mapping[str, Any], address: str, *, secure: bool) -> dict[str, Any]:
+    """Return an upstream's TLS options as fields.
+
+    :param secure: whether it uses TLS.
+    :raises ValueError: they are contradictory.
+    """
+    given = {key: plain[key] for key in TLS_KEYS if plain.get(key, "") not in ("", None)}
+    verify = _verify(given.pop("verify", True), address)
+    if not secure and (given or not verify):
+        key = next(iter(given), "verify=false")
+        raise ValueError(f"{address}: {key} requires an https:// address")
+    if not verify and "caFile" in given:
+        raise ValueError(f"{address}: caFile has no effect with verify=false")
+    if ("certFile" in given) != ("keyFile" in given):
+        raise ValueError(f"{address}: certFile and keyFile must be used together")
+    return {
+        "server_name": _server_name(given.get("serverName", ""), address),
+        **{
+            field: _path(given.get(key, ""), key, address)
+            for key, field in zip(TLS_FILES, ("ca_file", "cert_file", "key_file"), strict=True)
+        },
+        "verify": verify,
+    }
+
+
+def _verify(value: Any, address: str) -> bool:
+    try:
+        found: bool = BOOLEAN.parse(value)
+    except ValueError:
+        raise ValueError(f"{address}: verify is neither true nor false") from None
+    return found
+
+
+def _path(value: Any, key: str, address: str) -> str:
+    if value == "":
+        return ""
+    try:
+        text: str = TEXT.parse(value)
+    except ValueError as error:
+        raise ValueError(f"{address}: {key} {error}") from None
+    if not text.startswith("/"):
+        raise ValueError(f"{address}: {key} {text} is not an absolute path")
+    return text
+
+
+def _server_name(value: Any, address: str) -> str:
+    if value == "":
+        return ""
+    problem = f"{address}: serverName {value} is not a host name or address"
+    if not isinstance(value, str):
+        raise ValueError(problem)
+    with suppress(ValueError):
+        return str(ipaddress.ip_address(value))
+    try:
+        return parse_host(value)
+    except ValueError:
+        raise ValueError(problem) from None
 
 
 def _host(value: Any, address: str) -> str:
@@ -227,7 +310,9 @@ _OBJECT = {
         "weight": {"type": "integer", "minimum": 1, "maximum": WEIGHT_MAX},
         "backup": {"type": "boolean"},
         "host": {"type": "string"},
-        **upstreamtls.SCHEMA,
+        "serverName": {"type": "string"},
+        **{key: {"type": "string", "pattern": "^/"} for key in TLS_FILES},
+        "verify": {"type": "boolean"},
     },
     "required": ["address"],
     "additionalProperties": False,
@@ -241,32 +326,3 @@ UPSTREAMS = ValueType(
     f"{_TLS_WORDS}",
     {"type": "array", "items": {"anyOf": [{"type": "string"}, _OBJECT]}},
 )
-
-UPSTREAM_KEYS = {
-    "upstreams": (UPSTREAMS, "Servers that requests are forwarded to (type proxy)."),
-    "balance": (
-        valuetypes.choice("leastConn", "roundRobin", "random", "ipHash", "cookie"),
-        "How the next server is chosen (type proxy); ipHash and cookie do the same as sticky.",
-    ),
-    "healthInterval": (
-        valuetypes.DURATION,
-        "Interval between health checks of a server (type proxy), which request "
-        "healthPath or only connect; 0 is off.",
-    ),
-    "maxFails": (
-        valuetypes.integer(1, 1000),
-        "Consecutive failures after which a server gets no requests (type proxy).",
-    ),
-    "failTimeout": (
-        valuetypes.DURATION,
-        "How long a server gets no requests after failed ones (type proxy).",
-    ),
-    "sticky": (
-        valuetypes.choice("off", "ip", "cookie"),
-        "Whether clients stay with their worker or server, by address or by a cookie. "
-        "With a cookie, all requests are proxied.",
-    ),
-}
-"""Type and description of keys that select workers and servers."""
-UPSTREAM_FIELDS = ("upstreams", "balance", "health_interval", "max_fails", "fail_timeout", "sticky")
-"""The same as fields."""

@@ -108,6 +108,32 @@ def is_json_list(text: str) -> bool:
     return text.startswith("[") and not _LITERAL.match(text)
 
 
+def as_object(value: Any, one: str) -> dict[str, Any]:
+    """Return an object's entries; text has to be JSON.
+
+    :param one: how to set a single entry, for users who write no JSON.
+    """
+    if isinstance(value, str):
+        if not value.lstrip().startswith("{"):
+            raise ValueError(f"is not a JSON object; one {one}")
+        value = from_json(value)
+    if not isinstance(value, dict):
+        raise ValueError(f"is {type_name(value)}, not an object")
+    return value
+
+
+def checked_text(valid: Callable[[str], object], problem: str, allowed: str) -> ValueType:
+    """Return the type of ``valid`` strings; ``{}`` in ``problem`` stands for another one."""
+
+    def parse(value: Any) -> str:
+        text = as_text(value)
+        if not valid(text):
+            raise ValueError(problem.format(text))
+        return text
+
+    return ValueType(parse, allowed, STRING)
+
+
 def integer(lowest: int, highest: int) -> ValueType:
     """Return the type of whole numbers from ``lowest`` to ``highest``."""
 
@@ -137,12 +163,16 @@ def _boolean(value: Any) -> bool:
     raise ValueError(f"{show(value)} is neither true nor false")
 
 
-def _duration(value: Any) -> int:
+def _quantity(value: Any, parse: Callable[[str], int], what: str) -> int:
     try:
-        milliseconds = parse_duration_ms(value) if isinstance(value, str) else whole(value)
+        return parse(value) if isinstance(value, str) else whole(value)
     except ValueError as error:
-        problem = str(error) if isinstance(value, str) else "is not a duration"
+        problem = str(error) if isinstance(value, str) else f"is not a {what}"
         raise ValueError(f"{show(value)} {problem}") from None
+
+
+def _duration(value: Any) -> int:
+    milliseconds = _quantity(value, parse_duration_ms, "duration")
     if not 0 <= milliseconds <= DURATION_MS_MAX:
         raise ValueError(f"{show(value)} is out of range")
     return milliseconds
@@ -152,11 +182,7 @@ def size(lowest: int, highest: int) -> Callable[[Any], int]:
     """Return the parser of sizes from ``lowest`` to ``highest`` bytes."""
 
     def parse(value: Any) -> int:
-        try:
-            count = parse_size_bytes(value) if isinstance(value, str) else whole(value)
-        except ValueError as error:
-            problem = str(error) if isinstance(value, str) else "is not a size"
-            raise ValueError(f"{show(value)} {problem}") from None
+        count = _quantity(value, parse_size_bytes, "size")
         if not lowest <= count <= highest:
             bare = str(value).strip().isdecimal() and 0 < count < lowest
             raise ValueError(f"{show(value)} is out of range{' as bytes' if bare else ''}")

@@ -17,8 +17,7 @@ from ood.common.waiting import Obstacle
 from ood.errors import WorkerError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
-from ood.model.display import urls
-from ood.model.document import App, Document
+from ood.model.document import App, Document, urls
 from ood.model.status import AppStatus
 from ood.procmon.appcontext import AppContext
 from ood.procmon.context import MonitorContext

@@ -15,10 +15,10 @@ from ood.errors import OodError, WorkerError
 from ood.events import EventBus
 from ood.interfaces import Backend
 from ood.model.death import DeathReport
-from ood.model.document import RULE_FIELDS, App
+from ood.model.document import App
 from ood.model.nodeversions import GUARDED_SINCE
-from ood.model.sources import SOURCE_FIELDS
-from ood.model.upstreams import UPSTREAM_FIELDS
+from ood.model.schema.app import SOURCE_FIELDS
+from ood.model.schema.site import RULE_FIELDS, UPSTREAM_FIELDS
 from ood.net.returned import returned_socket
 from ood.procmon.appsize import AppSize
 from ood.procmon.context import MonitorContext

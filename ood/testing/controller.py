@@ -16,7 +16,6 @@ from zope.interface import implementer
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, Notified
 from ood.model.death import DeathList
-from ood.model.display import every_key, settings_in_force
 from ood.model.document import App, Document, free_port
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeUpdate, NodeUse
@@ -31,6 +30,8 @@ from ood.model.schema import (
     check_settable,
     scaled,
 )
+from ood.model.schema.key import every_key
+from ood.model.schema.settings import settings_in_force
 from ood.model.status import AppStatus, LogLine, WorkerStatus
 from ood.model.together import check_together
 

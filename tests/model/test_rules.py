@@ -10,12 +10,11 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
-from ood.model.document import RULE_FIELDS, App, Document, to_plain
-from ood.model.files import CACHE_KEYS, COMPRESS_KEYS
+from ood.model.document import App, Document, to_plain
 from ood.model.passwords import make_hash
-from ood.model.rulekeys import RULE_KEYS
 from ood.model.rules import EVERY_REQUEST, Maintenance, PathRule, Redirect, Route
 from ood.model.schema import APP_KEYS, changed_app, changed_settings, check_app
+from ood.model.schema.site import CACHE_KEYS, RULE_FIELDS, RULE_KEYS
 from ood.model.together import check_together
 
 BASE = App(cwd="/srv", port=3001)
@@ -253,7 +252,7 @@ class TogetherTests(SynchronousTestCase):
         """Every rule is a field of an app, and what forces the proxy is one of them."""
         self.assertLess(len(RULE_KEYS), len(RULE_FIELDS))
         self.assertLessEqual(
-            set(EVERY_REQUEST), {*RULE_KEYS, *COMPRESS_KEYS, *CACHE_KEYS, "maintenance"}
+            set(EVERY_REQUEST), {*RULE_KEYS, "compress", *CACHE_KEYS, "maintenance"}
         )
         self.assertEqual((), BASE.proxied_because())
         site = changed_app("site", BASE, {"headers.A": "1", "errorPages.502": "x"})

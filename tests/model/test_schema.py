@@ -12,7 +12,6 @@ from ood.model import valuetypes
 from ood.model.document import App, Document, Settings, free_port, to_plain
 from ood.model.schema import (
     APP_KEYS,
-    AT_START,
     SETTINGS_KEYS,
     changed_app,
     check_app,
@@ -75,15 +74,6 @@ class Tables(SynchronousTestCase):
                     field.default_factory() if field.default is msgspec.NODEFAULT else field.default
                 )
                 APP_KEYS[field.encode_name].kind.parse(msgspec.to_builtins(default))
-
-
-class AtStart(SynchronousTestCase):
-    """Settings that take effect late."""
-
-    def test_said(self) -> None:
-        """They are those whose description says so."""
-        said = {key for key, one in SETTINGS_KEYS.items() if "when the service restarts" in one.doc}
-        self.assertEqual(AT_START, said)
 
 
 class Faults(SynchronousTestCase):

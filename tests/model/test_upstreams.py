@@ -5,8 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import InvalidError
 from ood.model.document import App, to_plain
 from ood.model.schema import changed_app, check_app
-from ood.model.upstreams import UPSTREAMS, Upstream, parse_address, unverified
-from ood.model.upstreamtls import Tls
+from ood.model.upstreams import UPSTREAMS, Tls, Upstream, parse_address, unverified
 
 
 class AddressTests(SynchronousTestCase):

@@ -14,8 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import WorkerError
 from ood.interfaces import Backend, ReservedRequests
-from ood.model.display import urls
-from ood.model.document import App, Document, Settings
+from ood.model.document import App, Document, Settings, urls
 from ood.model.rules import Maintenance, Redirect
 from ood.net import messagecost
 from ood.net.fdchannel import FdChannel

@@ -16,10 +16,11 @@ from shlex import quote
 from typing import Any
 
 from ood.cli.pm2.scripts import Find, interpreter_of, package_script, spelled_out
-from ood.model.apptypes import JOB, MEANINGLESS, STATIC
+from ood.model.apptypes import JOB, STATIC
 from ood.model.passwords import SALT_BYTES, make_hash
 from ood.model.placeholders import INSTANCE
 from ood.model.schema import APP_KEYS
+from ood.model.schema.apptypes import MEANINGLESS
 
 RENAMED: Mapping[str, str] = {
     "script": "script",

@@ -6,30 +6,19 @@ The tables of keys are the source for validation, ``ood config``, the OpenAPI do
 
 from __future__ import annotations
 
-from ood.model.schema.app import APP_KEYS, NOTICE, STOP_SIGNALS
+from ood.model.schema.app import APP_KEYS, NOTICE
 from ood.model.schema.changes import changed_app, changed_settings, check_settable, scaled
-from ood.model.schema.checks import (
-    DOCUMENT_KEYS,
-    S,
-    check_app,
-    check_document,
-    check_settings,
-    parse_document,
-)
+from ood.model.schema.checks import check_app, check_document, check_settings, parse_document
 from ood.model.schema.key import Key, parse_value
-from ood.model.schema.settings import ACCESS_LOG, AT_START, MACHINE_SETTINGS, SETTINGS_KEYS
+from ood.model.schema.settings import AT_START, MACHINE_SETTINGS, SETTINGS_KEYS
 
 __all__ = (
-    "ACCESS_LOG",
     "APP_KEYS",
     "AT_START",
-    "DOCUMENT_KEYS",
     "MACHINE_SETTINGS",
     "NOTICE",
     "SETTINGS_KEYS",
-    "STOP_SIGNALS",
     "Key",
-    "S",
     "changed_app",
     "changed_settings",
     "check_app",

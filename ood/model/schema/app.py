@@ -8,16 +8,12 @@ from typing import Any
 
 from ood.model import appvalues, valuetypes
 from ood.model.apptypes import APP_TYPES
-from ood.model.files import CACHE_KEYS, COMPRESS_KEYS, FILE_KEYS
 from ood.model.names import APP, APPS, DOMAINS, MACHINES, RELEASE, URL_PATH, USER
 from ood.model.nodeversions import NODE_CHOICE, NODE_VERSION
-from ood.model.rulekeys import RULE_KEYS
 from ood.model.rulevalues import MAINTENANCE
 from ood.model.schema.key import Key
 from ood.model.schema.settings import ACCESS_LOG
-from ood.model.sources import SOURCE_KEYS, TEXTS
-from ood.model.tls import HTTPS_KEYS
-from ood.model.upstreams import UPSTREAM_KEYS
+from ood.model.schema.site import SITE_KEYS
 
 STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGKILL")
 """Signals that can end a worker."""
@@ -41,10 +37,6 @@ def _signal(*names: str) -> valuetypes.ValueType:
 STOP_SIGNAL = _signal(*STOP_SIGNALS)
 NOTICE = _signal(*NOTICES)
 
-_MORE_KEYS = {
-    **SOURCE_KEYS, **UPSTREAM_KEYS, **FILE_KEYS, **COMPRESS_KEYS, **CACHE_KEYS, **HTTPS_KEYS,
-    **RULE_KEYS
-}  # fmt: skip
 
 APP_KEYS: Mapping[str, Key] = {
     "type": Key(
@@ -184,7 +176,28 @@ APP_KEYS: Mapping[str, Key] = {
         MACHINES,
         "Machines of the cluster that the app runs on; by default all except witnesses.",
     ),
-    **{name: Key(kind, doc) for name, (kind, doc) in _MORE_KEYS.items()},
+    "source": Key(
+        valuetypes.TEXT,
+        "Where ood deploy and ood update get new releases from by default.",
+    ),
+    "ref": Key(
+        appvalues.REF,
+        "Branch, tag or commit of the git repository; by default its default branch.",
+    ),
+    "onPush": Key(
+        valuetypes.BOOLEAN,
+        "Whether a push to the git repository deploys it; set up by ood deploy APP --on-push.",
+    ),
+    "directory": Key(
+        appvalues.DIRECTORY,
+        "The app's directory within its sources, if they contain several apps.",
+    ),
+    "shared": Key(
+        appvalues.SHARED,
+        "Files and directories that the app writes to; they are kept in its data "
+        "directory and available in every release.",
+    ),
+    **SITE_KEYS,
     "maintenance": Key(
         MAINTENANCE, "Message and waiting time of maintenance mode.", set_by="ood maintenance"
     ),
@@ -198,7 +211,15 @@ APP_KEYS: Mapping[str, Key] = {
         set_by="ood config -s node",
     ),
     "answers": Key(
-        TEXTS, "Choices made when the sources were examined.", set_by="ood init and ood deploy"
+        appvalues.TEXTS,
+        "Choices made when the sources were examined.",
+        set_by="ood init and ood deploy",
     ),
-    "origins": Key(TEXTS, "Where values come from that nobody has set.", set_by="ood deploy"),
+    "origins": Key(
+        appvalues.TEXTS, "Where values come from that nobody has set.", set_by="ood deploy"
+    ),
 }
+
+
+SOURCE_FIELDS = ("source", "ref", "on_push", "shared", "answers", "origins")
+"""Fields of an app that don't require a restart of its workers."""

@@ -9,10 +9,10 @@ from typing import Any, TypeVar
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.apptypes import type_faults
 from ood.model.document import SCHEMA_VERSION, App, Document, Settings, names_by_key, required_keys
 from ood.model.names import APP_NAME_ALLOWED, parse_app_name
 from ood.model.schema.app import APP_KEYS
+from ood.model.schema.apptypes import type_faults
 from ood.model.schema.key import Key, parse_values
 from ood.model.schema.services import read_services
 from ood.model.schema.settings import SETTINGS_KEYS
@@ -115,19 +115,14 @@ def parse_document(plain: Any) -> Document:
         faults += type_faults(one, f"apps.{key}.")
         if app is not None:
             apps[name] = app
-    services = _services(plain.get("services", []), faults)
+    services: tuple[Service, ...] = ()
+    try:
+        services = read_services(plain.get("services", []), "services")
+    except InvalidError as error:
+        faults += error.faults
     if settings is None or faults:
         raise InvalidError(faults)
     return Document(settings=settings, apps=apps, services=services)
-
-
-def _services(plain: Any, faults: list[Fault]) -> tuple[Service, ...]:
-    """Return the balancer's services; append all errors to ``faults``."""
-    try:
-        return read_services(plain, "services")
-    except InvalidError as error:
-        faults += error.faults
-        return ()
 
 
 _INDEX = re.compile(r"\[(\d+)\]")

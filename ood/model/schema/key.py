@@ -7,7 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
+
 from ood.errors import Fault, InvalidError
+from ood.model.document import App, Settings, names_by_key
 from ood.model.valuetypes import ValueType
 
 
@@ -61,3 +64,10 @@ def parse_values(
         except InvalidError as error:
             faults += error.faults
     return values
+
+
+def every_key(value: App | Settings, table: Mapping[str, Key]) -> dict[str, Any]:
+    """Return ``value`` as plain values, including defaults, in the order of its table."""
+    names = names_by_key(type(value))
+    plain: dict[str, Any] = msgspec.to_builtins({key: getattr(value, names[key]) for key in table})
+    return plain

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
+
+import msgspec
 
 from ood.model import appvalues, valuetypes
 from ood.model.apitls import API_TLS
 from ood.model.backups import COUNT_MAX, PLACE
-from ood.model.files import CACHE_SIZE
+from ood.model.document import Settings
 from ood.model.names import CHALLENGES, EMAIL, HTTPS_URL
-from ood.model.notify import NOTIFY
-from ood.model.rulekeys import RULE_SETTINGS
-from ood.model.schema.key import Key
+from ood.model.notify import NOTIFY, masked
+from ood.model.rulevalues import COMMON_PAGES, NETWORKS
+from ood.model.schema.key import Key, every_key
 
 ACCESS_LOG = valuetypes.choice("off", "common", "combined", "json")
 """Formats of access logs, which ``ood.traffic.records`` implements."""
@@ -59,9 +62,23 @@ SETTINGS_KEYS: Mapping[str, Key] = {
         "Programs and webhooks that are told about events; URLs are stored in full, but "
         "shown masked.",
     ),
-    **{name: Key(kind, doc) for name, (kind, doc) in RULE_SETTINGS.items()},
+    "errorPages": Key(
+        COMMON_PAGES,
+        "HTML files for errors of unknown hosts, and of apps without their own.",
+    ),
+    "trustedProxies": Key(
+        NETWORKS, "Proxies whose X-Forwarded-* and Forwarded headers are trusted."
+    ),
+    "proxyProtocol": Key(
+        NETWORKS,
+        "Clients that send the PROXY protocol; they must do so on every connection.",
+    ),
     "accessLog": Key(ACCESS_LOG, "Format of access logs, for apps without their own setting."),
-    "cacheSize": Key(*CACHE_SIZE),
+    "cacheSize": Key(
+        valuetypes.SIZE,
+        "Memory for responses of apps with cache, in all processes together; by default a "
+        "sixteenth of the machine's.",
+    ),
     "acmeAgreeTos": Key(
         valuetypes.BOOLEAN,
         "Whether you accept the CA's terms; without this, no certificates are ordered.",
@@ -103,3 +120,14 @@ SETTINGS_KEYS: Mapping[str, Key] = {
     "backupWeekly": Key(valuetypes.integer(0, COUNT_MAX), "... of this many weeks ..."),
     "backupMonthly": Key(valuetypes.integer(0, COUNT_MAX), "... and of this many months."),
 }
+
+
+def settings_in_force(settings: Settings, *, root: bool) -> dict[str, Any]:
+    """Return the settings, without secrets, with the actual ports.
+
+    :param root: whether the service runs as root.
+    """
+    http, https = settings.ports(root=root)
+    values = every_key(settings, SETTINGS_KEYS)
+    shown = {"notify": msgspec.to_builtins(masked(settings.notify))}
+    return {**values, **shown, "httpPort": http, "httpsPort": https}

@@ -30,10 +30,10 @@ from ood.detect.core.variables import absent_files
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_worker, saving
 from ood.errors import QuestionError, ReleaseError
-from ood.model.apptypes import MEANINGLESS, STATIC, WORKER
-from ood.model.document import App, to_plain
+from ood.model.apptypes import STATIC, WORKER
+from ood.model.document import FOUND, App, to_plain
 from ood.model.release import Order
-from ood.model.sources import FOUND
+from ood.model.schema.apptypes import MEANINGLESS
 from ood.procmon.releases.databases import Provided
 from ood.procmon.releases.installing import BUILD_SECONDS_MAX, OLD_OPENSSL, Installation
 from ood.procmon.releases.managers import on_machine

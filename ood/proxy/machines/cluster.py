@@ -7,7 +7,7 @@ from OpenSSL import SSL
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.handshake import Handshake
-from ood.model.upstreamtls import Tls
+from ood.model.upstreams import Tls
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import ClientHello
 from ood.proxy.counters import TlsCounters

@@ -12,7 +12,7 @@ from msgspec import structs
 
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
-from ood.model.files import index_names
+from ood.model.rules import index_names
 from ood.proxy.core import localreply
 from ood.proxy.core.compress import compressible, ranked
 from ood.proxy.core.heads import Request, Response

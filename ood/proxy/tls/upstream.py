@@ -21,7 +21,7 @@ from service_identity.hazmat import DNS_ID, IPAddress_ID, verify_service_identit
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.handshake import Steppable, WriteFirstError
-from ood.model.upstreamtls import Tls
+from ood.model.upstreams import Tls
 from ood.net.listen import RawSocket
 from ood.proxy.core import trust
 from ood.proxy.opener import Opener

@@ -1,0 +1,141 @@
+"""The keys that each type of app requires, and those that it doesn't support."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ood.errors import Fault
+from ood.model import valuetypes
+from ood.model.apptypes import APP_TYPES, JOB, NODE, PROGRAMS, PROXY, SITES, STATIC, WORKER
+from ood.model.schema.site import CACHE_KEYS, FILE_KEYS, SITE_KEYS
+from ood.model.upstreams import UPSTREAMS
+
+WORKER_KEYS = (
+    "script",
+    "args",
+    "nodeArgs",
+    "interpreter",
+    "instances",
+    "idleTimeout",
+    "wakeOnChecks",
+    "handoff",
+    "waitReady",
+    "listenTimeout",
+    "killTimeout",
+    "stopSignal",
+    "healthPath",
+    "healthTimeout",
+    "hangTimeout",
+    "autorestart",
+    "minUptime",
+    "maxRestarts",
+    "expBackoffRestartDelay",
+    "restartDelay",
+    "maxMemoryRestart",
+    "memoryLimit",
+    "cpuLimit",
+    "cronRestart",
+    "watch",
+    "ignoreWatch",
+    "spare",
+    "overlap",
+    "timezone",
+    "openPorts",
+)
+"""Keys about programs.
+
+``user``, ``group`` and ``env`` are not among them: static sites are built with these.
+"""
+
+
+_SITE_KEYS = frozenset(SITE_KEYS) | {
+    "domains",
+    "default",
+    "handoff",
+    "healthPath",
+    "healthTimeout",
+    "hangTimeout",
+    "idleTimeout",
+    "wakeOnChecks",
+    "accessLog",
+    "spare",
+    "openPorts",
+}
+"""Keys about requests."""
+
+
+_OF_ANY_PROGRAM = frozenset(
+    (
+        *("script", "args", "nodeArgs", "interpreter", "killTimeout", "stopSignal", "timezone"),
+        *("memoryLimit", "cpuLimit"),
+    )
+)
+
+
+MEANINGLESS = {
+    NODE: frozenset((*FILE_KEYS, "schedule")),
+    WORKER: _SITE_KEYS | {"schedule"},
+    JOB: _SITE_KEYS | (frozenset((*WORKER_KEYS, "dependsOn")) - _OF_ANY_PROGRAM),
+    PROXY: frozenset((*FILE_KEYS, *WORKER_KEYS, "schedule", "node", "user", "group", "env"))
+    - {"healthPath", "healthTimeout"}
+    | {"frontend"},
+    STATIC: frozenset((*WORKER_KEYS, *CACHE_KEYS, "schedule", "frontend")),
+}
+"""The keys that each type of app doesn't support."""
+
+
+def type_faults(plain: Any, prefix: str = "") -> list[Fault]:
+    """Return missing and unsupported keys of an app.
+
+    :param plain: the app as the user wrote it; other errors are reported elsewhere.
+    """
+    if not isinstance(plain, Mapping):
+        return []
+    kind = plain.get("type", NODE)
+    if kind in SITES and "port" not in plain:
+        missing = Fault(f"{prefix}port", "is missing", valuetypes.port().allowed)
+        return [missing, *_kind_faults(plain, kind, prefix)]
+    return _kind_faults(plain, kind, prefix)
+
+
+def _kind_faults(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault]:
+    try:
+        upstreams = UPSTREAMS.parse(plain.get("upstreams", ()))
+    except ValueError:
+        return []
+    has_place = "cwd" in plain or "source" in plain
+    if kind in PROGRAMS and not has_place:
+        return [Fault(f"{prefix}cwd", "is missing", valuetypes.ABSOLUTE_PATH.allowed)]
+    if kind == WORKER and "-" in str(plain.get("instances", "")):
+        problem = "can't be a range for an app of type worker: nobody visits it"
+        return [Fault(f"{prefix}instances", problem, "a number, or max")]
+    if kind == PROXY and not upstreams:
+        problem = "is missing: the servers of an app of type proxy"
+        return [Fault(f"{prefix}upstreams", problem, UPSTREAMS.allowed)]
+    if kind == STATIC and not has_place:
+        problem = "is missing: the directory with the files"
+        return [Fault(f"{prefix}cwd", problem, valuetypes.ABSOLUTE_PATH.allowed)]
+    if kind != PROXY and upstreams:
+        problem = f"can't be used for an app of type {kind}"
+        return [Fault(f"{prefix}upstreams", problem, "nothing, or set type to proxy")]
+    return _meaningless(plain, kind, prefix)
+
+
+def _meaningless(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault]:
+    """Return an error for each unsupported key."""
+    if kind not in APP_TYPES:
+        return []  # the unknown type is reported elsewhere
+    problem = f"can't be used for an app of type {kind}"
+    keys = MEANINGLESS[kind]
+    return [Fault(prefix + key, problem, _instead(key, kind)) for key in plain if key in keys]
+
+
+def _instead(key: str, kind: str) -> str:
+    if key in FILE_KEYS:
+        return "nothing, or set type to static"
+    if key == "schedule":
+        return "nothing (--unset schedule), or set type to job; cronRestart restarts workers"
+    if kind in PROGRAMS:
+        return f"nothing (--unset {key})"
+    return f"nothing: ood doesn't run a program for it (--unset {key})"
