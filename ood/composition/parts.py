@@ -58,6 +58,7 @@ from ood.net.listen import port_is_free
 from ood.net.systemd import SystemdNotifier
 from ood.notify.service import Notifier
 from ood.procmon.appdata.store import AppData
+from ood.procmon.context import MonitorContext
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.hooks import Hooks
 from ood.procmon.logs import Logs
@@ -66,7 +67,7 @@ from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.store import ReleaseStore
 from ood.procmon.system.heritage import Heritage
 from ood.procmon.system.preflight import NodeRuntime
-from ood.procmon.workers.health import ask_first_page
+from ood.procmon.workers.startup import ask_first_page
 from ood.proxy.messages import Begin
 from ood.renewal import Renewal
 from ood.succession import Inheritance
@@ -163,7 +164,7 @@ class Parts:
 
     @cached_property
     def monitor(self) -> ProcessMonitor:
-        return ProcessMonitor(
+        context = MonitorContext(
             self.reactor,
             self.clock,
             self.base.home.run,
@@ -175,8 +176,8 @@ class Parts:
             found_exclusive=lambda app: self.controller.found_exclusive(app),  # noqa: PLW0108 - made later
             heritage=Heritage(self.left.workers, self.left.joining),
             store=self.fdstore,
-            settle=self.data.settle,
         )
+        return ProcessMonitor(context, self.data.settle)
 
     @cached_property
     def runtime(self) -> NodeRuntime:

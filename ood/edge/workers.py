@@ -255,7 +255,7 @@ class WorkerSync:
                     sent.is_left(edge)
             case m.Lacked():
                 if isinstance(sent.endpoint, HandoffEndpoint):
-                    sent.endpoint.descriptors.lacked()
+                    sent.endpoint.lacked_descriptor()
             case m.Misbehaved(why=why):
                 if isinstance(sent.endpoint, HandoffEndpoint):
                     sent.endpoint.owner.misbehaved(why)

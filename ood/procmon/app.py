@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from shlex import quote
 from signal import Signals
 
@@ -14,21 +15,20 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.common.waiting import Obstacle
-from ood.errors import WorkerError
+from ood.errors import OodError, WorkerError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.document import App, Document, urls
 from ood.model.status import AppStatus
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import Hosts
 from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.report import app_status
-from ood.procmon.rolling.replacer import start_seconds
-from ood.procmon.rolling.restarts import RollingRestarts
-from ood.procmon.watch import FileWatch
+from ood.procmon.rolling.restart import Restart, start_seconds
+from ood.procmon.rolling.trust import Trust
+from ood.procmon.watch import Watch, watch_key
 from ood.procmon.workers.launcher import Launcher
-from ood.procmon.workers.resources import Resources, Versions
 from ood.procmon.workers.slot import Slot, Spare
 from ood.procmon.workers.worker import Worker
 
@@ -38,69 +38,68 @@ def _release(app: App) -> tuple[object, ...]:
     return app.release, app.node_version()
 
 
+def _with_changes(candidate: App, before: App, now: App) -> App:
+    """Return ``candidate`` with the settings that were changed while it was tried."""
+    keys = (key for key in RUNTIME_KEYS if getattr(now, key) != getattr(before, key))
+    changes = {key: getattr(now, key) for key in ("running", *keys)}
+    return msgspec.structs.replace(candidate, **changes)
+
+
+@dataclass(frozen=True)
+class _RestartRequest:
+    """:ivar candidate: settings to try; None means the app's wanted settings.
+    :ivar wanted: the app's wanted settings at the time of the request.
+    :ivar joins: whether a restart in progress satisfies the request.
+    """
+
+    candidate: App | None
+    wanted: App
+    joins: bool
+
+
 @implementer(IApp)
-class NodeApp:
+class NodeApp(BaseApp):
     """One program, with as many workers as are wanted, replaced when they die.
 
-    :param missing: returns the apps that this one depends on and that don't answer yet.
-    :param when_gone: called when nothing of it is left.
-    :ivar app: what its workers share, including its settings.
-    :ivar backends: the workers as the proxy sees them.
-    :ivar launcher: starts workers, and knows all of them.
+    :param dependencies: returns the apps that this one depends on and that don't answer yet.
     :ivar slots: the wanted workers by number.
     :ivar spare: the worker that waits for another one's death.
     :ivar extras: the further ports on which its workers listen.
+    :ivar work: work without visitors that keeps the app awake.
+    :ivar restarting: whether workers are being replaced.
+    :ivar rolling: the present or last restart.
     """
 
     def __init__(
         self,
         context: MonitorContext,
         name: str,
-        document: Document,
+        settings: App,
         hosts: Hosts,
-        *,
-        resources: Resources,
-        versions: Versions,
-        missing: Callable[[], list[str]] = list,
         when_gone: Callable[[], None] = lambda: None,
+        *,
+        dependencies: Callable[[], list[str]] = list,
     ) -> None:
-        self.name = name
-        self.app = app = AppContext(
-            context,
-            name,
-            document.apps[name],
-            hosts,
-            missing=lambda: self._old() or missing(),
-            obstacle=self._obstacle,
-            changed=self._changed,
-        )
-        self.connect = app.pool.connect
-        self.launcher = Launcher(app)
+        super().__init__(context, name, settings, hosts, when_gone)
+        self.launcher = Launcher(self)
         self.slots: dict[int, Slot] = {}
-        self.spare = Spare(app, self.launcher)
-        self.extras = ExtraPorts(context.fds, context.clock, app.pool.on_port, app.remark)
-        self.restarts = RollingRestarts(
-            app,
-            self.launcher,
-            self.slots,
-            spare=self.spare,
-            resources=resources,
-            adopt=lambda settings: self._follow(settings, app.hosts),
-        )
-        self._watch = FileWatch(app, self.restarts)
-        self._resources = resources
-        self._versions = versions
-        self._when_gone = when_gone
+        self.spare = Spare(self.launcher)
+        self.extras = ExtraPorts(context.reactor, context.clock, self.pool.on_port, self.remark)
+        self.work: tuple[str, ...] = ()
+        self.restarting = False
+        self.rolling: Restart | None = None
+        self._requests: dict[Deferred[None], _RestartRequest] = {}
+        self._due: dict[Worker, str] = {}
+        self._trust = Trust(self, self.slots)
+        self._dependencies = dependencies
+        self._watch: Watch | None = None
         self._urls: tuple[str, ...] = ()
-        self._begun = False
         self._keeping_spare = False
 
-    def _old(self) -> list[str]:
-        """Return what the first new workers wait for: the old ones, if workers can't run side by
-        side.
-        """
-        alone = not self.app.overlaps(self.app.settings)
-        return ["the end of the old one"] if alone and self.launcher.leaving else []
+    def missing(self) -> list[str]:
+        if not self.overlaps(self.settings) and self.launcher.leaving:
+            return ["the end of the old one"]
+        return self._dependencies()
 
     @property
     def workers(self) -> Sequence[Worker]:
@@ -113,14 +112,13 @@ class NodeApp:
     @property
     def answers(self) -> bool:
         """Whether every wanted worker responds."""
-        return self.app.settings.running and all(
-            number in self.slots and self.slots[number].is_online
-            for number in range(self.app.wanted)
+        return self.settings.running and all(
+            number in self.slots and self.slots[number].is_online for number in range(self.wanted)
         )
 
     @property
     def _is_settled(self) -> bool:
-        return self.answers if self.app.settings.running else self.gone
+        return self.answers if self.settings.running else self.gone
 
     # -- the wanted state
 
@@ -128,7 +126,7 @@ class NodeApp:
         """Apply ``document`` to this app; do nothing if nothing has changed."""
         self._urls = urls(self.name, document, os.getuid() == 0)
         wanted = document.apps[self.name], hosts
-        if not self._begun or wanted != (self.app.settings, self.app.hosts):
+        if not self._begun or wanted != (self.settings, self.hosts):
             first, self._begun = not self._begun, True
             self._become(*wanted)
             if first:
@@ -136,32 +134,36 @@ class NodeApp:
 
     def end(self) -> None:
         """Stop the app: it is no longer wanted."""
-        self._become(msgspec.structs.replace(self.app.settings, running=False), self.app.hosts)
+        self._become(msgspec.structs.replace(self.settings, running=False), self.hosts)
 
     def forget(self) -> None:
         """Remove what is stored about a deleted app."""
-        self.app.deaths.forget()
-        self.app.size.forget()
+        self.crashes.forget()
+        self.size.forget()
 
     def resize(self, count: int, reason: str) -> None:
         """Set the number of workers; with 0, the app sleeps."""
-        size = self.app.size
+        size = self.size
         before, size.count = size.count, count
-        self._follow(self.app.settings, self.app.hosts)  # a visitor may be waiting
+        self._follow(self.settings, self.hosts)  # a visitor may be waiting
         size.note(before, reason)
         what = f"{count} instead of {before} workers" if count else "asleep"
-        self.app.remark(f"{what}: {reason}")
+        self.remark(f"{what}: {reason}")
 
     def wake(self, reason: str) -> None:
         """Start a worker if the app sleeps."""
-        if self.app.asleep:
+        if self.asleep:
             self.resize(1, reason)
 
     def _become(self, settings: App, hosts: Hosts) -> None:
         self._follow(settings, hosts)
-        if not settings.running:
-            self.restarts.stop()
-        self._watch.converge()
+        if not settings.running and self.rolling is not None:
+            self.rolling.stop("the app was stopped")
+        if self._watch is not None and self._watch.key != watch_key(settings):
+            self._watch.stop()
+            self._watch = None
+        if self._watch is None and watch_key(settings) is not None:
+            self._watch = Watch(self, lambda: self.roll(join=False))
 
     def _follow(self, settings: App, hosts: Hosts) -> None:
         """Start and stop workers until there are as many as wanted.
@@ -169,31 +171,31 @@ class NodeApp:
         The highest numbers go first, because apps often give number 0 the tasks that only one
         worker may do.
         """
-        app, heritage = self.app, self.app.context.heritage
-        app.converge(settings, hosts)
-        self.launcher.end_inherited(heritage.take_leaving(app.name))
+        heritage = self.context.heritage
+        self._apply(settings, hosts)
+        self.launcher.end_inherited(heritage.take_leaving(self.name))
         if not settings.running:
-            app.events.stopped()
+            self.errored = False
             self.spare.drop()
         for number in sorted(self.slots, reverse=True):
-            if number >= app.wanted:
+            if number >= self.wanted:
                 self.slots.pop(number).retire()
-        for number in range(app.wanted):
+        for number in range(self.wanted):
             if number not in self.slots:
-                slot = self.slots[number] = Slot(number, app, self.launcher, self.spare)
+                slot = self.slots[number] = Slot(number, self.launcher, self.spare)
                 slot.fill()
-        self.launcher.end_inherited(heritage.take_rest(app.name))
-        self._changed()
+        self.launcher.end_inherited(heritage.take_rest(self.name))
+        self.changed()
 
     def _replace_tried(self) -> None:
         """Replace workers that run a candidate: ood was killed while it tried one."""
-        wanted = self.app.settings
+        wanted = self.settings
         for slot in self.slots.values():
             worker = slot.worker
             if worker is not None and _release(worker.settings) != _release(wanted):
-                slot.put_back(wanted)
+                slot.proven = wanted
                 why = f"replacing worker {slot.instance}: ood was killed during its deployment"
-                self.restarts.replace(worker, why)
+                self.replace(worker, why)
 
     # -- commands
 
@@ -201,33 +203,13 @@ class NodeApp:
         """Send a signal to the program of each worker."""
         self.launcher.notify(signal)
 
-    def restart(self, candidate: App | None = None) -> Deferred[None]:
-        if not self.app.settings.running:
-            hint = f"start it: ood start {quote(self.name)}"
-            return fail(WorkerError(f"{self.name} is stopped", hint))
-        if not self.app.asleep:
-            return self.restarts.request(candidate)
-        return succeed(None) if candidate is None else self._wake_with(candidate)
-
-    def _wake_with(self, candidate: App) -> Deferred[None]:
-        """Try ``candidate`` for an app that sleeps; if it fails, start what it ran before."""
-        self.app.size.change(1, "it was deployed")
-        slot = self.slots[0] = Slot(0, self.app, self.launcher, self.spare)
-
-        def failed(failure: Failure) -> Failure:
-            if slot.worker is None and self.slots.get(0) is slot:
-                slot.fill()
-            return failure
-
-        return self.restarts.request(candidate).addErrback(failed)
-
     def retry(self) -> None:
         """Start workers now that wait for a restart, or that were left stopped.
 
         A worker that is starting with outdated settings is replaced by one with the current
         settings.
         """
-        self.app.failure = None
+        self.failure = None
         self.wake("it was started")
         for slot in list(self.slots.values()):
             worker = slot.worker
@@ -247,61 +229,168 @@ class NodeApp:
 
     def settled(self) -> Deferred[None]:
         """Fire when the app is in the wanted state; fail if a new worker can't start."""
-        waiter = self.app.settling.wait()
+        waiter = self.settling.wait()
         if self._is_settled:
-            self.app.settling.release()
-        elif self.app.failure is not None:
-            self.app.fail(self.app.failure)
+            self.settling.release()
+        elif self.failure is not None:
+            self.fail(self.failure)
         return waiter
 
     def status(self) -> AppStatus:
         slots = [self.slots[number] for number in sorted(self.slots)]
-        status = app_status(self.app, self.launcher, slots, self._resources, self._versions)
-        return msgspec.structs.replace(status, urls=self._urls, trouble=self._watch.troubles)
+        status = app_status(self.launcher, slots, self.work)
+        trouble = () if self._watch is None else tuple(self._watch.troubles)
+        return msgspec.structs.replace(status, urls=self._urls, trouble=trouble)
 
     def deaths(self) -> DeathList:
-        found = self.app.deaths.listed()
-        return msgspec.structs.replace(found, resizings=self.app.size.changes())
+        found = self.crashes.listed()
+        return msgspec.structs.replace(found, resizings=self.size.changes())
+
+    # -- restarts, one at a time
+
+    def restart(self, candidate: App | None = None) -> Deferred[None]:
+        if not self.settings.running:
+            hint = f"start it: ood start {quote(self.name)}"
+            return fail(WorkerError(f"{self.name} is stopped", hint))
+        if not self.asleep:
+            return self.roll(candidate)
+        return succeed(None) if candidate is None else self._wake_with(candidate)
+
+    def _wake_with(self, candidate: App) -> Deferred[None]:
+        """Try ``candidate`` for an app that sleeps; if it fails, start what it ran before."""
+        self.size.change(1, "it was deployed")
+        slot = self.slots[0] = Slot(0, self.launcher, self.spare)
+
+        def failed(failure: Failure) -> Failure:
+            if slot.worker is None and self.slots.get(0) is slot:
+                slot.fill()
+            return failure
+
+        return self.roll(candidate).addErrback(failed)
+
+    def roll(self, candidate: App | None = None, *, join: bool = True) -> Deferred[None]:
+        """Replace all workers that run now, with the settings ``candidate`` if given.
+
+        :param join: whether a restart in progress is sufficient, unless it has another candidate
+            or the settings have changed; it isn't if files have changed since it began.
+        """
+        waiter: Deferred[None] = Deferred(self._withdraw)
+        self._requests[waiter] = _RestartRequest(candidate, self.settings, join)
+        self._begin_restarts()
+        return waiter
+
+    def _withdraw(self, waiter: Deferred[None]) -> None:
+        self._requests.pop(waiter, None)
+
+    def replace(self, worker: Worker, why: str) -> None:
+        """Replace one worker when no restart is in progress, if it still serves by then."""
+        self._due.setdefault(worker, why)
+        self._begin_restarts()
+
+    def _begin_restarts(self) -> None:
+        if not self.restarting:
+            self.context.background.run(f"restarting {self.name}", self._run_restarts())
+
+    async def _run_restarts(self) -> None:
+        self.restarting = True
+        try:
+            while self._requests or self._due:
+                if self._requests:
+                    await self._restart(next(iter(self._requests.values())).candidate)
+                else:
+                    worker = next(iter(self._due))
+                    await self._replace(worker, self._due.pop(worker))
+        finally:
+            self.restarting = False
+
+    async def _restart(self, candidate: App | None) -> None:
+        """Restart; fire the Deferreds of all requests that this satisfies."""
+        wanted, target = self.settings, candidate or self.settings
+        first = {one for one, request in self._requests.items() if request.candidate == candidate}
+        error: OodError | None = None
+        try:
+            trusted = self._trust.covers(target)
+            self.rolling = Restart(self.launcher, self.slots, target, trusted=trusted)
+            self._trust.note(await self.rolling.run())
+            self.spare.drop()  # it may run outdated files
+            if candidate is not None:
+                self._follow(_with_changes(candidate, wanted, self.settings), self.hosts)
+        except OodError as reason:
+            error = reason
+        except BaseException:
+            error = WorkerError(f"{self.name}: the restart was interrupted")
+            raise
+        finally:
+            self._publish_end(error)
+            same = (candidate,) if error else (candidate, None)
+            satisfied = [
+                waiter
+                for waiter, one in self._requests.items()
+                if waiter in first or (one.joins and one.candidate in same and one.wanted == wanted)
+            ]
+            for waiter in satisfied:
+                del self._requests[waiter]
+            for waiter in satisfied:
+                if error is None:
+                    waiter.callback(None)
+                else:
+                    waiter.errback(error)
+
+    def _publish_end(self, error: OodError | None) -> None:
+        count, reason = len(self.slots), error.message if error else ""
+        text = f"could not be restarted: {reason}" if error else "was restarted"
+        data = {"done": 0 if error else count, "workers": count, "reason": reason, "doing": ""}
+        self.publish("restart", f"{self.name} {text}", phase="failed" if error else "ended", **data)
+
+    async def _replace(self, worker: Worker, why: str) -> None:
+        slot = self.slots.get(worker.instance)
+        if slot is None or slot.worker is not worker or not slot.is_online:
+            return  # it has been replaced already
+        self.remark(why)
+        self.rolling = Restart(self.launcher, self.slots, slot.settings(), trusted=True)
+        try:
+            await self.rolling.run_one(slot)
+        except OodError as error:
+            self.remark(f"worker {worker.instance} could not be replaced: {error.message}")
 
     # -- after a change
 
-    def _changed(self) -> None:
-        """Update everything that depends on the workers' states."""
-        app = self.app
+    def changed(self) -> None:
         if self.gone:
             self._close()
         else:
             self._listen()
         if self._is_settled:
-            app.failure = None
-            if app.events.is_errored and app.settings.running:
-                app.events.recovered()
-        app.pool.asleep = app.asleep
-        if app.asleep:
-            app.pool.waking_seconds = start_seconds(app.settings)
+            self.failure = None
+            if self.errored and self.settings.running:
+                self.errored = False
+                self.publish("recovered", f"{self.name} responds again")
+        self.pool.asleep = self.asleep
+        if self.asleep:
+            self.pool.waking_seconds = start_seconds(self.settings)
         elif self.answers:
-            app.pool.waking_seconds = 0
-        app.pool.changed()
+            self.pool.waking_seconds = 0
+        self.pool.changed()
         if self._is_settled:
-            app.settling.release()
-        app.changes.notify()
+            self.settling.release()
+        self.changes.notify()
         self._keep_spare()
 
     def _listen(self) -> None:
         """Listen on the workers' additional ports, and on those that must be open."""
-        opened, ports = set(self.app.settings.open_ports), set[int]()
-        for endpoint in self.app.pool.reachable():
+        opened, ports = set(self.settings.open_ports), set[int]()
+        for endpoint in self.pool.reachable():
             servers = endpoint.servers
             ports |= {one.port for one in servers.further()} | (servers.ports() & opened)
-        self.extras.update(sorted(ports), privileged=self.app.privileged(), public=opened)
+        self.extras.update(sorted(ports), privileged=self.privileged(), public=opened)
 
     def _keep_spare(self) -> None:
         if self._keeping_spare:
             return  # starting or stopping a spare calls this again
         self._keeping_spare = True
-        settings = self.app.settings
+        settings = self.settings
         try:
-            if not settings.spare or not self.app.has_others:
+            if not settings.spare or not self.has_others:
                 self.spare.drop()
             elif 0 in self.slots and self.answers:
                 self.spare.keep(self.slots[0].settings(), len(self.slots))
@@ -310,16 +399,15 @@ class NodeApp:
 
     def _close(self) -> None:
         """Release all resources, because no worker is left."""
-        self.app.tracing.stop()
-        self.app.servers.close()
+        self.tracing.stop()
+        self.servers.close()
         self.extras.close()
         self.launcher.close()
         self._when_gone()
 
     def _obstacle(self) -> Obstacle | None:
-        """Return why a request should not wait for a worker."""
         slots = self.slots.values()
-        if not self.app.settings.running:
+        if not self.settings.running:
             return Obstacle(f"{self.name} is stopped")
         if not slots or not all(slot.hopeless for slot in slots):
             return None

@@ -10,13 +10,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from twisted.internet.defer import Deferred, DeferredList
-from twisted.internet.interfaces import IReactorTime
 
 from ood.common import cgroups
-from ood.common.background import Background
 from ood.common.cgroups import worker_group
 from ood.common.clock import Condition
 from ood.model.document import App
+from ood.procmon.context import MonitorContext
 from ood.procmon.system import processes
 from ood.procmon.system.heritage import SavedWorker
 from ood.procmon.system.processtree import LOOK_AGAIN_SECONDS, ProcessTree
@@ -43,30 +42,19 @@ class Leftover:
 class Leftovers:
     """Ends remaining processes of workers.
 
-    :param run: the run directory; it is in workers' environment.
-    :param remark: writes into an app's log.
     :param ended: called when no process of an app is left.
     """
 
-    def __init__(
-        self,
-        clock: IReactorTime,
-        run: Path,
-        remark: Callable[[str, str], None],
-        ended: Callable[[], None],
-    ) -> None:
-        self._clock = clock
-        self._run = run
-        self._remark = remark
+    def __init__(self, context: MonitorContext, ended: Callable[[], None]) -> None:
+        self._context = context
+        self._clock, self._run = context.clock, context.run
         self._ended = ended
         self._apps: set[str] = set()
 
     def __contains__(self, app: str) -> bool:
         return app in self._apps
 
-    def begin(
-        self, apps: Mapping[str, App], background: Background, ours: Sequence[SavedWorker] = ()
-    ) -> None:
+    def begin(self, apps: Mapping[str, App], ours: Sequence[SavedWorker]) -> None:
         """Record that workers run from now on; if some did when ood was killed, end those.
 
         :param ours: workers that keep running.
@@ -79,7 +67,7 @@ class Leftovers:
         for name in self._apps:
             left = [one for one in found if one.app == name]
             ending = self._end(name, apps.get(name, App()), left)
-            background.run(f"stopping remaining processes of {name}", ending)
+            self._context.background.run(f"stopping remaining processes of {name}", ending)
 
     def close(self) -> None:
         """Record that no worker is left."""
@@ -88,7 +76,7 @@ class Leftovers:
 
     async def _end(self, name: str, app: App, left: list[Leftover]) -> None:
         pids = ", ".join(str(one.process.pid) for one in left)
-        self._remark(
+        self._context.logs.remark(
             name, f"ood was killed; stopping the processes that are left first (process {pids})"
         )
         allowed, changes = app.kill_timeout / 1000, Condition(self._clock)

@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 import os
-import random
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from functools import partial
-from pathlib import Path
-from typing import Any
 
 import msgspec
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.common.background import Background
-from ood.common.clock import Condition
+from ood.common.clock import Condition, Periodic
 from ood.errors import ConflictError, OodError, StartupError
-from ood.events import EventBus
 from ood.interfaces import IEdge, ReservedRequests
 from ood.model.apptypes import JOB
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
-from ood.procmon.context import LogSink, MonitorContext, NoStore, WorkerStore
-from ood.procmon.crashes.stacks import Stacks
+from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints import guardfiles
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.pool import EndpointPool
@@ -33,11 +26,8 @@ from ood.procmon.leftovers import Leftovers
 from ood.procmon.rebalancer import Rebalancer
 from ood.procmon.scaler import Scaler
 from ood.procmon.sleeper import Sleeper
-from ood.procmon.system.heritage import Heritage, SavedWorker
-from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system.heritage import SavedWorker
 from ood.procmon.watchdog import Watchdog
-from ood.procmon.workers.resources import Resources, Versions
-from ood.traffic.traffic import Traffic
 
 Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
@@ -47,77 +37,28 @@ STOP_SLACK_SECONDS = 10.0
 class ProcessMonitor(Service):
     """Runs all apps as described by the document.
 
-    :param reactor: starts processes and watches descriptors.
-    :param clock: measures durations.
-    :param run_directory: directory for sockets and the guard's copy.
-    :param logs: takes workers' lines.
-    :param runtime: finds Node.
-    :param traffic: counts and logs workers' requests.
-    :param logins: returns the values for placeholders of an app's databases.
-    :param found_exclusive: called with an app whose workers can't run side by side.
-    :param heritage: workers that the previous service left running.
-    :param store: keeps what workers need to outlive this service.
     :param settle: creates what an app lacks on this machine, as after a backup was restored.
     :ivar apps: by name, including those that are being stopped.
     """
 
     def __init__(
-        self,
-        reactor: Any,
-        clock: IReactorTime,
-        run_directory: Path,
-        logs: LogSink,
-        *,
-        runtime: NodeRuntime | None = None,
-        traffic: Traffic | None = None,
-        events: EventBus | None = None,
-        logins: Callable[[str], Mapping[str, str]] = lambda _: {},
-        found_exclusive: Callable[[str], None] = lambda _: None,
-        heritage: Heritage | None = None,
-        store: WorkerStore | None = None,
-        settle: Callable[[str, App], Awaitable[None]] | None = None,
+        self, context: MonitorContext, settle: Callable[[str, App], Awaitable[None]]
     ) -> None:
+        self._context = context
         self._settle = settle
-        self._run = run_directory
         self._document = Document()
         self._hosts = HostsByApp(self._document)
         self._unstarted: dict[str, None] = {}
         self.apps: dict[str, Program] = {}
+        clock = context.clock
         self._changes = Condition(clock)
-        self._versions = Versions()
-        self._resources = Resources(clock, self._roots)
-        self._context = MonitorContext(
-            fds=reactor,
-            processes=reactor,
-            clock=clock,
-            logs=logs,
-            runtime=runtime or NodeRuntime(),
-            run=run_directory,
-            guard=str(run_directory / guardfiles.ENTRY),
-            inherited=os.environ,
-            chance=random.Random(),  # noqa: S311 - spreads restarts, keeps no secret
-            background=Background(),
-            traffic=traffic or Traffic(clock),
-            events=events or EventBus(),
-            stacks=Stacks(reactor, clock),
-            logins=logins,
-            found_exclusive=found_exclusive,
-            heritage=heritage or Heritage(),
-            store=store or NoStore(),
+        self._leftovers = Leftovers(context, lambda: self.converge(self._document))
+        self._watchers: tuple[Watchdog | Periodic, ...] = (
+            Watchdog(context, self._lasting),
+            Rebalancer(clock, self._lasting),
+            Sleeper(clock, self._lasting),
+            Scaler(clock, self._lasting, context.machine),
         )
-        self._leftovers = Leftovers(
-            clock, run_directory, logs.remark, lambda: self.converge(self._document)
-        )
-        self._watchdog = Watchdog(
-            clock,
-            self._context.background,
-            self._resources,
-            self._lasting,
-            oom=self._context.oom,
-        )
-        self._rebalancer = Rebalancer(clock, self._lasting)
-        self._sleeper = Sleeper(clock, self._lasting)
-        self._scaler = Scaler(clock, self._lasting, self._context.machine)
 
     def set_edge(self, edge: IEdge) -> None:
         """Set the proxy, which takes connections back from workers."""
@@ -138,20 +79,19 @@ class ProcessMonitor(Service):
 
         :raises StartupError: the directory can't be used.
         """
+        run = self._context.run
         try:
-            self._run.mkdir(parents=True, exist_ok=True)
-            self._run.chmod(0o711)  # apps' users reach their own directory in it
+            run.mkdir(parents=True, exist_ok=True)
+            run.chmod(0o711)  # apps' users reach their own directory in it
         except OSError as error:
-            reason = f"can't use {self._run}: {error.strerror}"
+            reason = f"can't use {run}: {error.strerror}"
             raise StartupError(reason, "make the home directory writable") from None
         there = self._context.heritage.workers()
-        self._context.guard = guardfiles.install(self._run, in_use=bool(there))
+        self._context.guard = guardfiles.install(run, in_use=bool(there))
         super().startService()  # type: ignore[no-untyped-call]
-        self._leftovers.begin(self._document.apps, self._context.background, there)
-        self._watchdog.start()
-        self._rebalancer.start()
-        self._sleeper.start()
-        self._scaler.start()
+        self._leftovers.begin(self._document.apps, there)
+        for watcher in self._watchers:
+            watcher.start()
         self._unstarted = dict.fromkeys(self._document.apps)
         for name, saved in {one.name: one for one in there}.items():
             self._unstarted.pop(name, None)  # edges need to know these workers from the start
@@ -160,27 +100,22 @@ class ProcessMonitor(Service):
             else:
                 self._end_deleted(saved)
         self._context.heritage.close()
-        self._context.store.lead(self._run)
+        self._context.store.lead(run)
         self._context.background.run("starting the apps", self._start_each())
 
     async def _start_each(self) -> None:
         """Start one app after the other, and serve visitors of the first ones in between."""
         while self._unstarted and self.running:
             name = next(iter(self._unstarted))
-            await self._settled(name)
+            try:
+                if name in self._document.apps:
+                    await self._settle(name, self._document.apps[name])
+            except OodError as error:
+                self._context.logs.remark(name, str(error))
             if name in self._unstarted:  # else it was changed and started meanwhile
                 del self._unstarted[name]
                 self._converge_one(name)
             await deferLater(self._context.clock, 0)
-
-    async def _settled(self, name: str) -> None:
-        app = self._document.apps.get(name)
-        if self._settle is None or app is None:
-            return
-        try:
-            await self._settle(name, app)
-        except OodError as error:
-            self._context.logs.remark(name, str(error))
 
     def _end_deleted(self, saved: SavedWorker) -> None:
         """End the workers of an app that was deleted from config.json by hand."""
@@ -214,22 +149,20 @@ class ProcessMonitor(Service):
         for worker in [worker for app in self.apps.values() for worker in app.workers]:
             saved = worker.saved()
             if saved is None:
-                self._context.store.forget(worker.program.token)
+                self._context.store.forget(worker.token)
             else:
                 found.append(saved)
         return tuple(found)
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
-        self._watchdog.stop()
-        self._rebalancer.stop()
-        self._sleeper.stop()
-        self._scaler.stop()
+        for watcher in self._watchers:
+            watcher.stop()
         return Deferred.fromCoroutine(self._stop())
 
     def stop_seconds(self) -> float:
         """Return how long it may take until every worker has drained and stopped."""
-        apps = [one.app.settings for one in self.apps.values()]
+        apps = [one.settings for one in self.apps.values()]
         return 2 * max((app.kill_timeout for app in apps), default=0) / 1000 + STOP_SLACK_SECONDS
 
     async def _stop(self) -> None:
@@ -251,7 +184,7 @@ class ProcessMonitor(Service):
     def endpoints(self, app: str) -> EndpointPool | None:
         """Return an app's endpoints; None if it has no program."""
         found = self.apps.get(app)
-        return None if found is None else found.app.pool
+        return None if found is None else found.pool
 
     def converge(self, document: Document) -> None:
         """Make the apps follow ``document`` if the service runs; return at once."""
@@ -283,18 +216,11 @@ class ProcessMonitor(Service):
         return isinstance(self.apps[name], JobApp) == (app.type == JOB)
 
     def _made(self, name: str, document: Document, hosts: HostsByApp) -> Program:
-        make: Callable[..., Program] = JobApp
-        if document.apps[name].type != JOB:
-            make = partial(NodeApp, missing=lambda: self._missing(name))
-        return make(
-            self._context,
-            name,
-            document,
-            hosts.of(name),
-            resources=self._resources,
-            versions=self._versions,
-            when_gone=lambda: self._forget_if_gone(name),
-        )
+        settings, gone = document.apps[name], partial(self._forget_if_gone, name)
+        if settings.type == JOB:
+            return JobApp(self._context, name, settings, hosts.of(name), gone)
+        missing = partial(self._missing, name)
+        return NodeApp(self._context, name, settings, hosts.of(name), gone, dependencies=missing)
 
     def _lasting(self) -> list[NodeApp]:
         return [app for app in self.apps.values() if isinstance(app, NodeApp)]
@@ -316,7 +242,3 @@ class ProcessMonitor(Service):
             elif still is not None and still.is_program:  # it has another type now
                 self.converge(self._document)
         self._changes.notify()
-
-    def _roots(self) -> list[int]:
-        workers = (worker for app in self.apps.values() for worker in app.workers)
-        return [worker.pid for worker in workers if worker.pid is not None]

@@ -20,7 +20,7 @@ class _Watched(NamedTuple):
     rebalance: Rebalance
 
 
-class Rebalancer:
+class Rebalancer(Periodic):
     """Balances all apps.
 
     :param apps: returns every app.
@@ -28,25 +28,19 @@ class Rebalancer:
 
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps
-        self._looks = Periodic(clock, LOOK_SECONDS, self._look)
+        super().__init__(clock, LOOK_SECONDS, self._look)
         self._watched: dict[str, _Watched] = {}
-
-    def start(self) -> None:
-        self._looks.start()
-
-    def stop(self) -> None:
-        self._looks.stop()
 
     def _look(self) -> None:
         before, self._watched = self._watched, {}
         for app in self._apps():
             # sticky clients must not be moved
-            if len(app.app.pool.sockets) > 1 and app.app.settings.stickiness() == "off":
+            if len(app.pool.sockets) > 1 and app.settings.stickiness() == "off":
                 self._watched[app.name] = self._level(app, before.get(app.name))
 
     @staticmethod
     def _level(app: NodeApp, watched: _Watched | None) -> _Watched:
-        endpoints = [one for one in app.app.pool.sockets if isinstance(one, JoinedEndpoint)]
+        endpoints = [one for one in app.pool.sockets if isinstance(one, JoinedEndpoint)]
         if watched is None or watched.endpoints != endpoints:
             watched = _Watched(endpoints, Rebalance())
         for move in watched.rebalance.look([_load(one) for one in endpoints]):

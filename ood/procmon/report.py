@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ood.errors import WorkerError
 from ood.model.apptypes import NODE
-from ood.model.document import App
 from ood.model.remarks import HELD, OLDER_SETTINGS, OPEN_PORTS
 from ood.model.status import Advice, AppStatus, WorkerStatus
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.system.accounts import find
+from ood.procmon.system.accounts import name_of
 from ood.procmon.workers.launcher import Launcher
-from ood.procmon.workers.resources import Resources, Versions
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
 from ood.traffic.traffic import Lately, lately
@@ -35,9 +32,8 @@ WORST_FIRST = ("errored", "waiting-restart", "stopped", "launching", "stopping",
 
 def worker_status(
     worker: Worker,
-    resources: Resources,
     *,
-    stale: bool,
+    stale: bool = False,
     restarts: int = 0,
     before: str = "",
 ) -> WorkerStatus:
@@ -45,7 +41,7 @@ def worker_status(
 
     :param before: why its predecessor died, if no worker has responded in its place since then.
     """
-    usage = resources.usage(worker.pid)
+    usage = worker.app.context.resources.usage(worker.pid)
     sockets = [endpoint for endpoint in worker.endpoints if isinstance(endpoint, HandoffEndpoint)]
     joined = worker.joined()
     reason = OLDER_SETTINGS if stale and worker.state != "launching" else ""
@@ -76,7 +72,7 @@ def worker_status(
         **recent.shown(),
         loop_lag_ms=max((one.stats.lag for one in joined), default=None),
         unacknowledged=sum(len(endpoint.handoffs.pending) for endpoint in sockets),
-        dropped=sum(endpoint.descriptors.dropped for endpoint in sockets),
+        dropped=sum(endpoint.dropped for endpoint in sockets),
         reason=reason,
     )
 
@@ -98,7 +94,7 @@ def _lately(worker: Worker, joined: Sequence[JoinedEndpoint]) -> Lately:
     return lately(tallies, context.clock.seconds())
 
 
-def _slot_status(slot: Slot, resources: Resources) -> WorkerStatus:
+def _slot_status(slot: Slot) -> WorkerStatus:
     worker = slot.worker
     if worker is None:
         return WorkerStatus(
@@ -109,12 +105,10 @@ def _slot_status(slot: Slot, resources: Resources) -> WorkerStatus:
             reason=slot.reason,
         )
     before = slot.reason if slot.restarts else ""  # else it contains the apps for which it waited
-    return worker_status(
-        worker, resources, stale=worker.stale, restarts=slot.restarts, before=before
-    )
+    return worker_status(worker, stale=worker.stale, restarts=slot.restarts, before=before)
 
 
-def _app_state(app: AppContext, launcher: Launcher, workers: tuple[WorkerStatus, ...]) -> str:
+def _app_state(app: BaseApp, launcher: Launcher, workers: tuple[WorkerStatus, ...]) -> str:
     if not app.settings.running:
         return "stopping" if launcher.workers else "stopped"
     if app.asleep:
@@ -125,30 +119,18 @@ def _app_state(app: AppContext, launcher: Launcher, workers: tuple[WorkerStatus,
     return next((state for state in WORST_FIRST if state in states), "online")
 
 
-def user_name(settings: App) -> str:
-    """Return the name of the user that an app runs as."""
-    try:
-        return find(settings.user, settings.group).name
-    except WorkerError:
-        return settings.user or ""
-
-
-def app_status(
-    app: AppContext,
-    launcher: Launcher,
-    slots: Sequence[Slot],
-    resources: Resources,
-    versions: Versions,
-) -> AppStatus:
+def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -> AppStatus:
     """Return the state of an app and its workers, without its URLs.
 
     :param slots: ordered by number.
+    :param work: work without visitors that keeps the app awake.
     """
-    wanted = tuple(_slot_status(slot, resources) for slot in slots)
+    app = launcher.app
+    wanted = tuple(map(_slot_status, slots))
     serving = {slot.worker for slot in slots}
     others = [worker for worker in launcher.workers if worker not in serving]
     others.sort(key=lambda worker: worker.owner is None)  # workers that are being stopped come last
-    rest = tuple(worker_status(worker, resources, stale=False) for worker in others)
+    rest = tuple(map(worker_status, others))
     settings, context = app.settings, app.context
     recent = context.traffic.of(app.name).lately(context.clock.seconds())
     lags = [worker.loop_lag_ms for worker in wanted if worker.loop_lag_ms is not None]
@@ -159,8 +141,8 @@ def app_status(
         running=settings.running,
         wanted=app.wanted,
         port=settings.port if settings.is_site else 0,
-        user=user_name(settings),
-        version=versions.version(settings.cwd),
+        user=name_of(settings.user, settings.group),
+        version=context.versions.version(settings.cwd),
         cwd=settings.cwd,
         release=settings.release or "",
         pending_restart=any(slot.worker is not None and slot.worker.stale for slot in slots),
@@ -172,13 +154,13 @@ def app_status(
         advice=(
             *_port_advice(app),
             *_session_advice(app),
-            *_sleep_advice(app),
+            *_sleep_advice(app, work),
             *_memory_advice(app),
         ),
     )
 
 
-def _port_advice(app: AppContext) -> Iterator[Advice]:
+def _port_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield advice about ports that the app opens for other machines, which can't reach them."""
     further = (server for one in app.pool.reachable() for server in one.servers.further())
     hidden = {server.port for server in further if server.public} - {*app.settings.open_ports}
@@ -189,16 +171,16 @@ def _port_advice(app: AppContext) -> Iterator[Advice]:
         yield Advice(text=text, key=OPEN_PORTS, value=value)
 
 
-def _sleep_advice(app: AppContext) -> Iterator[Advice]:
+def _sleep_advice(app: BaseApp, work: Sequence[str]) -> Iterator[Advice]:
     """Yield the reasons why an app doesn't sleep although it may."""
-    if app.work:
+    if work:
         most = app.settings.worker_count()
         awake = f"1-{most}" if most > 1 else "1"
-        text = f"it never sleeps, because it also has {', '.join(app.work)}; to accept that"
+        text = f"it never sleeps, because it also has {', '.join(work)}; to accept that"
         yield Advice(text=text, key="instances", value=awake)
 
 
-def _memory_advice(app: AppContext) -> Iterator[Advice]:
+def _memory_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield the advice to let a new app sleep without visitors, if there is little memory."""
     settings = app.settings
     least, most = settings.worker_range()
@@ -212,7 +194,7 @@ def _memory_advice(app: AppContext) -> Iterator[Advice]:
         yield Advice(text=text, key="instances", value=f"0-{most}")
 
 
-def _session_advice(app: AppContext) -> Iterator[Advice]:
+def _session_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield advice about lost sessions, which the cookies of visitors reveal."""
     if app.wanted < 2 or not app.settings.is_site or app.settings.sticky != "off":
         return

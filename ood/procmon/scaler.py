@@ -13,7 +13,7 @@ from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.system.machine import WORKER_BYTES_MIN, Machine
 
 
-class Scaler:
+class Scaler(Periodic):
     """Watches all apps.
 
     :param apps: returns every app.
@@ -28,23 +28,17 @@ class Scaler:
     ) -> None:
         self._apps = apps
         self._machine = machine
-        self._looks = Periodic(clock, LOOK_SECONDS, self._look)
+        super().__init__(clock, LOOK_SECONDS, self._look)
         self._scaling = Scaling()
 
-    def start(self) -> None:
-        self._looks.start()
-
-    def stop(self) -> None:
-        self._looks.stop()
-
     def _look(self) -> None:
-        awake = {app.name: app for app in list(self._apps()) if app.app.wanted}
+        awake = {app.name: app for app in list(self._apps()) if app.wanted}
         ranged = [app for app in awake.values() if _has_range(app)]
         if not ranged:
             return
         for app in ranged:
-            most = app.app.settings.worker_count()
-            if app.app.wanted < most and app.answers and not _reports(app):
+            most = app.settings.worker_count()
+            if app.wanted < most and app.answers and not _reports(app):
                 app.resize(most, "ood can't see their load without its guard module in Node")
         loads = [_load(app) for app in awake.values()]
         machine = self._machine()
@@ -53,7 +47,7 @@ class Scaler:
 
 
 def _has_range(app: NodeApp) -> bool:
-    least, most = app.app.settings.worker_range()
+    least, most = app.settings.worker_range()
     return max(least, 1) < most
 
 
@@ -63,10 +57,10 @@ def _reports(app: NodeApp) -> bool:
 
 def _load(app: NodeApp) -> AppLoad:
     """Return an app's load; while its number of workers is being changed, that is fixed."""
-    workers = app.app.wanted
-    least, most = app.app.settings.worker_range()
-    joined = [one for one in app.app.pool.sockets if isinstance(one, JoinedEndpoint)]
-    if not joined or not app.answers or app.restarts.active:
+    workers = app.wanted
+    least, most = app.settings.worker_range()
+    joined = [one for one in app.pool.sockets if isinstance(one, JoinedEndpoint)]
+    if not joined or not app.answers or app.restarting:
         least = most = workers
     return AppLoad(
         app.name,

@@ -26,31 +26,24 @@ UNTOLD = "processes that don't say what they do until they are restarted"
 """Assumed work of processes that an earlier version of ood has started."""
 
 
-class Sleeper:
+class Sleeper(Periodic):
     """Watches all apps that may sleep.
 
     :param apps: returns every app.
     """
 
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
-        self._clock = clock
         self._apps = apps
-        self._looks = Periodic(clock, LOOK_SECONDS, self._look)
+        super().__init__(clock, LOOK_SECONDS, self._look)
         self._due: dict[str, float] = {}
         self._unanswered: set[str] = set()
-
-    def start(self) -> None:
-        self._looks.start()
-
-    def stop(self) -> None:
-        self._looks.stop()
 
     def _look(self) -> None:
         before, self._due = self._due, {}
         for app in list(self._apps()):
-            if not app.app.settings.may_sleep:
-                app.app.work = ()
-            elif app.app.wanted and app.answers and not app.restarts.active:
+            if not app.settings.may_sleep:
+                app.work = ()
+            elif app.wanted and app.answers and not app.restarting:
                 self._due[app.name] = before.get(app.name, 0)
                 self._look_at(app)
         self._unanswered &= self._due.keys()
@@ -60,7 +53,7 @@ class Sleeper:
         told = [one.work for one in joined if one.work is not None]
         now = self._clock.seconds()
         if not joined:
-            app.app.work = (UNSEEN,)
+            app.work = (UNSEEN,)
         elif len(told) == len(joined):
             self._unanswered.discard(app.name)
             left = self._decide(app, joined, told)
@@ -69,7 +62,7 @@ class Sleeper:
                 one.work = None
         elif now >= self._due[app.name]:
             if app.name in self._unanswered:
-                app.app.work = (UNTOLD,)
+                app.work = (UNTOLD,)
             self._unanswered.add(app.name)
             self._due[app.name] = now + ASK_SECONDS
             for one in joined:
@@ -85,15 +78,15 @@ class Sleeper:
             texts += [f"port {port}, whose visitors can't wake it" for port in ports]
         visited = any(one.worker.busy or one.worker.waiting for one in joined)
         idle = 0 if visited else min(one.idle for one in told) / 1000
-        left = app.app.settings.idle_timeout / 1000 - idle
+        left = app.settings.idle_timeout / 1000 - idle
         if idle >= QUIET_SECONDS or left <= 0:
-            app.app.work = tuple(dict.fromkeys(texts))
-        elif app.app.work in ((UNSEEN,), (UNTOLD,)):
-            app.app.work = ()
+            app.work = tuple(dict.fromkeys(texts))
+        elif app.work in ((UNSEEN,), (UNTOLD,)):
+            app.work = ()
         if left <= 0 and not texts:
             pids = {one.pid for one in joined}
-            names = [name for one in app.workers for name in one.program.tree.others(pids)]
-            app.app.work = tuple(f"the process {name}" for name in dict.fromkeys(names))
-        if left <= 0 and not app.app.work:
+            names = [name for one in app.workers for name in one.tree.others(pids)]
+            app.work = tuple(f"the process {name}" for name in dict.fromkeys(names))
+        if left <= 0 and not app.work:
             app.resize(0, f"no visitors for {describe_seconds(round(idle))}")
         return left

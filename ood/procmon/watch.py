@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from twisted.internet.interfaces import IDelayedCall
 
 from ood.errors import OodError
 from ood.model.document import App
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.watching import IN_A_ROW_MAX, Debounce, Ignored
 from ood.procmon.crashes.record import describe_seconds
-from ood.procmon.rolling.restarts import RollingRestarts
 from ood.procmon.system.watchedtree import WatchedTree
 
 TROUBLES_KEPT = 8
@@ -23,31 +23,31 @@ the same.
 _Key = tuple[str, bool | tuple[str, ...], tuple[str, ...]]
 
 
-def _key(app: App) -> _Key | None:
+def watch_key(app: App) -> _Key | None:
     """Return the settings that watching ``app`` depends on; None if it isn't watched."""
     return (app.cwd, app.watch, app.ignore_watch) if app.running and app.watch else None
 
 
 class Watch:
-    """Watches the files of one app.
+    """Watches the files of one app, until it is stopped.
 
     :ivar troubles: paths that can't be watched, with reasons.
     """
 
-    def __init__(self, app: AppContext, rolls: RollingRestarts) -> None:
+    def __init__(self, app: BaseApp, restart: Callable[[], Awaitable[None]]) -> None:
         settings, context = app.settings, app.context
         self._app = app
-        self._rolls = rolls
+        self._restart = restart
         self._clock = context.clock
         self._pace = Debounce()
         self._timer: IDelayedCall | None = None
         self._rolling = False
         self._over = False
-        self.key = _key(settings)
+        self.key = watch_key(settings)
         self.troubles: list[str] = []
         roots = [""] if settings.watch is True else [_root(one) for one in settings.watch or ()]
         self._tree = WatchedTree(
-            context.fds,
+            context.reactor,
             context.clock,
             settings.cwd,
             roots=list(dict.fromkeys(roots)),
@@ -55,8 +55,6 @@ class Watch:
             changed=self._changed,
             trouble=self._trouble,
         )
-
-    def start(self) -> None:
         self._tree.start()
 
     def stop(self) -> None:
@@ -103,7 +101,7 @@ class Watch:
                 "writes it, add it to ignoreWatch. Further restarts are delayed"
             )
         try:
-            await self._rolls.request(join=False)
+            await self._restart()
         except OodError as error:
             remark(f"watch: the new files can't be used: {error.message}{self._still()}")
         finally:
@@ -130,25 +128,3 @@ def _root(path: str) -> str:
     """Return ``path`` as a prefix of the paths below it."""
     plain = path.removeprefix("./").rstrip("/")
     return "" if plain in {"", "."} else plain
-
-
-class FileWatch:
-    """Watches an app's files while its settings want that."""
-
-    def __init__(self, app: AppContext, rolls: RollingRestarts) -> None:
-        self._app = app
-        self._rolls = rolls
-        self._watch: Watch | None = None
-
-    def converge(self) -> None:
-        key = _key(self._app.settings)
-        if self._watch is not None and self._watch.key != key:
-            self._watch.stop()
-            self._watch = None
-        if self._watch is None and key is not None:
-            self._watch = Watch(self._app, self._rolls)
-            self._watch.start()
-
-    @property
-    def troubles(self) -> tuple[str, ...]:
-        return () if self._watch is None else tuple(self._watch.troubles)

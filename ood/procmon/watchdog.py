@@ -5,15 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from datetime import datetime
 
-from twisted.internet.interfaces import IReactorTime
-
-from ood.common.background import Background
 from ood.common.clock import Periodic, wall_time
 from ood.procmon.app import NodeApp
+from ood.procmon.context import MonitorContext
 from ood.procmon.crashes.evidence import memory
 from ood.procmon.jobs.timetable import due, find_zone
-from ood.procmon.system.machine import OomKills
-from ood.procmon.workers.resources import Resources
 from ood.procmon.workers.worker import Worker
 
 LOOK_SECONDS = 5.0
@@ -41,25 +37,18 @@ class Watchdog:
 
     :param apps: returns every app.
     :param wall: returns the time of day.
-    :param oom: counts processes that the kernel killed for lack of memory.
     """
 
     def __init__(
         self,
-        clock: IReactorTime,
-        background: Background,
-        resources: Resources,
+        context: MonitorContext,
         apps: Callable[[], Iterable[NodeApp]],
         wall: Callable[[], datetime] = wall_time,
-        *,
-        oom: OomKills | None = None,
     ) -> None:
-        self._clock = clock
-        self._background = background
-        self._resources = resources
+        self._context = context
+        self._clock = clock = context.clock
         self._apps = apps
         self._wall = wall
-        self._oom = oom
         self._looks = Periodic(clock, LOOK_SECONDS, self._look)
         self._looked = self._awake = clock.seconds()
         self._calendar = wall()
@@ -78,12 +67,11 @@ class Watchdog:
         if now - self._looked > 2 * LOOK_SECONDS:
             self._awake = now  # ood itself was suspended, and received nothing meanwhile
         for app in list(self._apps()):
-            if app.app.wanted:
+            if app.wanted:
                 self._look_at(app, now)
                 self._restart_if_due(app, wall)
         self._looked, self._calendar = now, wall
-        if self._oom is not None:
-            self._oom.look()
+        self._context.oom.look()
 
     def _look_at(self, app: NodeApp, now: float) -> None:
         for slot in list(app.slots.values()):
@@ -91,7 +79,7 @@ class Watchdog:
             if worker is None or not slot.is_online:
                 continue
             worker.evidence.weigh(self._memory(worker))
-            patience = app.app.settings.hang_timeout / 1000
+            patience = app.settings.hang_timeout / 1000
             if patience and now - self._awake > patience and _hangs(worker, patience):
                 worker.hangs(f"hangs: no response for {patience:g} s")
             else:
@@ -99,13 +87,13 @@ class Watchdog:
 
     def _memory(self, worker: Worker) -> float:
         """Return a worker's memory use; its own reports are cheaper than asking the system."""
-        return memory(worker.joined()) or self._resources.usage(worker.pid).memory_bytes
+        return memory(worker.joined()) or self._context.resources.usage(worker.pid).memory_bytes
 
     def _weigh(self, app: NodeApp, worker: Worker, now: float) -> None:
-        limit = app.app.settings.max_memory_restart
+        limit = app.settings.max_memory_restart
         if limit is None:
             return
-        memory = self._resources.usage(worker.pid).memory_bytes
+        memory = self._context.resources.usage(worker.pid).memory_bytes
         key = app.name, worker.instance
         recently = now - self._replaced.get(key, -MEMORY_AGAIN_SECONDS) < MEMORY_AGAIN_SECONDS
         if memory <= limit or (recently and not worker.evidence.growth.is_steady):
@@ -115,20 +103,20 @@ class Watchdog:
         }
         self._replaced[key] = now
         sizes = f"{memory // MEBIBYTE} MB, more than {limit / MEBIBYTE:g} MB"
-        app.restarts.replace(worker, f"worker {worker.instance} uses {sizes}; replacing it")
+        app.replace(worker, f"worker {worker.instance} uses {sizes}; replacing it")
 
     def _restart_if_due(self, app: NodeApp, wall: datetime) -> None:
-        settings = app.app.settings
+        settings = app.settings
         if settings.cron_restart is None:
             return
         expression, zone = settings.cron_restart, find_zone(settings.timezone)
         if not due(expression, self._calendar.astimezone(zone), wall.astimezone(zone)):
             return
-        app.app.remark(f"cronRestart {expression}: restarting the workers")
-        self._background.run(f"cronRestart of {app.name}", self._restart(app))
+        app.remark(f"cronRestart {expression}: restarting the workers")
+        self._context.background.run(f"cronRestart of {app.name}", self._restart(app))
 
     @staticmethod
     async def _restart(app: NodeApp) -> None:
-        await app.restarts.request().addErrback(
-            lambda failure: app.app.remark(f"cronRestart: {failure.getErrorMessage()}")
+        await app.roll().addErrback(
+            lambda failure: app.remark(f"cronRestart: {failure.getErrorMessage()}")
         )

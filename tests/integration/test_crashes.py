@@ -161,9 +161,7 @@ class DeathTests(WorkersTestCase):
         (door,) = self.node_app.launcher._join_listeners.values()
         with socket.socket(socket.AF_UNIX) as sock:
             sock.connect(str(door.join_path))
-            sock.sendall(
-                b'{"ood":"hello","v":1,"token":"%s","pid":1}\n' % worker.program.token.encode()
-            )
+            sock.sendall(b'{"ood":"hello","v":1,"token":"%s","pid":1}\n' % worker.token.encode())
             sock.settimeout(60)
             self.assertEqual(await in_thread(sock.recv, 10), b"")
         self.assertIn("it isn't a process of worker 0", self.texts())
@@ -208,18 +206,18 @@ class KillTests(WorkersTestCase):
 
     async def check_gone(self, old: Worker) -> None:
         """Nothing of a worker is left, and nothing of the app waits for it."""
-        container, rolls = self.node_app, self.node_app.restarts
+        container = self.node_app
         await until(lambda: old not in container.launcher.leaving)
         assert old.pid is not None
         self.assertEqual(processes.family(processes.table(), {old.pid}), [])
         self.assertEqual((old.state, old.endpoints.all), ("stopped", []))
-        self.assertEqual(rolls.coming, [])
-        await until(lambda: not rolls._running)
-        self.assertEqual(rolls._waiters, {})
-        ours = [member.worker.instance for member in container.app.pool.all]
+        self.assertFalse(container.rolling and container.rolling.coming)
+        await until(lambda: not container.restarting)
+        self.assertEqual(container._requests, {})
+        ours = [member.worker.instance for member in container.pool.all]
         self.assertEqual(ours, [0])
         names = {path.name for path in (self.home / "run").glob("app.*/*")}
-        watched = {f"last-{member.pid}" for member in container.app.joined()}
+        watched = {f"last-{member.pid}" for member in container.joined()}
         self.assertEqual(names - watched, {"back.sock", "join.sock"})
         self.assertNotEqual((await self.answers(1))[0]["pid"], old.pid)
 
@@ -275,7 +273,7 @@ class KillTests(WorkersTestCase):
         old = self.worker()
         self.write("server.js", f"setTimeout(() => {{ {SERVER} }}, 5000);")
         restarted = self.node_app.restart()
-        (replacement,) = self.node_app.restarts.coming
+        (replacement,) = self.node_app.rolling.coming
         fresh = replacement.worker
         assert fresh is not None and fresh.pid is not None
         os.kill(fresh.pid, signal.SIGKILL)
@@ -286,7 +284,7 @@ class KillTests(WorkersTestCase):
         else:
             self.fail("it was restarted")
         await until(lambda: fresh not in self.node_app.launcher.workers)
-        self.assertEqual(self.node_app.restarts.coming, [])
+        self.assertEqual(self.node_app.rolling.coming, [])
         self.assertEqual((await self.answers(1))[0]["pid"], old.pid)
         self.assertEqual(self.node_app.deaths().deaths[0].cause, "killed")
 

@@ -93,7 +93,7 @@ class HandOffTests(WorkersTestCase):
             "else { require('./server.js'); }",
         )
         await self.run_app(script="forks.js")
-        await until(lambda: len(self.node_app.app.pool.sockets) == 2)
+        await until(lambda: len(self.node_app.pool.sockets) == 2)
         pids = {one["pid"] for one in await self.answers()}
         self.assertEqual(len(pids), 2)
         await self.run_app(running=False)

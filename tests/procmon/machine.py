@@ -20,16 +20,15 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.background import Background
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.system.machine import Machine as Room
 from ood.procmon.system.preflight import NodeRuntime
-from ood.procmon.workers.resources import Resources, Versions
 from ood.traffic.traffic import Traffic
 from tests.support.descriptors import all_closed
+from tests.support.monitor import NoStore
 from tests.support.pooledge import PoolEdge
 from tests.support.readable import readable
 
@@ -153,8 +152,8 @@ class MachineTestCase(SynchronousTestCase):
         self.logs = Remarks()
         machine: Any = self.machine
         self.context = MonitorContext(
-            fds=machine,
-            processes=machine,
+            reactor=machine,
+            store=NoStore(),
             clock=self.clock,
             logs=self.logs,
             runtime=NodeRuntime("/bin/true"),
@@ -162,7 +161,6 @@ class MachineTestCase(SynchronousTestCase):
             guard="/guard.cjs",
             inherited={},
             chance=random.Random(7),
-            background=Background(),
             traffic=Traffic(self.clock),
             machine=lambda: self.room,
         )
@@ -177,16 +175,8 @@ class ContainerTestCase(MachineTestCase):
             cwd=str(self.home), port=3000, script="server.js", handoff="cluster", running=True
         )
         document = Document(apps={"app": self.app})
-        self.node_app = NodeApp(
-            self.context,
-            "app",
-            document,
-            HostsByApp(document).of("app"),
-            resources=Resources(self.clock, list),
-            versions=Versions(),
-        )
+        self.node_app = NodeApp(self.context, "app", self.app, HostsByApp(document).of("app"))
         self.container = self.node_app
-        self.rolls = self.node_app.restarts
         self.edge: PoolEdge | None = None
         self.woken: list[str] = []
         self.addCleanup(self.end)
@@ -224,7 +214,7 @@ class ContainerTestCase(MachineTestCase):
         """Return what a request waits for that comes to an edge now."""
         if self.edge is None:
             machine: Any = self.machine
-            pool = self.container.app.pool
+            pool = self.container.pool
             wake = self.woken.append
             self.edge = PoolEdge(machine, self.clock, lambda _: pool, "app", wake=wake)
             self.context.edge = self.edge

@@ -27,6 +27,7 @@ from ood.procmon.system import processes
 from ood.procmon.system.machine import OomKills
 from ood.procmon.system.preflight import NodeRuntime
 from tests.support.apps import every_node
+from tests.support.monitor import make_monitor
 from tests.support.pooledge import PoolEdge
 from tests.support.ports import free_port
 
@@ -225,9 +226,7 @@ class MonitorTestCase(unittest.TestCase):
         self.cwd.mkdir()
         self.clock = MonotonicClock(reactor)
         self.logs = Logs(self.home / "logs", self.clock, deferToThread)
-        self.monitor = ProcessMonitor(
-            reactor, self.clock, self.home / "run", self.logs, runtime=self.runtime
-        )
+        self.monitor = make_monitor(self.clock, self.home / "run", self.logs, self.runtime)
         # The kernel's own count is of the whole machine, where another test runs out of memory.
         self.monitor._context.oom = OomKills(self.home / "nowhere")
         self.edge = Edge(self.monitor, "app")
@@ -239,7 +238,7 @@ class MonitorTestCase(unittest.TestCase):
         self.write("server.js", SERVER)
 
     async def _tear_down(self) -> None:
-        roots = set(self.monitor._roots())
+        roots = {worker.pid for app in self.monitor.apps.values() for worker in app.workers}
         await self.monitor.stopService()
         await self.logs.stopService()
         self.edge.close()

@@ -98,7 +98,7 @@ class LifeTests(ContainerTestCase):
     def test_depends_on(self) -> None:
         """The first worker waits for the apps that this one needs; its successors don't."""
         missing = ["api"]
-        self.container.app.missing = lambda: missing
+        self.container.missing = lambda: missing
         self.converge()
         self.clock.advance(10)
         self.assertEqual((self.states(), len(self.machine.nodes)), (["launching"], 0))
@@ -116,7 +116,7 @@ class LifeTests(ContainerTestCase):
 
     def test_depends_in_vain(self) -> None:
         """It does not wait for ever, and can be stopped meanwhile."""
-        self.container.app.missing = lambda: ["api"]
+        self.container.missing = lambda: ["api"]
         self.converge()
         self.converge(running=False)
         self.clock.advance(60)
@@ -190,7 +190,7 @@ class DeathTests(ContainerTestCase):
         refusal = self.failureResultOf(waiting, UnavailableError).value
         why = "could not be started: user: there is no user nobody-has-this-name"
         self.assertIn(f"app isn't running: its worker {why}", refusal.message)
-        self.assertTrue(self.container.app.deaths.listed().deaths[0].reason.startswith(why))
+        self.assertTrue(self.container.crashes.listed().deaths[0].reason.startswith(why))
         self.assertEqual(refusal.retry_seconds, 1)
         self.converge(user=None)
         self.container.retry()
@@ -361,7 +361,7 @@ class RefusalTests(ContainerTestCase):
         """Give one of them a connection."""
         ours, theirs = socket.socketpair()
         self.addCleanup(ours.close)
-        self.assertTrue(self.container.app.pool.sockets[0].give(theirs))
+        self.assertTrue(self.container.pool.sockets[0].give(theirs))
         self.sent = theirs
         return ours
 

@@ -71,7 +71,7 @@ class TellingTests(RollTestCase):
     def test_restart(self) -> None:
         """A restart begins, goes on, and ends or fails."""
         old = self.start(2)
-        done = self.rolls.request()
+        done = self.node_app.roll()
         for number in range(2):
             self.listen()
             old[number].exit()
@@ -87,7 +87,7 @@ class TellingTests(RollTestCase):
         ]
         self.assertEqual(self.data("restart", "phase", "done", "workers", "doing"), told)
         self.told.clear()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.machine.nodes[-1].exit(1)
         reason = self.failureResultOf(done, WorkerError).value.message
         told = [("begun", ""), ("failed", reason)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 
 from ood.errors import WorkerError
-from ood.procmon.workers.health import ASK_AGAIN_SECONDS
+from ood.procmon.workers.startup import ASK_AGAIN_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -45,7 +45,7 @@ class CheckupTests(ContainerTestCase):
         """It is asked over a connection of its own, and is online with the answer."""
         node = self.begin()
         self.assertEqual(self.states(), ["launching"])
-        self.assertFalse(self.container.app.pool.accepting)
+        self.assertFalse(self.container.pool.accepting)
         asked = self.answer(node, b"HTTP/1.1 204 No Content\r\n\r\n")
         self.assertTrue(asked.startswith(b"GET /up?x=1 HTTP/1.1\r\nHost: app.localhost\r\n"), asked)
         self.assertEqual(self.states(), ["online"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from ood.errors import WorkerError
-from ood.procmon.rolling.restarts import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 
@@ -29,7 +29,7 @@ class InTurnTests(RollTestCase):
         """Requests wait from the old one's last moment to the new one's first."""
         self.converge(overlap=False)
         (old,) = self.start()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.assertEqual((len(self.machine.nodes), self.states()), (1, ["launching"]))
         waiting = self.available()
         self.clock.advance(20)
@@ -44,13 +44,13 @@ class InTurnTests(RollTestCase):
         """Only one worker can have the debugger's port; with port 0 each has its own."""
         self.converge(node_args=("--inspect=127.0.0.1:9229",))
         (old,) = self.start()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.assertEqual(len(self.machine.nodes), 1)
         self.leave(old)
         self.listen()
         self.successResultOf(done)
         self.converge(node_args=("--inspect=0",))
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.assertEqual(self.states(), ["online"])
         self.listen()
         self.pause()
@@ -59,7 +59,7 @@ class InTurnTests(RollTestCase):
     def test_found_out(self) -> None:
         """A new one that dies of what the old one has is started again without it."""
         (old,) = self.start()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.assertEqual(self.states(), ["online"])
         self.machine.nodes[-1].protocol.errReceived(TAKEN)
         self.machine.nodes[-1].exit(1)
@@ -73,7 +73,7 @@ class InTurnTests(RollTestCase):
         """If it dies without the old one, too, what ran before runs again."""
         (old,) = self.start()
         candidate = msgspec.structs.replace(self.app, env={"R": "new"})
-        done = self.rolls.request(candidate)
+        done = self.node_app.roll(candidate)
         for number in range(2):
             self.machine.nodes[-1].protocol.errReceived(TAKEN)
             self.machine.nodes[-1].exit(1)
@@ -88,7 +88,7 @@ class InTurnTests(RollTestCase):
         """Where somebody wants them side by side, the old one is left alone."""
         self.converge(overlap=True)
         self.start()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.machine.nodes[-1].protocol.errReceived(TAKEN)
         self.machine.nodes[-1].exit(1)
         self.failureResultOf(done, WorkerError)
@@ -98,7 +98,7 @@ class InTurnTests(RollTestCase):
         """If it dies soon after it started, what ran before runs again."""
         self.converge(overlap=False)
         (old,) = self.start()
-        done = self.rolls.request(msgspec.structs.replace(self.app, env={"R": "new"}))
+        done = self.node_app.roll(msgspec.structs.replace(self.app, env={"R": "new"}))
         self.leave(old)
         fresh = self.machine.nodes[-1]
         fresh.listen()
@@ -127,7 +127,7 @@ class SilentTests(RollTestCase):
         self.assertNotIn("PORT", old.env)
         self.clock.advance(100)
         self.assertEqual(self.states(), ["online"])
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.assertEqual(len(self.machine.nodes), 1)
         old.exit()
         self.pause()

@@ -14,7 +14,6 @@ from ood.model.document import App, Document
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.jobs.app import WATCHED_SECONDS, JobApp
 from ood.procmon.jobs.timetable import next_time
-from ood.procmon.workers.resources import Resources, Versions
 from tests.procmon.machine import MachineTestCase, Node
 
 EVENING = datetime(2026, 3, 1, 22, 0, tzinfo=timezone.utc)
@@ -53,10 +52,8 @@ class JobTests(MachineTestCase):
         job = JobApp(
             self.context,
             "report",
-            document,
+            self.app,
             HostsByApp(document).of("report"),
-            resources=Resources(self.clock, list),
-            versions=Versions(),
             wall=lambda: EVENING + timedelta(seconds=self.clock.seconds()),
         )
         job.converge(document, HostsByApp(document).of("report"))

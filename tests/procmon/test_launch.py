@@ -19,7 +19,7 @@ from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.system import accounts, preflight, processes
 from ood.procmon.system.preflight import NodeRuntime
-from ood.procmon.workers.program import mode as way
+from ood.procmon.workers.launcher import mode as way
 from tests.procmon.machine import Machine
 from tests.procmon.test_parts import TemporaryTestCase
 

@@ -18,9 +18,9 @@ from ood.model.document import App, Document, Settings, urls
 from ood.model.rules import Maintenance, Redirect
 from ood.net import messagecost
 from ood.net.fdchannel import FdChannel
+from ood.net.handoff import REST_SECONDS
 from ood.net.returned import returned_socket, untouched
 from ood.procmon.core.join import Hello, Hosts
-from ood.procmon.endpoints.fdexhaustion import REST_SECONDS
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.joinlistener import REFUSAL_SECONDS, JoinListener, directory_name
@@ -305,7 +305,7 @@ class AcknowledgementTests(ConnectionTestCase):
         for number in (b"1", b"2"):
             self.say(b'{"ood":"nack","n":%b,"full":true}\n' % number)
         self.assertEqual([3], list(self.endpoint.handoffs.pending))
-        self.assertEqual((True, 2), (self.endpoint.short, self.endpoint.descriptors.dropped))
+        self.assertEqual((True, 2), (self.endpoint.short, self.endpoint.dropped))
         self.clock.advance(REST_SECONDS)
         self.assertFalse(self.endpoint.short)
         self.say(b'{"ood":"nack","n":3,"full":true}\n')

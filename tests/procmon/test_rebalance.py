@@ -232,8 +232,7 @@ class RebalancerTests(SynchronousTestCase):
     def heard(self, sticky: str = "off") -> list[bytes]:
         """Let some seconds pass under load; return what ood told each process."""
         settings = App(cwd="/", port=1, script="server.js", sticky=sticky)
-        context = SimpleNamespace(settings=settings, pool=self.pool)
-        app: Any = SimpleNamespace(name="app", app=context)
+        app: Any = SimpleNamespace(name="app", settings=settings, pool=self.pool)
         rebalancer = Rebalancer(self.clock, lambda: [app])
         rebalancer.start()
         for second in range(FIRST_MOVE_LOOKS + 1):

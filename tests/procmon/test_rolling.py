@@ -37,7 +37,7 @@ class RollTests(RollTestCase):
     def test_one_after_the_other(self) -> None:
         """Each new worker answers before its old one drains; never two more than wanted."""
         old = self.start(2)
-        done = self.rolls.request()
+        done = self.node_app.roll()
         for number in range(2):
             self.assertEqual(len(self.machine.nodes), 3 + number)
             self.assertEqual(self.states(), ["online", "online"])
@@ -53,7 +53,7 @@ class RollTests(RollTestCase):
         """If the new one dies, the restart fails, and the old ones were never touched."""
         self.start(2)
         before = [slot.worker for slot in self.container.slots.values()]
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.machine.nodes[-1].protocol.errReceived(b"broken\n")
         self.machine.nodes[-1].exit(1)
         error = self.failureResultOf(done, WorkerError).value
@@ -66,12 +66,12 @@ class RollTests(RollTestCase):
     def test_dies_late(self) -> None:
         """One that exits some seconds after it came up fails the restart; it got no request."""
         self.start()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         fresh = self.machine.nodes[-1]
         fresh.listen()
         self.machine.pump()
         self.clock.advance(SETTLE_FIRST_SECONDS - 0.5)
-        self.assertEqual(len(self.container.app.pool.accepting), 1)
+        self.assertEqual(len(self.container.pool.accepting), 1)
         self.assertNoResult(done)
         fresh.exit(1)
         error = self.failureResultOf(done, WorkerError).value
@@ -82,9 +82,9 @@ class RollTests(RollTestCase):
         """The new one serves before the old one drains; each later one has to stay minUptime."""
         old = self.start(2)
         self.converge(min_uptime=2000)
-        self.rolls.request()
+        self.node_app.roll()
         self.listen()
-        self.assertEqual(len(self.container.app.pool.accepting), 2)
+        self.assertEqual(len(self.container.pool.accepting), 2)
         self.assertEqual([worker.state for worker in self.container.launcher.leaving], ["draining"])
         old[0].exit()
         self.clock.advance(1)
@@ -101,7 +101,7 @@ class RollTests(RollTestCase):
         self.clock.advance(SETTLE_FIRST_SECONDS)
         later = datetime.now(timezone.utc) + timedelta(hours=1)
         self.patch(trust, "wall_time", lambda: later)
-        self.rolls.request()
+        self.node_app.roll()
         self.assertEqual(len(self.machine.nodes), 4)
         for node in self.machine.nodes[2:]:
             node.listen()
@@ -111,7 +111,7 @@ class RollTests(RollTestCase):
     def test_joined(self) -> None:
         """A second request joins the first."""
         (old,) = self.start()
-        done = [self.rolls.request(), self.rolls.request()]
+        done = [self.node_app.roll(), self.node_app.roll()]
         self.listen()
         old.exit()
         self.pause()
@@ -122,9 +122,9 @@ class RollTests(RollTestCase):
     def test_settings_changed_meanwhile(self) -> None:
         """A request after a change does not join a restart with older settings."""
         (old,) = self.start()
-        first = self.rolls.request()
+        first = self.node_app.roll()
         self.converge(env={"RELEASE": "2"})
-        second = self.rolls.request()
+        second = self.node_app.roll()
         self.listen()
         old.exit()
         self.pause()
@@ -138,7 +138,7 @@ class RollTests(RollTestCase):
     def test_stopped_meanwhile(self) -> None:
         """Stopping the app ends a restart."""
         self.start()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.converge(running=False)
         self.failureResultOf(done, WorkerError)
 
@@ -146,7 +146,7 @@ class RollTests(RollTestCase):
         """An app in back-off is started at once."""
         self.converge()
         self.machine.nodes[-1].exit(1)
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.assertEqual(len(self.machine.nodes), 2)
         self.listen()
         self.successResultOf(done)
@@ -157,7 +157,7 @@ class CandidateTests(RollTestCase):
 
     def roll(self, **changes: Any) -> Deferred[None]:
         self.candidate = msgspec.structs.replace(self.app, **changes)
-        return self.rolls.request(self.candidate)
+        return self.node_app.roll(self.candidate)
 
     def releases(self) -> list[str]:
         """Return what each slot's worker runs."""
@@ -174,7 +174,7 @@ class CandidateTests(RollTestCase):
             node.exit()
             self.pause()
         self.successResultOf(done)
-        self.assertEqual(self.container.app.settings, self.candidate)
+        self.assertEqual(self.container.settings, self.candidate)
         self.converge(env={"R": "new"})
         self.pause()
         self.assertEqual((self.releases(), len(self.machine.nodes)), (["new", "new"], 4))
@@ -197,7 +197,7 @@ class CandidateTests(RollTestCase):
         error = self.failureResultOf(done, WorkerError).value
         self.assertIn("no second one", error.log)
         self.assertEqual((self.releases(), self.states()), (["old", "old"], ["online", "online"]))
-        self.assertEqual(self.container.app.settings, self.app)
+        self.assertEqual(self.container.settings, self.app)
         self.assertEqual(len(self.machine.nodes), 5)
 
     def test_way_back_blocked(self) -> None:
@@ -251,7 +251,7 @@ class CandidateTests(RollTestCase):
         old.exit()
         self.pause()
         self.successResultOf(there)
-        back = self.rolls.request(self.app)
+        back = self.node_app.roll(self.app)
         self.machine.nodes[-1].listen()
         self.machine.pump()
         self.assertEqual(self.releases(), ["old"])
@@ -274,7 +274,7 @@ class CandidateTests(RollTestCase):
         self.successResultOf(done)
         self.assertEqual(self.releases(), ["new", "new"])
         self.assertEqual(
-            (self.container.app.settings.instances, self.container.app.settings.kill_timeout),
+            (self.container.settings.instances, self.container.settings.kill_timeout),
             (2, 7),
         )
 
@@ -282,7 +282,7 @@ class CandidateTests(RollTestCase):
         """A plain restart joins a candidate that succeeds; another candidate waits its turn."""
         (old,) = self.start()
         first = self.roll(env={"R": "1"})
-        joined, second = self.rolls.request(), self.roll(env={"R": "2"})
+        joined, second = self.node_app.roll(), self.roll(env={"R": "2"})
         one = self.listen()
         old.exit()
         self.pause()

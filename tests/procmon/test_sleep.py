@@ -16,7 +16,6 @@ from ood.procmon.core.join import Work
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.sleeper import LOOK_SECONDS, QUIET_SECONDS, Sleeper
 from ood.procmon.system.machine import Machine
-from ood.procmon.workers.resources import Resources, Versions
 from tests.procmon.machine import ContainerTestCase, Node
 from tests.procmon.support import MonitorTestCase, get, in_thread, until
 
@@ -68,14 +67,7 @@ class SleepTests(SleepTestCase):
         """After a restart of the service it goes on sleeping; once started by hand, it doesn't."""
         self.sleep()
         document = Document(apps={"app": self.app})
-        again = NodeApp(
-            self.context,
-            "app",
-            document,
-            HostsByApp(document).of("app"),
-            resources=Resources(self.clock, list),
-            versions=Versions(),
-        )
+        again = NodeApp(self.context, "app", self.app, HostsByApp(document).of("app"))
         again.converge(document, HostsByApp(document).of("app"))
         self.successResultOf(again.settled())
         self.successResultOf(again.restart())
@@ -174,12 +166,13 @@ class WorkTests(SynchronousTestCase):
             ask_work=lambda: None,
         )
         settings = SimpleNamespace(may_sleep=True, idle_timeout=900_000)
-        known = SimpleNamespace(settings=settings, wanted=True, work=())
         app = SimpleNamespace(
             name="site",
-            app=known,
+            settings=settings,
+            wanted=True,
+            work=(),
             answers=True,
-            restarts=SimpleNamespace(active=False),
+            restarting=False,
             workers=[SimpleNamespace(joined=lambda: [process])],
         )
         sleeper = Sleeper(clock, lambda: [app])
@@ -187,5 +180,5 @@ class WorkTests(SynchronousTestCase):
         for idle, said in ((100, ()), (QUIET_SECONDS * 1000, ("a timer",)), (0, ("a timer",))):
             process.work = Work(idle=int(idle), keeps=("a timer",))
             clock.advance(LOOK_SECONDS)
-            self.assertEqual(said, known.work)
+            self.assertEqual(said, app.work)
         sleeper.stop()

@@ -27,7 +27,7 @@ class SpareTests(ContainerTestCase):
         self.begin()
         self.assertEqual(len(self.machine.nodes), 2)
         self.assertEqual(self.machine.nodes[1].env["NODE_APP_INSTANCE"], "1")
-        self.assertEqual(len(self.container.app.pool.accepting), 1)
+        self.assertEqual(len(self.container.pool.accepting), 1)
         self.assertTrue(self.container.answers)
 
     def test_takes_over(self) -> None:
@@ -37,7 +37,7 @@ class SpareTests(ContainerTestCase):
         first.exit(None, 9)
         self.assertEqual(self.states(), ["online"])
         self.assertIs(self.container.slots[0].worker, spare)
-        self.assertEqual(len(self.container.app.pool.accepting), 1)
+        self.assertEqual(len(self.container.pool.accepting), 1)
         self.assertEqual(len(self.machine.nodes), 2, "first those who wait are answered")
         self.clock.advance(NEXT_SECONDS)
         self.assertEqual(len(self.machine.nodes), 3)
@@ -60,7 +60,7 @@ class SpareTests(ContainerTestCase):
     def test_renewed_by_a_restart(self) -> None:
         """After a restart the spare is a new one, too: the old one has the old files."""
         first, spare = self.begin()
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.listen()
         self.clock.advance(3)
         first.exit()

@@ -8,8 +8,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.errors import WorkerError
-from ood.procmon.rolling.replacer import OLD_GONE_SECONDS
-from ood.procmon.rolling.restarts import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.restart import OLD_GONE_SECONDS
+from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
 from ood.procmon.system.machine import WORKER_BYTES_MIN
 from ood.procmon.system.machine import Machine as Room
 from tests.procmon.machine import Node
@@ -27,7 +27,7 @@ class TogetherTestCase(RollTestCase):
 
     def roll(self, **changes: Any) -> Deferred[None]:
         """Begin a restart; the first new worker stays up, and serves."""
-        done = self.rolls.request(msgspec.structs.replace(self.app, **(changes or {"env": NEW})))
+        done = self.node_app.roll(msgspec.structs.replace(self.app, **(changes or {"env": NEW})))
         self.answer(self.machine.nodes[-1])
         self.clock.advance(SETTLE_FIRST_SECONDS)
         return done
@@ -68,7 +68,7 @@ class TogetherTests(TogetherTestCase):
 
     def test_a_start_for_each_processor(self) -> None:
         """While the first is watched nobody else starts; then two do, others as these answer."""
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.answer(self.machine.nodes[-1])
         self.clock.advance(SETTLE_FIRST_SECONDS - 0.1)
         self.assertEqual(len(self.fresh()), 1)
@@ -122,7 +122,7 @@ class TogetherTests(TogetherTestCase):
         self.finish()
         self.successResultOf(done)
         count = len(self.machine.nodes)
-        back = self.rolls.request(self.app)
+        back = self.node_app.roll(self.app)
         self.assertEqual(len(self.machine.nodes), count + 2)
         for _ in range(MANY):
             self.answer(*[one for one in self.machine.nodes[count:] if not one.seq])
@@ -145,7 +145,7 @@ class TogetherTests(TogetherTestCase):
         again = self.roll(env={"R": "m"})
         self.converge(running=False)
         self.assertIn("the app was stopped", str(self.failureResultOf(again, WorkerError).value))
-        self.assertEqual(self.rolls.coming, [])
+        self.assertEqual(self.node_app.rolling.coming, [])
 
 
 class FailureTests(TogetherTestCase):
@@ -170,7 +170,7 @@ class FailureTests(TogetherTestCase):
         error = self.failureResultOf(done, WorkerError).value
         self.assertEqual(error.log, ("no more than two",))
         self.assertEqual((self.runs(), self.states()), ("o" * MANY, ["online"] * MANY))
-        self.assertEqual(self.container.app.settings, self.app)
+        self.assertEqual(self.container.settings, self.app)
 
     def test_died_of_the_others(self) -> None:
         """One that can't start while others do gets its turn after them."""
@@ -211,7 +211,7 @@ class FailureTests(TogetherTestCase):
         self.converge(spare=1)
         self.answer(self.machine.nodes[-1])
         spare = self.container.spare.worker
-        done = self.rolls.request()
+        done = self.node_app.roll()
         first = self.machine.nodes[-1]
         self.answer(first)
         self.clock.advance(SETTLE_FIRST_SECONDS)
@@ -224,7 +224,7 @@ class FailureTests(TogetherTestCase):
     def test_in_turn(self) -> None:
         """Workers that can't overlap are never stopped together."""
         self.converge(overlap=False)
-        done = self.rolls.request(msgspec.structs.replace(self.app, env=NEW))
+        done = self.node_app.roll(msgspec.structs.replace(self.app, env=NEW))
         for number in range(MANY):
             self.assertEqual(self.states().count("online"), MANY - 1)
             self.old[number].exit()

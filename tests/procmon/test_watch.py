@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.procmon.core.watching import QUIET_SECONDS
-from ood.procmon.rolling.restarts import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -78,7 +78,7 @@ class WatchTests(ContainerTestCase):
 
     def test_during_another_restart(self) -> None:
         """A restart that is under way began before the change: another one follows."""
-        done = self.rolls.request()
+        done = self.node_app.roll()
         self.save()
         self.rest()
         self.assertEqual(len(self.machine.nodes), 2)
@@ -127,8 +127,8 @@ class WatchTests(ContainerTestCase):
         """What ood writes below the app's directory is no change; the same name elsewhere is."""
         (self.home / "lib").mkdir()
         (self.home / "lib/run").mkdir()
-        self.container.app.context.run = self.home / "run"
-        self.container.app.context.run.mkdir()
+        self.container.context.run = self.home / "run"
+        self.container.context.run.mkdir()
         self.set_watch(False)
         self.set_watch()
         (self.home / "run/x.js").write_text("x")

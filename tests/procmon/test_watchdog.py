@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net.fdchannel import FdChannel
 from ood.procmon.jobs.timetable import due
+from ood.procmon.system.resources import Usage
 from ood.procmon.watchdog import LOOK_SECONDS, Watchdog
-from ood.procmon.workers.resources import Resources, Usage
 from tests.procmon.machine import FIRST_PID, ContainerTestCase
 
 NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()
@@ -35,11 +35,9 @@ class WatchdogTests(ContainerTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.resources = Resources(self.clock, list)
+        self.resources = self.context.resources
         self.watchdog = Watchdog(
-            self.clock,
-            self.context.background,
-            self.resources,
+            self.context,
             lambda: [self.node_app],
             lambda: NIGHT + timedelta(seconds=self.clock.seconds()),
         )
@@ -53,7 +51,9 @@ class WatchdogTests(ContainerTestCase):
         """Have a process join the worker; return its end of the channel."""
         ours, theirs = socket.socketpair()
         self.addCleanup(theirs.close)
-        channel = FdChannel(self.context.fds, self.clock, ours, lambda _d, _f: None, lambda: None)
+        channel = FdChannel(
+            self.context.reactor, self.clock, ours, lambda _d, _f: None, lambda: None
+        )
         worker = self.container.slots[0].worker
         assert worker is not None
         self.assertEqual(worker.admit(channel, FIRST_PID), "")

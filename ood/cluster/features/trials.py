@@ -11,7 +11,7 @@ from twisted.internet.task import deferLater
 from ood.common.background import Background
 from ood.interfaces import IMembers, IStore
 from ood.model.document import App
-from ood.procmon.appcontext import needs_new_workers
+from ood.procmon.baseapp import needs_new_workers
 
 TRIAL_SECONDS = 10.0
 """Time for which a trial continues after the last message of the machine that requested it."""

@@ -118,9 +118,9 @@ class CrashEvidence:
         if words != NOTHING:
             self._words, self._words_at = words, self._clock.seconds()
 
-    async def look_into(self, joined: Sequence[JoinedProcess], stacks: Stacks | None) -> None:
+    async def look_into(self, joined: Sequence[JoinedProcess], stacks: Stacks) -> None:
         """Determine the stack of the process that has been silent for longest."""
-        if stacks is None or not joined:
+        if not joined:
             return
         stuck = max(joined, key=lambda process: process.silent_seconds())
         look = await stacks.look(stuck.pid, lambda: self._tail.err)

@@ -20,7 +20,7 @@ from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts
 from ood.procmon.core.sitefacts import SiteFacts
 from ood.procmon.core.written import CODE
-from ood.procmon.system.accounts import find
+from ood.procmon.system.accounts import find, name_of
 from ood.procmon.system.machine import total_bytes
 from ood.procmon.system.preflight import OWN_PROGRAMS, package
 
@@ -53,7 +53,7 @@ def site_facts(
     lacking = app.node_choice.lacking if app.node_choice is not None else ""
     return SiteFacts(
         handed=app.handoff != "never",
-        user=_user(app),
+        user=name_of(app.user, app.group),
         script=app.script or "",
         node_args=app.node_args,
         packages=frozenset(name for one in dependencies if isinstance(one, dict) for name in one),
@@ -97,13 +97,6 @@ def _newer_node(node: Version | None) -> str:
     if node is None or node[0] < min(lines):
         return "lts"
     return str(min((one for one in lines if one > node[0]), default=node[0] + 1))
-
-
-def _user(app: App) -> str:
-    try:
-        return find(app.user, app.group).name
-    except OodError:
-        return app.user or ""
 
 
 def _rights(app: App) -> AbstractContextManager[None]:

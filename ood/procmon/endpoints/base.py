@@ -6,16 +6,21 @@ import socket
 from abc import ABC, abstractmethod
 from typing import Protocol
 
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from ood.common.clock import Throttle
 from ood.interfaces import Backend, BackendConnection
-from ood.net.handoff import Entry, Handoffs
-from ood.procmon.endpoints.fdexhaustion import FdExhaustion
+from ood.net.handoff import REST_SECONDS, Entry, Handoffs
 from ood.procmon.endpoints.servers import ListeningServers
+
+REMARK_SECONDS = 60.0
+"""Interval between messages about a lack of file descriptors in the app's log."""
 
 
 class EndpointOwner(Protocol):
     """The worker that an endpoint belongs to."""
+
+    instance: int
 
     def endpoint_changed(self) -> None:
         """A server opened or closed, or the endpoint drained."""
@@ -42,56 +47,55 @@ class EndpointOwner(Protocol):
         """Write a message of ood into the app's log."""
 
 
-class Endpoint(Protocol):
+class Endpoint(ABC):
     """An endpoint of an app: takes connections.
 
     :ivar worker: the process as the proxy sees it.
-    :ivar via: how connections reach it, for the user.
-    :ivar listening: whether there is a server behind it.
-    :ivar serves: whether that server is for visitors, as far as known.
-    :ivar short: whether it has run out of file descriptors.
-    :ivar drained: after :meth:`drain`: whether nothing is left open.
-    :ivar left: after :meth:`leave`: whether it may get its stop signal.
+    :ivar short: whether it has recently run out of file descriptors.
     """
 
     worker: Backend
-    via: str
+    short = False
 
     @property
-    def listening(self) -> bool: ...
+    @abstractmethod
+    def listening(self) -> bool:
+        """Whether there is a server behind it."""
 
     @property
-    def serves(self) -> bool: ...
+    def serves(self) -> bool:
+        """Whether that server is for visitors, as far as known."""
+        return self.listening
 
-    @property
-    def short(self) -> bool: ...
-
-    @property
-    def drained(self) -> bool: ...
-
-    @property
-    def left(self) -> bool: ...
-
+    @abstractmethod
     def connect(self) -> BackendConnection | None: ...
 
-    def drain(self) -> None:
+    def drain(self) -> None:  # noqa: B027 - only the guard can move connections
         """Ask it to finish its open requests."""
 
-    def leave(self) -> None:
+    @property
+    @abstractmethod
+    def drained(self) -> bool:
+        """After :meth:`drain`: whether nothing is left open."""
+
+    def leave(self) -> None:  # noqa: B027 - a program behind a port knows no such message
         """Announce the stop signal."""
 
+    @property
+    def left(self) -> bool:
+        """After :meth:`leave`: whether it may get its stop signal."""
+        return True
+
+    @abstractmethod
     def close(self) -> None: ...
 
 
-class HandoffEndpoint(ABC):
+class HandoffEndpoint(Endpoint):
     """A process that receives sockets and acknowledges them.
 
     :ivar handoffs: connections that were handed to it.
-    :ivar servers: its servers.
-    :ivar descriptors: tracks whether the process has free file descriptors.
+    :ivar dropped: number of connections that it had no file descriptor for.
     """
-
-    via = ""
 
     def __init__(
         self,
@@ -104,8 +108,11 @@ class HandoffEndpoint(ABC):
         self.worker = worker
         self.owner = owner
         self.handoffs = handoffs
-        self.descriptors = FdExhaustion(clock, owner, worker.instance)
         self.servers = ListeningServers(port)
+        self.dropped = 0
+        self._clock = clock
+        self._remarks = Throttle(clock, REMARK_SECONDS)
+        self._rest: IDelayedCall | None = None
 
     @property
     def listening(self) -> bool:
@@ -115,42 +122,43 @@ class HandoffEndpoint(ABC):
     def serves(self) -> bool:
         return self.servers.serves
 
-    @property
-    def short(self) -> bool:
-        return self.descriptors.lacking
-
-    def refused(self, entry: Entry, *, full: bool) -> None:
-        """The process refused a connection, which another one gets."""
-        if full:
-            self.descriptors.lacked()
-        self.owner.refused(self, entry)
-
-    @property
-    @abstractmethod
-    def drained(self) -> bool: ...
-
-    @property
-    @abstractmethod
-    def left(self) -> bool: ...
-
     @abstractmethod
     def give(self, sock: socket.socket, tries: int = 0) -> bool:
-        """Hand ``sock`` to the main server; return False if that is impossible, and leave ``sock``
-        open.
-        """
+        """Hand ``sock`` to the main server; return False, and leave it open, if that fails."""
 
     @abstractmethod
     def give_to(self, port: int, sock: socket.socket) -> bool:
         """Hand ``sock`` to the server that listens on ``port``."""
 
-    @abstractmethod
-    def connect(self) -> BackendConnection | None: ...
+    def refused(self, entry: Entry, *, full: bool) -> None:
+        """The process refused a connection, which another one gets."""
+        if full:
+            self.lacked_descriptor()
+        self.owner.refused(self, entry)
 
-    @abstractmethod
-    def drain(self) -> None: ...
+    def lacked_descriptor(self) -> None:
+        """Give it no connections for a while, because it could not receive one.
 
-    @abstractmethod
-    def leave(self) -> None: ...
+        The kernel then drops the descriptor but delivers the accompanying bytes. So the process can
+        report the loss, and ood still has its own copy.
+        """
+        self.dropped += 1
+        if self.short:
+            return
+        self.short, self._rest = True, self._clock.callLater(REST_SECONDS, self._rested)
+        if self._remarks.allows():
+            self.owner.remark(
+                f"worker {self.worker.instance} has no file descriptors left, so other workers get "
+                "its connections; check what it doesn't close, or raise the limit on open "
+                "files (ulimit -n)"
+            )
+        self.owner.endpoint_changed()
 
-    @abstractmethod
-    def close(self) -> None: ...
+    def _rested(self) -> None:
+        self.short = False
+        self.owner.endpoint_changed()
+
+    def close(self) -> None:
+        self.servers.clear()
+        if self._rest is not None and self._rest.active():
+            self._rest.cancel()

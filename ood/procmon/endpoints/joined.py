@@ -17,8 +17,8 @@ from ood.net.messagecost import MessageCost
 from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
-from ood.procmon.endpoints.servers import ListeningServer, is_local
-from ood.procmon.system.heritage import UNKNOWN, SavedEndpoint, SavedServer
+from ood.procmon.endpoints.servers import is_local
+from ood.procmon.system.heritage import UNKNOWN, ListeningServer, SavedEndpoint
 from ood.traffic.traffic import AppTraffic
 
 RATE_STALE_SECONDS = 2.5
@@ -41,7 +41,6 @@ class JoinedEndpoint(HandoffEndpoint):
     :ivar staying: remaining connections that only clients end, reported when it drained.
     """
 
-    via = "guard"
     handoffs: HandoffChannel
 
     def __init__(
@@ -58,7 +57,6 @@ class JoinedEndpoint(HandoffEndpoint):
     ) -> None:
         handoffs = HandoffChannel(channel, clock, self, cost)
         super().__init__(worker, owner, port, clock, handoffs)
-        self._clock = clock
         self._send = handoffs.send
         self.pid = pid
         self.stats = join.Stats()
@@ -133,10 +131,9 @@ class JoinedEndpoint(HandoffEndpoint):
 
     def close(self) -> None:
         self.handoffs.close()
-        self.descriptors.close()
+        super().close()
         self.told.end()
         self._ways.clear()
-        self.servers.clear()
 
     @property
     def drained(self) -> bool:
@@ -174,22 +171,8 @@ class JoinedEndpoint(HandoffEndpoint):
             self.pid,
             handoffs.lines.partial,
             handoffs.given,
-            self._saved_servers(),
+            tuple(self.servers),
             self.stats,
-        )
-
-    def _saved_servers(self) -> tuple[SavedServer, ...]:
-        return tuple(
-            SavedServer(
-                int(one.name),
-                one.port,
-                one.plain,
-                one.http2,
-                one.head_bytes,
-                one.http,
-                one.public,
-            )
-            for one in self.servers
         )
 
     def resume(self, saved: SavedEndpoint) -> None:
@@ -202,13 +185,13 @@ class JoinedEndpoint(HandoffEndpoint):
         self.told.resume(saved.stats)
         self.stats = saved.stats
         for one in saved.servers:
-            self.servers.add(ListeningServer(**msgspec.structs.asdict(one)))
+            self.servers.add(one)
         self._servers_changed()
 
     def kept(self) -> SavedEndpoint:
         """Return the record for the next ood in case this one is killed."""
         return SavedEndpoint(
-            self.handoffs.fileno(), self.pid, b"", UNKNOWN, self._saved_servers(), join.Stats()
+            self.handoffs.fileno(), self.pid, b"", UNKNOWN, tuple(self.servers), join.Stats()
         )
 
     def _count_anew(self) -> None:

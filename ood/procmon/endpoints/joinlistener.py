@@ -214,7 +214,9 @@ class JoinListener:
         if uid != self._account.uid or len(self._waiting) >= JOINING_MAX:
             held(sock).close()
             return
-        channel = FdChannel(self._reactor, self._clock, sock, lambda _data, _fds: None, _nothing)
+        channel = FdChannel(
+            self._reactor, self._clock, sock, lambda _data, _fds: None, lambda: None
+        )
         one = _Joining(
             self._clock, channel, pid, self._host, self._waiting.discard, refusals=self._refusals
         )
@@ -226,9 +228,6 @@ class JoinListener:
         sock.setblocking(False)
         if uid != self._account.uid or not self._host.misrouted_requests(sock, pid):
             held(sock).close()
-
-
-def _nothing() -> None: ...
 
 
 class _Joining:

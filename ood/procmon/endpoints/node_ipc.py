@@ -1,4 +1,4 @@
-"""Endpoints on Node's own cluster channel, for processes without the guard."""
+"""Node's IPC channel, and endpoints on it for processes without the guard."""
 
 from __future__ import annotations
 
@@ -7,17 +7,20 @@ import os
 import socket
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
+from ood.common.lines import Lines
 from ood.interfaces import Backend, BackendConnection
+from ood.net.closing import close_held
 from ood.net.connect import LOOPBACK
+from ood.net.fdchannel import FdChannel
 from ood.net.handoff import TRIES_MAX, Handoffs
+from ood.net.messagecost import MessageCost, metered
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
-from ood.procmon.endpoints.servers import ListeningServer
+from ood.procmon.system.heritage import ListeningServer
 
 KEYS_MAX = 64
 """Servers of one app to remember: as many as one process may have."""
@@ -27,6 +30,43 @@ LISTEN_BACKLOG = 511
 """Node's default backlog."""
 
 Send = Callable[[bytes, int], bool]
+
+
+class IpcChannel(FdChannel):
+    """ood's end of Node's IPC channel; received data is never trusted.
+
+    :param misbehaved: called with the reason if its messages take too much time.
+    """
+
+    def __init__(
+        self,
+        reactor: IReactorFDSet,
+        clock: IReactorTime,
+        descriptor: int,
+        *,
+        message: Callable[[node_ipc.Message], None],
+        lost: Callable[[], None],
+        misbehaved: Callable[[str], None],
+    ) -> None:
+        taken = metered(self._take, MessageCost(), clock, misbehaved)
+        super().__init__(reactor, clock, socket.socket(fileno=descriptor), taken, lost)
+        self._message = message
+        self._lines = Lines(node_ipc.MESSAGE_BYTES_MAX)
+        self.start()
+
+    def _take(self, data: bytes, descriptors: list[int]) -> None:
+        close_held(descriptors)  # none are expected
+        for line in self._lines.feed_pieces(data):
+            if not self.open:
+                return
+            try:
+                message = node_ipc.decode(line)
+            except ValueError:
+                continue  # apps may send anything; ood only looks for a few messages
+            if isinstance(message, node_ipc.Handle):
+                self.send(node_ipc.HANDLE_ACK)
+            elif message is not None:
+                self._message(message)
 
 
 class SharedServers:
@@ -100,19 +140,8 @@ def loopback_pair() -> tuple[socket.socket, socket.socket]:
     return ours, theirs
 
 
-@dataclass(frozen=True)
-class _Asked:
-    """Fields that identify a server in a query and in the ``listening`` that follows."""
-
-    address: str | None
-    address_type: int | str
-    index: int
-
-
 class ClusterEndpoint(HandoffEndpoint):
     """A worker on the cluster channel."""
-
-    via = "cluster"
 
     def __init__(
         self,
@@ -129,7 +158,7 @@ class ClusterEndpoint(HandoffEndpoint):
         self._shared = shared
         self._seq = 0
         self._on_the_way: deque[int | node_ipc.Query] = deque()
-        self._asked: dict[_Asked, str] = {}
+        self._asked: dict[tuple[str | None, int | str, int], str] = {}
 
     def _next(self) -> int:
         self._seq += 1
@@ -163,16 +192,9 @@ class ClusterEndpoint(HandoffEndpoint):
         ours.setblocking(False)
         return BackendConnection(ours, self.worker, pipe=False)
 
-    def drain(self) -> None:
-        """Do nothing: without the guard, connections can't be moved."""
-
     def leave(self) -> None:
         """Ask it to close its servers, to finish open requests and to exit."""
         self._send(node_ipc.disconnect(self._next()), -1)
-
-    def close(self) -> None:
-        self.descriptors.close()
-        self.servers.clear()
 
     @property
     def drained(self) -> bool:
@@ -217,8 +239,8 @@ class ClusterEndpoint(HandoffEndpoint):
         data = self._shared.data(query)
         if query.address_type in (4, 6) and query.port > 0:
             if len(self._asked) < KEYS_MAX:
-                asked = _Asked(query.address, query.address_type, query.index)
-                self._asked[asked] = query.key
+                # The ``listening`` that follows has these fields, but not the key.
+                self._asked[query.address, query.address_type, query.index] = query.key
             self._send(node_ipc.listen_reply(query, self._next(), data), -1)
             return
         try:
@@ -244,7 +266,7 @@ class ClusterEndpoint(HandoffEndpoint):
             self._send(node_ipc.error_reply(sent, self._next(), errno.EMFILE), -1)
 
     def _listening(self, message: node_ipc.Listening) -> None:
-        key = self._asked.get(_Asked(message.address, message.address_type, message.index))
+        key = self._asked.get((message.address, message.address_type, message.index))
         if key is not None and self.servers.add(ListeningServer(key, message.port)):
             self.owner.endpoint_changed()
 

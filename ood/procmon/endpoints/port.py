@@ -8,6 +8,7 @@ import socket
 from ood.errors import WorkerError
 from ood.interfaces import Backend, BackendConnection
 from ood.net.connect import accepts, connect_local
+from ood.procmon.endpoints.base import Endpoint
 
 FREE_PORT_FIRST = 20_000
 """First port for workers: above those of services."""
@@ -39,46 +40,28 @@ def free_port(taken: frozenset[int], chance: random.Random) -> int:
     )
 
 
-class PortEndpoint:
+class PortEndpoint(Endpoint):
     """A worker behind a TCP port.
 
     :ivar owner: user whose program must listen there; None means any.
     :ivar listening: whether the port has accepted a connection.
     """
 
-    via = "port"
-    short = False  # it accepts connections itself
+    listening = False
 
     def __init__(self, worker: Backend, port: int, owner: int | None = None) -> None:
         self.worker = worker
         self.port = port
         self.owner = owner
-        self.listening = False
-
-    @property
-    def serves(self) -> bool:
-        """Whether it listens; nothing else is known."""
-        return self.listening
 
     @property
     def drained(self) -> bool:
         """Whether the proxy's last connection to it is closed."""
         return self.worker.pipes == 0
 
-    @property
-    def left(self) -> bool:
-        """Always true: :meth:`leave` asks nothing of it."""
-        return True
-
     def connect(self) -> BackendConnection | None:
         sock = connect_local(self.port, self.owner)
         return None if sock is None else BackendConnection(sock, self.worker, pipe=False)
-
-    def drain(self) -> None:
-        """Do nothing: the proxy stops sending requests."""
-
-    def leave(self) -> None:
-        """Do nothing: the program knows no such message."""
 
     def close(self) -> None:
         self.listening = False

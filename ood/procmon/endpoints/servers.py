@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from ood.procmon.system.heritage import ListeningServer
 
 SERVERS_MAX = 64
 """Maximum number of servers of one process: the protocol's ids end there."""
@@ -12,27 +13,6 @@ SERVERS_MAX = 64
 def is_local(host: str | None) -> bool:
     """Whether a server on ``host`` is only for this machine."""
     return host is not None and (host in {"localhost", "::1"} or host.startswith("127."))
-
-
-@dataclass(frozen=True)
-class ListeningServer:
-    """A server that listens.
-
-    :ivar name: its id (joined) or key (cluster channel).
-    :ivar plain: whether it speaks HTTP without TLS, as far as known.
-    :ivar http2: whether it speaks only HTTP/2, without TLS.
-    :ivar head_bytes: the longest head of a request that it takes.
-    :ivar http: whether it speaks HTTP, perhaps with TLS, as far as known.
-    :ivar public: whether the app wants other machines to reach it.
-    """
-
-    name: int | str
-    port: int
-    plain: bool = True
-    http2: bool = False
-    head_bytes: int = 16_384
-    http: bool = True
-    public: bool = False
 
 
 class ListeningServers:

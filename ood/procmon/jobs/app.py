@@ -10,6 +10,7 @@ import msgspec
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
+from ood.common.background import deferred
 from ood.common.clock import stamp, wall_time
 from ood.common.recordfile import RecordFile
 from ood.common.waiting import Obstacle
@@ -18,16 +19,15 @@ from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.document import App, Document
 from ood.model.status import AppStatus, JobRun, JobStatus
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import Hosts
 from ood.procmon.crashes.record import Death, describe_seconds
-from ood.procmon.endpoints.joinlistener import directory_name
 from ood.procmon.jobs.timetable import JobRecord, Timetable
-from ood.procmon.report import user_name, worker_status
+from ood.procmon.report import worker_status
+from ood.procmon.system.accounts import name_of
 from ood.procmon.workers.launcher import Launcher
-from ood.procmon.workers.resources import Resources, Versions
-from ood.procmon.workers.worker import Worker
+from ood.procmon.workers.worker import Worker, WorkerOwner
 
 WATCHED_SECONDS = 5.0
 """How long a command that starts a job waits for its end, to report the result of a short one."""
@@ -36,46 +36,25 @@ STOP_SLACK_SECONDS = 10.0
 
 
 @implementer(IApp)
-class JobApp:
-    """One job, of which only one run exists at a time.
-
-    :param when_gone: called when nothing of it is left.
-    :ivar app: state that its runs share, including its settings.
-    """
+class JobApp(BaseApp, WorkerOwner):
+    """One job, of which only one run exists at a time."""
 
     def __init__(
         self,
         context: MonitorContext,
         name: str,
-        document: Document,
+        settings: App,
         hosts: Hosts,
-        *,
-        resources: Resources,
-        versions: Versions,
         when_gone: Callable[[], None] = lambda: None,
+        *,
         wall: Callable[[], datetime] = wall_time,
     ) -> None:
-        self.name = name
-        self.app = AppContext(
-            context,
-            name,
-            document.apps[name],
-            hosts,
-            missing=list,
-            obstacle=lambda: Obstacle(f"{name} is a job and doesn't receive requests"),
-            changed=self._changed,
-        )
-        self.connect = self.app.pool.connect
-        self._launcher = Launcher(self.app)
+        super().__init__(context, name, settings, hosts, when_gone)
+        self._launcher = Launcher(self)
         self._run: Worker | None = None
         self._left_out = ""
-        self._begun = False
-        path = context.run / "jobs" / f"{directory_name(name, 0)}.json"
-        self._record = RecordFile(path, JobRecord)
+        self._record = RecordFile(self._file("jobs"), JobRecord)
         self._timetable = Timetable(context.clock, self._record, self._due, wall)
-        self._resources = resources
-        self._versions = versions
-        self._when_gone = when_gone
         self._wall = wall
 
     @property
@@ -85,7 +64,7 @@ class JobApp:
 
     @property
     def gone(self) -> bool:
-        return not self.app.settings.running and not self._launcher.workers
+        return not self.settings.running and not self._launcher.workers
 
     @property
     def answers(self) -> bool:
@@ -97,26 +76,26 @@ class JobApp:
     def converge(self, document: Document, hosts: Hosts) -> None:
         """Apply ``document``; the current run continues unchanged."""
         wanted = document.apps[self.name]
-        if not self._begun or (wanted, hosts) != (self.app.settings, self.app.hosts):
+        if not self._begun or (wanted, hosts) != (self.settings, self.hosts):
             self._begun = True
             self._become(wanted, hosts)
 
     def end(self) -> None:
         """Stop the job: it is no longer wanted, or ood stops."""
         self._timetable.stop()
-        settings = msgspec.structs.replace(self.app.settings, running=False)
-        self.app.converge(settings, self.app.hosts)
+        settings = msgspec.structs.replace(self.settings, running=False)
+        self._apply(settings, self.hosts)
         self._stop()
 
     def forget(self) -> None:
         """Remove what is stored about a deleted app."""
-        self.app.deaths.forget()
+        self.crashes.forget()
         self._record.forget()
 
     def _become(self, settings: App, hosts: Hosts) -> None:
-        self.app.converge(settings, hosts)
+        self._apply(settings, hosts)
         self._run = self._run or self._launcher.inherited(0, self)
-        self._launcher.end_inherited(self.app.context.heritage.take_rest(self.name))
+        self._launcher.end_inherited(self.context.heritage.take_rest(self.name))
         self._timetable.converge(settings)
         if not settings.running:
             self._stop()
@@ -124,24 +103,20 @@ class JobApp:
     def _stop(self) -> None:
         run, self._run = self._run, None
         if run is not None:
-            self._keep("stopped", self.app.context.clock.seconds() - run.started)
+            self._keep("stopped", self.context.clock.seconds() - run.started)
             run.stop(drain=False)
-        self._changed()
+        self.changed()
 
-    def settled(self) -> Deferred[None]:
-        """Fire when the run has ended or takes long, or when the job is stopped; fail if the run
-        failed.
-        """
-        return Deferred.fromCoroutine(self._settled())
-
-    async def _settled(self) -> None:
-        changes, now = self.app.changes, self.app.context.clock.seconds()
-        if self.app.settings.running:
+    @deferred
+    async def settled(self) -> None:
+        """Wait until the run has ended or takes long, or the job is stopped; fail with the run."""
+        changes, now = self.changes, self.context.clock.seconds()
+        if self.settings.running:
             await changes.until(lambda: self._run is None, now + WATCHED_SECONDS)
-            if self.app.failure is not None:
-                raise self.app.failure
+            if self.failure is not None:
+                raise self.failure
         else:
-            slack = self.app.settings.kill_timeout / 1000 + STOP_SLACK_SECONDS
+            slack = self.settings.kill_timeout / 1000 + STOP_SLACK_SECONDS
             await changes.until(lambda: self.gone, now + slack)
 
     def retry(self) -> None:
@@ -153,7 +128,7 @@ class JobApp:
     def restart(self, candidate: App | None = None) -> Deferred[None]:
         """Use ``candidate`` for future runs; the current one continues."""
         if candidate is not None:
-            self._become(candidate, self.app.hosts)
+            self._become(candidate, self.hosts)
         return succeed(None)
 
     # -- its runs
@@ -163,40 +138,34 @@ class JobApp:
             self.run_now()
             return
         self._left_out = "a run was skipped: the previous one has not finished yet"
-        self.app.remark(self._left_out)
+        self.remark(self._left_out)
 
     def run_now(self) -> None:
         """Start a run, unless there is one."""
         if self._run is not None:
             return
-        self._left_out, self.app.failure = "", None
+        self._left_out, self.failure = "", None
         try:
-            self._run = self._launcher.launch(0, self.app.settings, self)
+            self._run = self._launcher.launch(0, self.settings, self)
         except OodError as error:
-            self._failed(self.app.not_started(0, error))
-
-    def online(self, worker: Worker) -> None:
-        """Do nothing: nobody waits for it."""
-
-    def unfit(self, worker: Worker) -> None:
-        """Never called: no code of ood's is loaded into it."""
+            self._failed(self.not_started(0, error))
 
     def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002 - there is just one
         """The run ended, successfully if its exit status is 0."""
         self._run = None
         if death.code is None and death.signal is None:
             self._keep("ended", death.uptime_seconds)
-            self.app.remark(f"the run {death.reason}: ood was killed and started again meanwhile")
+            self.remark(f"the run {death.reason}: ood was killed and started again meanwhile")
         elif death.code == 0:
             self._keep("succeeded", death.uptime_seconds)
-            self.app.remark(f"the run succeeded after {describe_seconds(death.uptime_seconds)}")
+            self.remark(f"the run succeeded after {describe_seconds(death.uptime_seconds)}")
         else:
             self._failed(death)
 
     def _failed(self, death: Death) -> None:
-        self.app.note(death)
-        self.app.failure = error = self.app.error(death, was_online=True)
-        self.app.remark(error.message)
+        self.note(death)
+        self.failure = error = self.error(death, was_online=True)
+        self.remark(error.message)
         self._keep("failed", death.uptime_seconds, death.reason)
 
     def _keep(self, outcome: str, seconds: float, reason: str = "") -> None:
@@ -206,22 +175,21 @@ class JobApp:
         run = JobRun(started=began, duration_ms=duration_ms, outcome=outcome, reason=reason)
         self._record.change(last=run)
 
-    def _changed(self) -> None:
-        """Update everything that depends on the run's state."""
+    def changed(self) -> None:
         if not self._launcher.workers:
             self._launcher.close()
         if self.gone:
-            self.app.tracing.stop()
+            self.tracing.stop()
             self._when_gone()
-        self.app.changes.notify()
+        self.changes.notify()
+
+    def _obstacle(self) -> Obstacle:
+        return Obstacle(f"{self.name} is a job and doesn't receive requests")
 
     # -- status
 
     def status(self) -> AppStatus:
-        settings = self.app.settings
-        workers = tuple(
-            worker_status(one, self._resources, stale=False) for one in self._launcher.workers
-        )
+        settings = self.settings
         next_run = self._timetable.next_run
         return AppStatus(
             name=self.name,
@@ -230,12 +198,12 @@ class JobApp:
             running=settings.running,
             wanted=0,
             port=0,
-            user=user_name(settings),
-            version=self._versions.version(settings.cwd),
+            user=name_of(settings.user, settings.group),
+            version=self.context.versions.version(settings.cwd),
             cwd=settings.cwd,
             release=settings.release or "",
             trouble=(self._left_out,) if self._left_out else (),
-            workers=workers,
+            workers=tuple(map(worker_status, self.workers)),
             job=JobStatus(
                 schedule=settings.schedule or "",
                 next_run=None if next_run is None else next_run.isoformat(timespec="seconds"),
@@ -244,7 +212,7 @@ class JobApp:
         )
 
     def _state(self) -> str:
-        settings, last = self.app.settings, self._record.record.last
+        settings, last = self.settings, self._record.record.last
         if not settings.running:
             return "stopping" if self._launcher.workers else "stopped"
         if self._run is not None:
@@ -254,4 +222,4 @@ class JobApp:
         return "idle" if settings.schedule is None else "scheduled"
 
     def deaths(self) -> DeathList:
-        return self.app.deaths.listed()
+        return self.crashes.listed()

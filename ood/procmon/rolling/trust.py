@@ -12,7 +12,7 @@ from ood.common.clock import wall_time
 from ood.common.userfiles import as_user_of
 from ood.model.document import App
 from ood.model.globs import Globs
-from ood.procmon.appcontext import AppContext, needs_new_workers
+from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core.watching import DEFAULTS
 from ood.procmon.workers.slot import Slot
 
@@ -37,7 +37,7 @@ class Trust:
     watched.
     """
 
-    def __init__(self, app: AppContext, slots: Mapping[int, Slot]) -> None:
+    def __init__(self, app: BaseApp, slots: Mapping[int, Slot]) -> None:
         self._app = app
         self._slots = slots
         self._proven: list[App] = []

@@ -81,6 +81,14 @@ def find(user: str | None, group: str | None) -> SystemUser:
     return SystemUser(entry.pw_name, entry.pw_dir, entry.pw_uid, gid, groups, other)
 
 
+def name_of(user: str | None, group: str | None) -> str:
+    """Return the name of the user for these settings, even if there is none."""
+    try:
+        return find(user, group).name
+    except WorkerError:
+        return user or ""
+
+
 def nobody(*directories: str | os.PathLike[str]) -> SystemUser:
     """Return an unprivileged user who owns ``directories``, and nothing else; without root, return
     ood's user.

@@ -20,12 +20,22 @@ UNKNOWN = -1
 """Number of connections that a process has got, if the ood that counted them was killed."""
 
 
-class SavedServer(msgspec.Struct, frozen=True):
-    name: int
+class ListeningServer(msgspec.Struct, frozen=True):
+    """A server that listens.
+
+    :ivar name: its id (joined) or key (cluster channel).
+    :ivar plain: whether it speaks HTTP without TLS, as far as known.
+    :ivar http2: whether it speaks only HTTP/2, without TLS.
+    :ivar head_bytes: the longest head of a request that it takes.
+    :ivar http: whether it speaks HTTP, perhaps with TLS, as far as known.
+    :ivar public: whether the app wants other machines to reach it.
+    """
+
+    name: int | str
     port: int
-    plain: bool
-    http2: bool
-    head_bytes: int
+    plain: bool = True
+    http2: bool = False
+    head_bytes: int = 16_384
     http: bool = True
     public: bool = False
 
@@ -42,7 +52,7 @@ class SavedEndpoint(msgspec.Struct, frozen=True):
     pid: int
     rest: bytes
     given: int
-    servers: tuple[SavedServer, ...]
+    servers: tuple[ListeningServer, ...]
     stats: Stats
 
 

@@ -43,6 +43,8 @@ class RootProcess(ProcessProtocol):
     """A worker's root process.
 
     :param clock: limits how much is read of its output.
+    :ivar output: called with its output.
+    :ivar changed: called when it has exited, and when it has ended.
     :ivar exited: whether the process has exited.
     :ivar ended: whether all its output has arrived, too.
     :ivar code: its exit status; None if a signal killed it, or if it is unknown.
@@ -51,14 +53,12 @@ class RootProcess(ProcessProtocol):
 
     transport: Any
 
-    def __init__(
-        self, output: Output, changed: Callable[[], None], clock: IReactorTime | None = None
-    ) -> None:
+    def __init__(self, clock: IReactorTime | None = None) -> None:
         self._clock = clock
         self._read_since = 0.0
         self._read = 0
-        self._output = output
-        self._changed = changed
+        self.output: Output = lambda _stream, _data: None
+        self.changed: Callable[[], None] = lambda: None
         self.pid: int | None = None
         self.exited = False
         self.ended = False
@@ -70,11 +70,11 @@ class RootProcess(ProcessProtocol):
         self.pid = self.transport.pid
 
     def outReceived(self, data: bytes) -> None:
-        self._output("out", data)
+        self.output("out", data)
         self._pace(len(data))
 
     def errReceived(self, data: bytes) -> None:
-        self._output("err", data)
+        self.output("err", data)
         self._pace(len(data))
 
     def _pace(self, size: int) -> None:
@@ -97,11 +97,11 @@ class RootProcess(ProcessProtocol):
             self.code, self.signal = reason.value.exitCode, reason.value.signal
         else:
             self.code = 0
-        self._changed()
+        self.changed()
 
     def processEnded(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's signature
         self.ended = True
-        self._changed()
+        self.changed()
 
 
 @contextmanager
@@ -216,7 +216,7 @@ class ExitWatch:
 
 def wait_for(reactor: Any, pid: int) -> RootProcess:
     """Watch a child that exits by itself; return the object that gets its status."""
-    child = RootProcess(lambda _stream, _data: None, lambda: None)
+    child = RootProcess()
     AdoptedProcess(reactor, child, pid, {})
     return child
 

@@ -104,7 +104,8 @@ class Runner:
         :raises WorkerError: it can't be started.
         """
         changes, written = Condition(self._clock), _Written(said)
-        process = RootProcess(written.take, changes.notify)
+        process = RootProcess()
+        process.output, process.changed = written.take, changes.notify
         pid = spawn(self._reactor, process, command, env, None, stdin=stdin, stdout=stdout)
         _stand_back(pid)
         family = ProcessTree(self._clock, pid)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Sequence
 
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import Endpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.workers.program import Program
+from ood.procmon.system.process import RootProcess
+from ood.procmon.system.processtree import ProcessTree
 
 VISIT_SECONDS = 5.0
 """Maximum time between two requests of one visit. A longer one would delay every restart until
@@ -33,7 +34,7 @@ LEFTOVER_SECONDS = 5.0
 
 
 async def drain(
-    app: AppContext, program: Program, endpoints: Sequence[Endpoint], *, finishes: bool
+    app: BaseApp, root: RootProcess, endpoints: Sequence[Endpoint], *, finishes: bool
 ) -> None:
     """Drain a worker: return when it has no clients left, or at its timeout.
 
@@ -45,7 +46,7 @@ async def drain(
     deadline = clock.seconds() + app.settings.kill_timeout / 1000
 
     def exited() -> bool:
-        return program.root.exited
+        return root.exited
 
     async def until(true: Callable[[], bool], deadline: float) -> bool:
         return await app.changes.until(lambda: exited() or true(), deadline, POLL_SECONDS)
@@ -70,7 +71,7 @@ async def drain(
 
 
 async def linger(
-    app: AppContext, endpoints: Sequence[Endpoint], exited: Callable[[], bool], deadline: float
+    app: BaseApp, endpoints: Sequence[Endpoint], exited: Callable[[], bool], deadline: float
 ) -> None:
     """Serve the remaining sticky clients of ``endpoints``, which get no new clients."""
     if app.settings.stickiness() != "cookie":
@@ -93,20 +94,20 @@ async def linger(
     app.pool.changed()
 
 
-async def end(app: AppContext, program: Program, *, hung: bool) -> None:
+async def end(app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung: bool) -> None:
     """End every process of a worker.
 
     The app's own clean-up gets the whole killTimeout, however long the drain took.
     """
     settings, clock = app.settings, app.changes.clock
     allowed = settings.kill_timeout / 1000
-    if hung or program.root.exited:
+    if hung or root.exited:
         allowed = min(allowed, LEFTOVER_SECONDS)
     number = signal.Signals[settings.stop_signal]
-    survivors = await program.end(number, clock.seconds() + allowed)
+    survivors = await tree.end(number, clock.seconds() + allowed, lambda: root.exited)
     if survivors:
         pids = ", ".join(str(process.pid) for process in survivors)
         app.remark(f"SIGKILL doesn't end process {pids}")
         return
     last_words = clock.seconds() + LAST_WORDS_SECONDS
-    await app.changes.until(lambda: program.root.ended, last_words)
+    await app.changes.until(lambda: root.ended, last_words)

@@ -4,27 +4,17 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
-from typing import Protocol
 
 from ood.interfaces import Backend, BackendConnection
 from ood.net.fdchannel import FdChannel
 from ood.net.messagecost import MessageCost
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import BaseApp
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import Endpoint, EndpointOwner
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import ClusterEndpoint, Send
 from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.system.heritage import SavedEndpoint
-
-
-class EndpointsOwner(EndpointOwner, Protocol):
-    """The worker.
-
-    :ivar instance: its place among the app's workers.
-    """
-
-    instance: int
 
 
 class WorkerEndpoints:
@@ -35,7 +25,7 @@ class WorkerEndpoints:
     :ivar all: all endpoints, oldest first; always the same list.
     """
 
-    def __init__(self, app: AppContext, owner: EndpointsOwner, port: int) -> None:
+    def __init__(self, app: BaseApp, owner: EndpointOwner, port: int) -> None:
         self._app = app
         self._owner = owner
         self._port = port
@@ -102,7 +92,9 @@ class WorkerEndpoints:
     def resume(self, saved: SavedEndpoint) -> None:
         """Add an endpoint for a process that joined an earlier ood."""
         context, sock = self._app.context, socket.socket(fileno=saved.channel)
-        channel = FdChannel(context.fds, context.clock, sock, lambda _data, _fds: None, _nothing)
+        channel = FdChannel(
+            context.reactor, context.clock, sock, lambda _data, _fds: None, lambda: None
+        )
         self.add_joined(channel, saved.pid).resume(saved)
         channel.start()
 
@@ -164,6 +156,3 @@ class WorkerEndpoints:
             endpoint.close()
             self._app.pool.remove(endpoint)
         self.all.clear()
-
-
-def _nothing() -> None: ...

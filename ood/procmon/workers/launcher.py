@@ -1,23 +1,63 @@
-"""Starts an app's workers, and lets their processes join."""
+"""Starts an app's workers or takes them over, and lets their processes join."""
 
 from __future__ import annotations
 
+import os
+import secrets
 import socket
 from collections.abc import Iterable
+from contextlib import ExitStack
 from shlex import quote
 from signal import Signals
 
-from ood.errors import ConflictError, OodError
+from msgspec.structs import replace
+
+from ood.common.cgroups import WorkerGroup, worker_group
+from ood.errors import ConflictError, OodError, WorkerError
+from ood.model.apptypes import JOB
 from ood.model.document import App
+from ood.model.placeholders import INSTANCE, with_databases
 from ood.net.fdchannel import FdChannel
-from ood.procmon.appcontext import AppContext
-from ood.procmon.core import join
+from ood.procmon.baseapp import BaseApp
+from ood.procmon.core import environment, join
 from ood.procmon.endpoints.joinlistener import JoinListener, directory_name
+from ood.procmon.endpoints.port import free_port
 from ood.procmon.system import processes
-from ood.procmon.system.accounts import SystemUser, find
+from ood.procmon.system.accounts import find
 from ood.procmon.system.heritage import SavedWorker
-from ood.procmon.workers.program import mode
+from ood.procmon.system.preflight import OWN_PROGRAMS, ResolvedCommand, command, package
+from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input, spawn
 from ood.procmon.workers.worker import Worker, WorkerOwner
+
+NPM_KEYS = ("json", "name", "version")
+"""The variables ``npm_package_*`` that ``npm start`` sets."""
+
+
+def mode(app: App, unfit: bool) -> str:
+    """Return how connections get into the workers: ``guard``, ``cluster``, ``port`` or ``none``.
+
+    :param unfit: whether the guard doesn't work in this app's Node.
+    """
+    if not app.is_site:
+        return "none"
+    if app.interpreter not in ("node", "npm") or app.handoff == "never":
+        return "port"
+    if app.handoff == "guard":
+        return "guard"
+    if app.handoff == "cluster" or unfit or _permission(app):
+        # npm doesn't pass Node's IPC channel on.
+        return "cluster" if app.interpreter == "node" else "port"
+    return "guard"
+
+
+def _permission(app: App) -> bool:
+    """Whether Node's permission model is enabled, which denies the guard the rights it needs."""
+    script = ""
+    if app.interpreter == "npm":  # there the guard can't report in time that it is unfit
+        scripts = package(app.cwd).get("scripts")
+        script = str(scripts.get(app.script or "start")) if isinstance(scripts, dict) else ""
+    options = [*app.node_args, *app.env.get("NODE_OPTIONS", "").split(), *script.split()]
+    return any(one in ("--permission", "--experimental-permission") for one in options)
 
 
 class Launcher:
@@ -27,8 +67,8 @@ class Launcher:
     :ivar serial: number of the last started worker.
     """
 
-    def __init__(self, app: AppContext) -> None:
-        self._app = app
+    def __init__(self, app: BaseApp) -> None:
+        self.app = app
         self.workers: list[Worker] = []
         self.serial = 0
         self._join_listeners: dict[int, JoinListener] = {}
@@ -38,110 +78,205 @@ class Launcher:
         """Workers that are being stopped."""
         return [worker for worker in self.workers if worker.owner is None]
 
+    # -- new workers
+
     def launch(
         self, instance: int, settings: App, owner: WorkerOwner, *, held: bool = False
     ) -> Worker:
         """Start a worker with ``settings``.
 
-        :param owner: receives its events.
         :param held: whether it gets no requests yet, even if it is online.
-        :raises OodError: it can't be started.
+        :raises OodError: it can't be started; no process is left.
         """
         self.serial += 1
-        way = mode(settings, self._app.is_unfit(settings))
+        planned = SavedWorker(
+            name=self.app.name,
+            app=settings,
+            mode=mode(settings, self.app.is_unfit(settings)),
+            instance=instance,
+            number=instance,
+            serial=self.serial,
+            token=secrets.token_urlsafe(16),
+            pid=0,
+            started=self.app.context.clock.seconds(),
+            outputs={},
+            ipc=None,
+            own_port=None,
+            endpoints=(),
+            held=held,
+        )
         try:
-            worker = self._worker(settings, way, owner, instance, serial=self.serial, held=held)
-            worker.start()
+            worker = self._spawn(planned, owner)
+        except OSError as error:
+            raise WorkerError(f"can't create a process: {error}", "see: ulimit -a") from None
         except OodError as error:
-            error.hint = error.hint.replace("-a APP", f"-a {self._app.name}")
+            error.hint = error.hint.replace("-a APP", f"-a {self.app.name}")
             raise
+        worker.begin()
+        return worker
+
+    def _spawn(self, record: SavedWorker, owner: WorkerOwner) -> Worker:
+        context, settings = self.app.context, record.app
+        joining = self._join_listener(settings)
+        what = command(settings, context.runtime, context.inherited.get("PATH"))
+        if record.mode == "port":
+            port = free_port(frozenset(context.taken_ports), context.chance)
+            record = replace(record, own_port=port)
+        group = self._make_group(record)
+        has_ipc = settings.interpreter == "node" and settings.has_workers
+        env = self._environment(record, what, joining, has_ipc=has_ipc)
+        root = RootProcess(context.clock)
+        with ExitStack() as stack:
+            ours, theirs = (
+                map(stack.enter_context, socket.socketpair()) if has_ipc else (None, None)
+            )
+            # A job reads the end of its input immediately, as under cron.
+            stdin = (
+                None if settings.type == JOB else stack.enter_context(silent_input(what.account))
+            )
+            ipc = theirs.fileno() if theirs else None
+            pid = spawn(context.reactor, root, what, env, ipc, stdin=stdin)
+            record = replace(record, pid=pid, ipc=ours.detach() if ours else None)
+        if group is not None:
+            group.take(pid)
+        return self._add(record, root, group, joining, owner)
+
+    def _make_group(self, record: SavedWorker) -> WorkerGroup | None:
+        """Return a worker's control group, with its limits, if ood can use control groups."""
+        settings, group = record.app, worker_group(record.name, record.token)
+        try:
+            if group is not None:
+                group.make(settings.memory_limit, settings.cpu_limit)
+                return group
+            why = "ood needs cgroup v2 and the service that ood install sets up"
+        except OSError as error:
+            why = str(error)
+        if settings.memory_limit is not None or settings.cpu_limit is not None:
+            self.remark(f"memoryLimit and cpuLimit have no effect: {why}")
+        return group
+
+    def _environment(
+        self, record: SavedWorker, what: ResolvedCommand, joining: JoinListener, *, has_ipc: bool
+    ) -> dict[str, str]:
+        context, settings, port = self.app.context, record.app, record.own_port
+        guard = None
+        if record.mode == "guard" or (record.mode == "port" and settings.handoff != "never"):
+            guard = environment.Join(
+                context.guard,
+                str(joining.join_path),
+                str(joining.back_path),
+                debugged=bool(settings.inspectors),
+            )
+        known = {**context.logins(record.name), INSTANCE: str(record.instance)}
+        own = with_databases(settings.env, known)
+        if port is not None and own.pop("PORT", None) is not None:
+            self.remark(f"env.PORT is ignored: each worker has a port of its own, now {port}")
+        about = package(what.cwd)
+        npm = {"json": os.path.join(what.cwd, "package.json"), **about}
+        return environment.build(
+            environment.Wish(
+                app=record.name,
+                instance=record.instance,
+                port=port or settings.port,
+                account=environment.EnvironmentUser(what.account.name, what.account.home),
+                inherited=context.inherited,
+                own=own,
+                node_args=() if settings.interpreter == "node" else settings.node_args,
+                join=guard,
+                channel=has_ipc,
+                token=record.token,
+                unique_id=record.serial if record.mode == "cluster" else None,
+                wait_ready=settings.wait_ready,
+                program_directory=what.program_directory,
+                own_programs=os.path.join(what.cwd, OWN_PROGRAMS) if about else "",
+                package={f"npm_package_{key}": str(npm.get(key, "")) for key in NPM_KEYS if about},
+                run=str(context.run),
+            )
+        )
+
+    def _add(
+        self,
+        record: SavedWorker,
+        root: RootProcess,
+        group: WorkerGroup | None,
+        joining: JoinListener,
+        owner: WorkerOwner | None,
+    ) -> Worker:
+        reports = joining.join_path.parent
+        worker = Worker(self.app, record, root, group, reports, owner=owner, gone=self._gone)
         self.workers.append(worker)
         return worker
+
+    def _gone(self, worker: Worker) -> None:
+        self.workers.remove(worker)
+        self.app.changed()
+
+    # -- workers of an earlier ood
 
     def inherited(self, instance: int, owner: WorkerOwner) -> Worker | None:
         """Take over the worker that an earlier ood had in a slot; None if there is none.
 
         :raises OodError: its processes can't join.
         """
-        saved = self._app.context.heritage.take(self._app.name, instance)
-        if saved is None:
-            return None
-        return self._resumed(saved, owner)
+        saved = self.app.context.heritage.take(self.app.name, instance)
+        return None if saved is None else self._adopt(saved, owner)
 
     def end_inherited(self, workers: Iterable[SavedWorker]) -> None:
         """Stop workers of an earlier ood that can't be taken over, or aren't wanted."""
         for saved in workers:
             try:
-                self._resumed(saved, None).stop(drain=True)
+                self._adopt(saved, None).stop(drain=True)
             except OodError as error:
-                self._app.remark(f"can't stop process {saved.pid}: {error}")
+                self.remark(f"can't stop process {saved.pid}: {error}")
 
-    def _resumed(self, saved: SavedWorker, owner: WorkerOwner | None) -> Worker:
+    def _adopt(self, saved: SavedWorker, owner: WorkerOwner | None) -> Worker:
+        context = self.app.context
         self.serial = max(self.serial, saved.serial)
-        worker = self._worker(saved.app, saved.mode, owner, saved.instance, serial=saved.serial)
-        self.workers.append(worker)
-        worker.resume(saved)
+        joining, group = self._join_listener(saved.app), self._make_group(saved)
+        root = RootProcess(context.clock)
+        AdoptedProcess(context.reactor, root, saved.pid, saved.outputs, saved.began)
+        worker = self._add(saved, root, group, joining, owner)
+        if group is not None and not group.members():  # an older ood has started it
+            for process in worker.tree.alive():
+                group.take(process.pid)
+        worker.resume()
         return worker
 
-    def _worker(
-        self,
-        settings: App,
-        way: str,
-        owner: WorkerOwner | None,
-        instance: int,
-        *,
-        serial: int,
-        held: bool = False,
-    ) -> Worker:
-        app, account = self._app, find(settings.user, settings.group)
-        app.uid = account.uid
-        return Worker(
-            app,
-            settings,
-            way,
-            owner,
-            self._join_listener(account),
-            gone=self._gone,
-            instance=instance,
-            serial=serial,
-            held=held,
-        )
+    # -- running workers
 
     def notify(self, number: Signals) -> None:
         """Send a signal to the app's own process in each worker.
 
         :raises ConflictError: there is no worker, or the signal would end one.
         """
-        name = self._app.name
+        name = self.app.name
         online = [worker for worker in self.workers if worker.state == "online"]
         if not online:
             raise ConflictError(f"{name} is not running", f"to start it: ood start {quote(name)}")
-        handled = [worker.program.tree.notify(number) for worker in online]
+        handled = [worker.tree.notify(number) for worker in online]
         if not all(handled):
             reason = f"{name} has no handler for {number.name}, which would end it"
             raise ConflictError(reason, f"to restart it: ood restart {quote(name)}")
-
-    def _gone(self, worker: Worker) -> None:
-        if worker in self.workers:  # else it failed to start
-            self.workers.remove(worker)
-            self._app.changed()
 
     def close(self) -> None:
         """Stop listening for processes that join."""
         for listener in self._join_listeners.values():
             listener.close()
-            self._app.context.store.forget_joining(str(listener.join_path.parent))
+            self.app.context.store.forget_joining(str(listener.join_path.parent))
         self._join_listeners.clear()
 
     # -- joining
 
-    def _join_listener(self, account: SystemUser) -> JoinListener:
+    def _join_listener(self, settings: App) -> JoinListener:
+        """Return the listener for the user in ``settings``, who is the app's from now on."""
+        account = find(settings.user, settings.group)
+        self.app.uid = account.uid
         listener = self._join_listeners.get(account.uid)
         if listener is None:
-            context = self._app.context
-            directory = context.run / directory_name(self._app.name, account.uid)
+            context = self.app.context
+            directory = context.run / directory_name(self.app.name, account.uid)
             listener = JoinListener(
-                context.fds,
+                context.reactor,
                 context.clock,
                 directory=directory,
                 account=account,
@@ -160,14 +295,14 @@ class Launcher:
         if hello.v != join.VERSION:
             return f"it speaks version {hello.v} of the protocol"
         for worker in self.workers:
-            if worker.program.token == hello.token and worker.pid is not None:
+            if worker.token == hello.token:
                 if not processes.belongs(pid, worker.pid):
                     return f"it isn't a process of worker {worker.instance}"
                 if hello.way is not None:
                     return worker.endpoints.opened_way(hello.way, channel)
                 refusal = worker.admit(channel, pid)
                 if not refusal:
-                    self._app.tracing.joined(worker.joined()[-1])
+                    self.app.tracing.joined(worker.joined()[-1])
                 return refusal
         return "there is no such worker"
 
@@ -175,13 +310,11 @@ class Launcher:
         """Take a stream of misrouted requests; return False if it isn't from one of the app's
         processes.
         """
-        edge = self._app.context.edge
-        roots = [worker.pid for worker in self.workers if worker.pid is not None]
-        if edge is None or not any(processes.belongs(pid, root) for root in roots):
+        edge = self.app.context.edge
+        if edge is None or not any(processes.belongs(pid, one.pid) for one in self.workers):
             return False
-        edge.misrouted_requests(self._app.name, sock)
+        edge.misrouted_requests(self.app.name, sock)
         return True
 
     def remark(self, text: str) -> None:
-        """Write a message of ood into the app's log."""
-        self._app.remark(text)
+        self.app.remark(text)

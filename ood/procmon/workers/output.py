@@ -7,9 +7,9 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from ood.procmon.context import LogSink
 from ood.procmon.core.outputlines import Allowance, CutLines, Overflow
 from ood.procmon.crashes.tail import Tail
+from ood.procmon.logs import Logs
 
 LINE_BYTES_MAX = 1 << 20
 """Maximum length of a line: enough for long JSON, but a missing line end can't exhaust the
@@ -40,7 +40,7 @@ class WorkerOutput:
     :ivar tail: the last lines.
     """
 
-    def __init__(self, clock: IReactorTime, logs: LogSink, app: str, instance: int) -> None:
+    def __init__(self, clock: IReactorTime, logs: Logs, app: str, instance: int) -> None:
         self.tail = Tail()
 
         def log(stream: str, lines: list[bytes]) -> None:

@@ -7,11 +7,11 @@ from twisted.internet.interfaces import IDelayedCall
 from ood.common.waiting import AVAILABLE_SECONDS
 from ood.errors import OodError, WorkerError
 from ood.model.document import App
-from ood.procmon.appcontext import AppContext, needs_new_workers, with_limits
+from ood.procmon.baseapp import needs_new_workers, with_limits
 from ood.procmon.core import restart
 from ood.procmon.crashes.record import Death, describe_seconds
 from ood.procmon.workers.launcher import Launcher
-from ood.procmon.workers.worker import Worker
+from ood.procmon.workers.worker import Worker, WorkerOwner
 
 DEPENDENCIES_SECONDS = 30.0
 """Maximum time that a start waits for other apps: otherwise one broken app would block all."""
@@ -26,14 +26,14 @@ NEXT_SECONDS = 0.25
 """Pause before a used spare is replaced: the start would slow down the first responses."""
 
 
-class Spare:
+class Spare(WorkerOwner):
     """The spare of one app.
 
     :ivar worker: None before its start.
     """
 
-    def __init__(self, app: AppContext, launcher: Launcher) -> None:
-        self._app = app
+    def __init__(self, launcher: Launcher) -> None:
+        self._app = launcher.app
         self._launcher = launcher
         self._timer: IDelayedCall | None = None
         self.worker: Worker | None = None
@@ -86,10 +86,7 @@ class Spare:
 
     # -- the worker's events
 
-    def online(self, worker: Worker) -> None:
-        """Do nothing: nobody waits for it."""
-
-    def unfit(self, worker: Worker) -> None:  # noqa: ARG002 - there is just one
+    def unfit(self) -> None:
         """Start another one at the next call of :meth:`keep`."""
         self.worker = None
 
@@ -100,7 +97,7 @@ class Spare:
         self._try_later(death.reason)
 
 
-class Slot:
+class Slot(WorkerOwner):
     """A place for one of the wanted workers, which is replaced if it dies.
 
     :param spare: replaces a dead worker at once, if it is online.
@@ -111,10 +108,10 @@ class Slot:
     :ivar failed_starts: consecutive workers that ended before they were online.
     :ivar restarts: number of replacements after deaths.
     :ivar reason: why the last worker ended.
-    :ivar proven: settings of the last worker that was online here, if any.
+    :ivar proven: settings that have run well here, if any; the next worker gets them.
     """
 
-    def __init__(self, instance: int, app: AppContext, launcher: Launcher, spare: Spare) -> None:
+    def __init__(self, instance: int, launcher: Launcher, spare: Spare) -> None:
         self.instance = instance
         self.worker: Worker | None = None
         self.history = restart.RestartHistory()
@@ -124,7 +121,7 @@ class Slot:
         self.restarts = 0
         self.reason = ""
         self.proven: App | None = None
-        self._app = app
+        self._app = launcher.app
         self._launcher = launcher
         self._spare = spare
         self._timer: IDelayedCall | None = None
@@ -154,8 +151,6 @@ class Slot:
             return newest
         return with_limits(self.proven, newest)
 
-    # -- members
-
     def fill(self) -> None:
         """Start a worker, now or later, if there is none."""
         self._cancel()
@@ -173,10 +168,6 @@ class Slot:
         self.worker, self.proven = worker, worker.settings
         self.history, self.reason = restart.RestartHistory(), ""
         worker.serve(self, self.instance)
-
-    def put_back(self, app: App) -> None:
-        """Use the settings ``app``, which ran well before, for the next worker."""
-        self.proven = app
 
     def vacate(self) -> Worker | None:
         """Return the worker and release it; the slot stays empty until it gets another one."""
@@ -226,7 +217,7 @@ class Slot:
     def online(self, worker: Worker) -> None:
         self.reason, self.proven = "", worker.settings
 
-    def unfit(self, worker: Worker) -> None:  # noqa: ARG002 - there is just one
+    def unfit(self) -> None:
         """Start another one, without the guard."""
         self.worker = None
         self.fill()
@@ -262,13 +253,17 @@ class Slot:
         if decision.delay:
             then = f"; restarting in {describe_seconds(decision.delay)}"
         if decision.state == "errored" and self.state != "errored":
-            then += (
-                f" (errored: it exited soon after starting {decision.history.young} times in a row)"
-            )
-            app.events.errored(death.reason, decision.history.young)
+            young = decision.history.young
+            often = f"exited soon after starting {young} times in a row"
+            then += f" (errored: it {often})"
+            if not app.errored:
+                app.errored = True
+                text = f"{app.name} is errored: its workers {often}"
+                app.publish("errored", text, reason=death.reason, deaths=young)
         app.remark(error.message + then)
         if decision.state != "launching":
-            app.events.waits(self.instance, decision.state, decision.delay or 0)
+            delay_ms = round((decision.delay or 0) * 1000)
+            app.publish_worker(self.instance, None, decision.state, delayMs=delay_ms)
 
 
 def _limits(app: App) -> restart.Limits:

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.defer import Deferred, TimeoutError
+from twisted.internet.interfaces import IReactorFDSet, IReactorTime
+from twisted.internet.task import deferLater
 
+from ood.common.clock import Condition
+from ood.health import HEALTHY, NoAnswerError, ask_status
+from ood.interfaces import BackendConnection, IApp
 from ood.model.document import App
 from ood.net.connect import accepts
-from ood.procmon.appcontext import AppContext
+from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.advice import ELSEWHERE, SILENT
 from ood.procmon.endpoints.port import PortEndpoint
+from ood.procmon.system.processes import listening_ports
+from ood.procmon.system.processtree import ProcessTree
 from ood.procmon.workers.endpoints import WorkerEndpoints
-from ood.procmon.workers.health import Checkup
 
 PORT_POLL_SECONDS = 0.05
 """Interval of checking whether a port accepts connections, which takes microseconds."""
@@ -20,127 +26,129 @@ OTHERS_SECONDS = 5.0
 """Time for a server for visitors to open after others, such as one for mail."""
 PROOF_SECONDS_MAX = 10.0
 """Maximum time until a worker that doesn't listen counts as online, whatever minUptime is."""
+ASK_AGAIN_SECONDS = 0.25
+"""Interval between health checks of a worker that isn't healthy yet."""
+PAGE_SECONDS_MAX = 5.0
+"""Timeout for the first page; a slower one may still be correct."""
 
 
 class Startup:
     """Watches the start of one worker.
 
     :param mode: how connections reach it.
-    :param online: called when it can serve.
-    :param failed: called with the reason if it can't.
-    :param ports: returns the ports on which its processes listen themselves.
     """
 
     def __init__(
-        self,
-        app: AppContext,
-        settings: App,
-        mode: str,
-        endpoints: WorkerEndpoints,
-        *,
-        online: Callable[[], None],
-        failed: Callable[[str], None],
-        ports: Callable[[], Collection[int]],
+        self, app: BaseApp, settings: App, mode: str, endpoints: WorkerEndpoints, tree: ProcessTree
     ) -> None:
         self._app = app
         self._clock = app.context.clock
         self._settings = settings
         self._mode = mode
         self._endpoints = endpoints
-        self._online = online
-        self._failed = failed
-        self._ports = ports
+        self._tree = tree
         self._ready = not settings.wait_ready
-        self._over = False
-        self._limit: IDelayedCall | None = None
-        self._poll: IDelayedCall | None = None
-        self._others: IDelayedCall | None = None
-        self._checkup: Checkup | None = None
+        self._changes = Condition(self._clock)
+        self._watching: Deferred[str] | None = None
 
-    def begin(self) -> None:
-        """Start the timeout, after the process has started."""
-        if self._mode == "none" and self._ready:
-            self._limit = self._clock.callLater(self._proof_seconds(), self._online)
-            return
-        timeout = self._settings.listen_timeout / 1000
-        self._limit = self._clock.callLater(timeout, self._too_late)
+    def watch(self, port: PortEndpoint | None) -> Deferred[str]:
+        """Fire with the reason why the worker can't serve, or with an empty string once it can.
 
-    def _proof_seconds(self) -> float:
-        """Return how long a worker that doesn't listen has to run until it counts as online."""
-        settings = self._settings
-        return min(settings.min_uptime / 1000, PROOF_SECONDS_MAX) if settings.has_workers else 0
+        :param port: its own port, if it has one; marked when it accepts connections.
+        """
+        self._watching = Deferred.fromCoroutine(self._watch(port))
+        return self._watching
+
+    def look(self) -> None:
+        """Check again, because its servers have changed."""
+        self._changes.notify()
+
+    def ready(self) -> None:
+        self._ready = True
+        self.look()
+
+    def stop(self) -> None:
+        """Cancel :meth:`watch`."""
+        watching, self._watching = self._watching, None
+        if watching is not None:
+            watching.cancel()
+
+    async def _watch(self, port: PortEndpoint | None) -> str:
+        settings, clock, endpoints = self._settings, self._clock, self._endpoints
+        if self._mode == "none" and not settings.wait_ready:
+            proof = min(settings.min_uptime / 1000, PROOF_SECONDS_MAX)
+            await deferLater(clock, proof if settings.has_workers else 0)
+            return ""
+
+        async def until(true: Callable[[], bool], deadline: float) -> bool:
+            def look() -> bool:
+                if port is not None and not port.listening:
+                    port.listening = accepts(port.port, port.owner)
+                return true()
+
+            return await self._changes.until(look, deadline, PORT_POLL_SECONDS if port else None)
+
+        def is_up() -> bool:
+            return self._ready and self._listens
+
+        deadline = clock.seconds() + settings.listen_timeout / 1000
+        if await until(is_up, deadline) and not settings.wait_ready:
+            # A server for visitors may still open; the app may also have none.
+            await until(lambda: endpoints.serving, min(clock.seconds() + OTHERS_SECONDS, deadline))
+        if not await until(is_up, deadline):
+            await deferLater(clock, 0)  # even without any time, not before the launch has returned
+            return self._too_late()
+        if settings.health_path is None:
+            return ""
+        return await self._check_health(settings.health_path, settings.health_timeout / 1000)
 
     @property
     def _listens(self) -> bool:
         """Whether it can receive requests, if it should."""
         return self._mode == "none" or self._endpoints.listening
 
-    def watch_port(self, endpoint: PortEndpoint, changed: Callable[[], None]) -> None:
-        """Wait until a port accepts connections, then call ``changed``."""
+    def _too_late(self) -> str:
+        within = f"within {self._settings.listen_timeout / 1000:g} s"
+        if self._listens:
+            return f"did not report that it is ready {within}"
+        ports = ", ".join(map(str, listening_ports(self._tree.alive())))
+        return f"{SILENT} on a port {within}" + (f"{ELSEWHERE} {ports}" if ports else "")
 
-        def look() -> None:
-            self._poll = None
-            if accepts(endpoint.port, endpoint.owner):
-                endpoint.listening = True
-                changed()
-            if not self._over:
-                self._poll = self._clock.callLater(PORT_POLL_SECONDS, look)
+    async def _check_health(self, path: str, seconds: float) -> str:
+        """Request ``path`` until the answer is good; return the problem at the timeout."""
+        clock, reactor, host = self._clock, self._app.context.reactor, f"{self._app.name}.localhost"
+        deadline, problem = clock.seconds() + seconds, "got no response"
+        while (left := deadline - clock.seconds()) > 0:
+            upstream = self._endpoints.connect()
+            try:
+                if upstream is None:
+                    problem = "got no connection"
+                else:
+                    status = await _ask(reactor, upstream, path, host).addTimeout(left, clock)
+                    if status in HEALTHY:
+                        return ""
+                    problem = f"returned {status}" if status else "got a response that is not HTTP"
+            except NoAnswerError:
+                problem = "got no response"
+            except TimeoutError:
+                break
+            await deferLater(clock, min(ASK_AGAIN_SECONDS, max(deadline - clock.seconds(), 0)))
+        return f"is not healthy: GET {path} {problem} for {seconds:g} s"
 
-        self._poll = self._clock.callLater(PORT_POLL_SECONDS, look)
 
-    def _too_late(self) -> None:
-        if self._others is not None and self._others.active():
-            self._others.cancel()
-            self.look()
-            return
-        missing = "did not report that it is ready" if self._listens else f"{SILENT} on a port"
-        why = f"{missing} within {self._settings.listen_timeout / 1000:g} s"
-        ports = () if self._listens else self._ports()
-        if ports:
-            why += f"{ELSEWHERE} {', '.join(map(str, ports))}"
-        self._failed(why)
+def _ask(
+    reactor: IReactorFDSet, upstream: BackendConnection, path: str, host: str
+) -> Deferred[int]:
+    """Request ``path`` from a worker; fire with the response's status, 0 if it isn't HTTP."""
+    return ask_status(reactor, upstream.sock, path, host, connecting=not upstream.pipe).answer
 
-    def ready(self) -> None:
-        if not self._ready:
-            self._ready = True
-            self.look()
 
-    def look(self) -> None:
-        """Check its health, if it now listens and is ready."""
-        proven = self._mode != "none" or self._settings.wait_ready
-        if self._over or self._checkup is not None or not proven:
-            return
-        if not self._ready or not self._listens:
-            return
-        if self._awaits_others():
-            return
-        context, settings = self._app.context, self._settings
-        if settings.health_path is None:
-            self._online()
-            return
-        self._cancel()
-        self._checkup = Checkup(
-            context.fds, context.clock, self._endpoints.connect, self._online, self._failed
-        )
-        host = f"{self._app.name}.localhost"
-        self._checkup.start(settings.health_path, host, settings.health_timeout / 1000)
-
-    def _awaits_others(self) -> bool:
-        """Whether a server for visitors may still open; the app may have none."""
-        if self._endpoints.serving or self._settings.wait_ready:
-            return False
-        if self._others is None:
-            self._others = self._clock.callLater(OTHERS_SECONDS, self.look)
-        return self._others.active()
-
-    def stop(self) -> None:
-        self._over = True
-        self._cancel()
-        if self._checkup is not None:
-            self._checkup.stop()
-
-    def _cancel(self) -> None:
-        for timer in (self._limit, self._poll, self._others):
-            if timer is not None and timer.active():
-                timer.cancel()
-        self._limit = self._poll = None
+async def ask_first_page(reactor: IReactorFDSet, clock: IReactorTime, app: IApp, host: str) -> int:
+    """Return the status of ``GET /`` for an app's first visitor; 0 without a response."""
+    upstream = app.connect()
+    if upstream is None or upstream.handshake is not None:
+        return 0
+    try:
+        return await _ask(reactor, upstream, "/", host).addTimeout(PAGE_SECONDS_MAX, clock)
+    except (NoAnswerError, TimeoutError):
+        return 0

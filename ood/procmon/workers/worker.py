@@ -7,30 +7,34 @@ from __future__ import annotations
 
 import signal
 import socket
-from collections.abc import Callable, Iterable, Mapping
-from typing import ClassVar, Protocol
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Iterable, Mapping
+from pathlib import Path
+from typing import Any, ClassVar
 
+import msgspec
 from twisted.internet.interfaces import IDelayedCall
 
+from ood.common.cgroups import WorkerGroup
 from ood.common.clock import wall_time
-from ood.errors import WorkerError
 from ood.interfaces import Backend
-from ood.model.document import App
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import Entry
-from ood.procmon.appcontext import AppContext, needs_new_workers
+from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core import node_ipc
 from ood.procmon.core.restart import as_asked
 from ood.procmon.crashes.evidence import CrashEvidence
 from ood.procmon.crashes.record import Death, describe_exit
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.endpoints.joinlistener import JoinListener
-from ood.procmon.system import processes
+from ood.procmon.endpoints.node_ipc import IpcChannel
+from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.system.heritage import SavedEndpoint, SavedWorker
+from ood.procmon.system.process import RootProcess
+from ood.procmon.system.processtree import ProcessTree
 from ood.procmon.workers.ending import LAST_WORDS_SECONDS, drain, end
 from ood.procmon.workers.endpoints import WorkerEndpoints
-from ood.procmon.workers.program import Program
+from ood.procmon.workers.output import WorkerOutput
 from ood.procmon.workers.startup import Startup
 
 PROCESSES_MAX = 256
@@ -39,25 +43,32 @@ processor.
 """
 
 
-class WorkerOwner(Protocol):
-    """Owner of a worker: a slot, the spare, or a restart."""
+class WorkerOwner(ABC):
+    """Owner of a worker: a slot, the spare, a restart or a job."""
 
-    def online(self, worker: Worker) -> None: ...
+    def online(self, worker: Worker) -> None:  # noqa: B027 - most owners check its state instead
+        """The worker can serve."""
 
+    @abstractmethod
     def failed(self, worker: Worker, death: Death) -> None:
         """The worker died or became unusable: it is being stopped, and has no owner from now on."""
 
-    def unfit(self, worker: Worker) -> None:
+    def unfit(self) -> None:  # noqa: B027 - jobs have no guard
         """The worker must be started again without the guard; this one has no owner from now on."""
 
 
 class Worker:
     """A worker of an app.
 
-    :param joining: listener that its processes join.
+    :param record: describes the process, which runs already.
+    :param group: its control group, if any.
+    :param reports: directory in which its processes leave crash reports.
     :param gone: called when all its processes have exited.
+    :ivar tree: all its processes.
+    :ivar token: identifies its processes.
+    :ivar started: time of its start, on the monotonic clock.
     :ivar settings: its settings; ``app.settings`` are the wanted ones.
-    :ivar mode: how connections reach it, see :func:`~ood.procmon.workers.program.mode`.
+    :ivar mode: how connections reach it, see :func:`~ood.procmon.workers.launcher.mode`.
     :ivar owner: its owner; None once it is being stopped.
     :ivar instance: number of its slot.
     :ivar number: its NODE_APP_INSTANCE; a spare keeps its own when it moves into a slot.
@@ -68,110 +79,92 @@ class Worker:
     :ivar evidence: collects data that may explain its death.
     """
 
-    endpoints: WorkerEndpoints
-    evidence: CrashEvidence
-    _startup: Startup
-
     def __init__(
         self,
-        app: AppContext,
-        settings: App,
-        mode: str,
-        owner: WorkerOwner | None,
-        joining: JoinListener,
+        app: BaseApp,
+        record: SavedWorker,
+        root: RootProcess,
+        group: WorkerGroup | None,
+        reports: Path,
         *,
+        owner: WorkerOwner | None,
         gone: Callable[[Worker], None],
-        instance: int,
-        serial: int,
-        held: bool = False,
     ) -> None:
-        self.app = app
-        self.settings = settings
-        self.mode = mode
-        self.owner = owner
-        self.instance = self.number = instance
-        self.serial = serial
-        self.held = held
+        context, clock = app.context, app.context.clock
+        self.app, self.root, self.owner = app, root, owner
+        self.settings, self.mode, self.held = record.app, record.mode, record.held
+        self.instance, self.number, self.serial = record.instance, record.number, record.serial
+        self.pid, self.token, self.started = record.pid, record.token, record.started
         self.state = "launching"
         self.was_online = False
-        self._joining = joining
+        self.tree = ProcessTree(clock, self.pid, record.began, token=self.token, group=group)
+        self.endpoints = WorkerEndpoints(app, self, record.own_port or record.app.told_port)
+        self._output = WorkerOutput(clock, context.logs, app.name, self.instance)
+        self.evidence = CrashEvidence(
+            clock, context.oom, reports, self._output.tail, context.runtime
+        )
+        self._startup = Startup(app, self.settings, self.mode, self.endpoints, self.tree)
+        self._record = record
         self._gone = gone
-        self.program = Program(app.context, app.name, instance, settings, self)
         self._last_words: IDelayedCall | None = None
-        self._saved: SavedWorker | None = None
+        self._kept: SavedWorker | None = None
         self._reported = False
-
-    @property
-    def pid(self) -> int | None:
-        return self.program.pid
-
-    @property
-    def started(self) -> float:
-        return self.program.started
+        self._ipc: IpcChannel | None = None
+        if record.ipc is not None:
+            self._ipc = IpcChannel(
+                context.reactor,
+                clock,
+                record.ipc,
+                message=self._ipc_message,
+                lost=self.endpoints.channel_lost,
+                misbehaved=self.misbehaved,
+            )
+        context.resources.roots.add(self.pid)
+        if record.own_port is not None:
+            context.taken_ports.add(record.own_port)
+        root.output, root.changed = self._output.write, self._process_changed
+        if root.exited:  # Twisted reaps a child at once if it can
+            clock.callLater(0, self._process_changed)
 
     @property
     def stale(self) -> bool:
         """Whether its settings are outdated."""
         return needs_new_workers(self.settings, self.app.settings)
 
-    # -- start
-
-    def start(self) -> None:
-        """Start the process.
-
-        :raises OodError: it can't be started; no process is left.
-        """
-        program = self.program
-        try:
-            program.start(self.mode, self._joining, self.serial)
-        except OSError as error:
-            raise WorkerError(f"can't create a process: {error}", "see: ulimit -a") from None
-        self._attend(program.port)
+    def begin(self) -> None:
+        """Watch the start of a new process."""
         self._keep()
-        if self.mode == "cluster" and program.ipc is not None:
-            endpoint = self.endpoints.add_cluster(self.settings.told_port, program.ipc.send)
-            program.ipc.blocked_changed = endpoint.handoffs.blocked_changed
-        self.app.events.worker(self)
-        self._startup.begin()
-        if program.port is not None:
-            port = self.endpoints.add_port(program.port)
-            self._startup.watch_port(port, self.endpoint_changed)
+        if self.mode == "cluster" and self._ipc is not None:
+            endpoint = self.endpoints.add_cluster(self.settings.told_port, self._ipc.send)
+            self._ipc.blocked_changed = endpoint.handoffs.blocked_changed
+        self.app.publish_worker(self.instance, self.pid, self.state)
+        own_port = self._record.own_port
+        port = None if own_port is None else self.endpoints.add_port(own_port)
+        self._run("starting", self._await_start(port))
 
-    def _attend(self, own_port: int | None) -> None:
-        """Create the objects that watch the process."""
-        context = self.app.context
-        self.endpoints = WorkerEndpoints(self.app, self, own_port or self.settings.told_port)
-        self.evidence = CrashEvidence(
-            context.clock,
-            context.oom,
-            self._joining.join_path.parent,
-            self.program.output.tail,
-            context.runtime,
-        )
-        self._startup = Startup(
-            self.app,
-            self.settings,
-            self.mode,
-            self.endpoints,
-            online=lambda: self._on("answers"),
-            failed=lambda reason: self._on("fails", reason),
-            ports=lambda: processes.listening_ports(self.program.tree.alive()),
-        )
+    async def _await_start(self, port: PortEndpoint | None) -> None:
+        fault = await self._startup.watch(port)
+        if fault:
+            self._on("fails", fault)
+        else:
+            self._on("answers")
+
+    def _run(self, doing: str, work: Coroutine[Any, Any, None]) -> None:
+        self.app.context.background.run(f"{doing} worker {self.instance} of {self.app.name}", work)
 
     # -- between services
 
-    def resume(self, saved: SavedWorker) -> None:
-        """Take over a process that an earlier ood has started, or prepare to stop it."""
-        program, self.number = self.program, saved.number
-        self._attend(saved.own_port)
-        program.adopt(saved)
-        if program.port is not None:
-            self.endpoints.add_port(program.port, listening=True)
+    def resume(self) -> None:
+        """Go on with a process that an earlier ood has started, or prepare to stop it."""
+        saved = self._record
+        self._output.catch_up(saved.unread, saved.omitted)
+        if saved.own_port is not None:
+            self.endpoints.add_port(saved.own_port, listening=True)
         for one in saved.endpoints:
-            program.tree.note(one.pid)
+            self.tree.note(one.pid)
             self.endpoints.resume(one)
         if saved.state == "stopping":
-            program.tree.note_signalled()
+            self.tree.note_signalled()
         elif self.owner is not None:
             self._on("answers")
         elif saved.state != "launching":
@@ -185,37 +178,30 @@ class Worker:
         if self.state != "online" or self.evidence.hung:
             return None
         endpoints = [one.saved() for one in self.joined()]
-        if None in endpoints or (self.program.ipc and self.program.ipc.blocked):
+        if None in endpoints or (self._ipc and self._ipc.blocked):
             return None
-        return self._record(one for one in endpoints if one is not None)
+        return self._snapshot(one for one in endpoints if one is not None)
 
     def _keep(self) -> None:
         """Store its state, in case ood is killed."""
         if self.state != "stopped":
-            saved = self._record(one.kept() for one in self.joined())
-            if saved != self._saved:
-                self._saved = saved
+            saved = self._snapshot(one.kept() for one in self.joined())
+            if saved != self._kept:
+                self._kept = saved
                 self.app.context.store.keep(saved)
 
-    def _record(self, endpoints: Iterable[SavedEndpoint]) -> SavedWorker:
-        program, ipc = self.program, self.program.ipc
-        return SavedWorker(
-            name=self.app.name,
-            app=self.settings,
-            mode=self.mode,
+    def _snapshot(self, endpoints: Iterable[SavedEndpoint]) -> SavedWorker:
+        return msgspec.structs.replace(
+            self._record,
             instance=self.instance,
-            number=self.number,
-            serial=self.serial,
-            token=program.token,
-            pid=program.pid or 0,
-            started=program.started,
-            outputs={one: pipe.fileno() for one, pipe in program.root.transport.pipes.items()},
-            ipc=None if ipc is None or not ipc.open else ipc.fileno(),
-            own_port=program.port,
+            outputs={one: pipe.fileno() for one, pipe in self.root.transport.pipes.items()},
+            ipc=self._ipc.fileno() if self._ipc is not None and self._ipc.open else None,
             endpoints=tuple(endpoints),
-            began=program.tree.began,
-            state="stopping" if program.root.exited else self.state,
+            began=self.tree.began,
+            state="stopping" if self.root.exited else self.state,
             held=self.held,
+            unread={},
+            omitted={},
         )
 
     # -- joining
@@ -228,7 +214,7 @@ class Worker:
             return "its worker is being stopped"
         if len(self.endpoints.all) >= PROCESSES_MAX:
             return "too many processes of this worker have joined"
-        self.program.tree.note(pid)
+        self.tree.note(pid)
         self.endpoints.add_joined(channel, pid)
         return ""
 
@@ -272,7 +258,7 @@ class Worker:
     def remark(self, text: str) -> None:
         self.app.remark(text)
 
-    def ipc_message(self, message: node_ipc.Message) -> None:
+    def _ipc_message(self, message: node_ipc.Message) -> None:
         if isinstance(message, node_ipc.User):
             if message.value == "ready":
                 self.ready()
@@ -280,9 +266,6 @@ class Worker:
             self.unfit(message.why)
         else:
             self.endpoints.received(message)
-
-    def ipc_lost(self) -> None:
-        self.endpoints.channel_lost()
 
     # -- failures
 
@@ -292,9 +275,9 @@ class Worker:
         if self.state != "launching" or self.mode != "guard" or owner is None:
             return
         if self.app.guard_failed(self.settings, why):
-            self._reported = self.program.root.exited
+            self._reported = self.root.exited
             self.stop(drain=False)
-            owner.unfit(self)
+            owner.unfit()
             self.app.changed()
 
     def misbehaved(self, why: str) -> None:
@@ -306,8 +289,7 @@ class Worker:
         if not self.evidence.hung:
             self.evidence.hung = True
             self._accept()
-            name = f"a look into worker {self.instance} of {self.app.name}"
-            self.app.context.background.run(name, self._look_into(why))
+            self._run("inspecting", self._look_into(why))
 
     async def _look_into(self, why: str) -> None:
         await self.evidence.look_into(self.joined(), self.app.context.stacks)
@@ -315,10 +297,10 @@ class Worker:
             self.remark(f"it hangs in {call}")
         self._on("fails", why)
 
-    def process_changed(self) -> None:
+    def _process_changed(self) -> None:
         """The root process has exited, or all its output has arrived."""
         self.app.changes.notify()
-        root = self.program.root
+        root = self.root
         if self.state not in ("launching", "online"):
             if root.ended:
                 self._look_back()
@@ -331,9 +313,9 @@ class Worker:
 
     def _died(self) -> None:
         node = self.settings.interpreter == "node"
-        if node and node_ipc.misses_worker(self.program.output.tail.err):
+        if node and node_ipc.misses_worker(self._output.tail.err):
             self.unfit("the app reads cluster.worker")
-        self._on("fails", describe_exit(self.program.root.code, self.program.root.signal))
+        self._on("fails", describe_exit(self.root.code, self.root.signal))
 
     # -- its life cycle
 
@@ -354,7 +336,7 @@ class Worker:
         if self._last_words is not None and self._last_words.active():
             self._last_words.cancel()
         self._keep()
-        self.app.events.worker(self)
+        self.app.publish_worker(self.instance, self.pid, self.state)
         self._accept()
         action(self, *arguments)
 
@@ -366,7 +348,7 @@ class Worker:
 
     def _replace(self, reason: str) -> None:
         """Report the death to the owner, and end remaining processes."""
-        self.program.output.end()
+        self._output.end()
         owner, self.owner = self.owner, None
         if owner is not None:
             self._reported = True
@@ -375,40 +357,45 @@ class Worker:
         self._end()
 
     def _end(self) -> None:
-        name = f"stopping worker {self.instance} of {self.app.name}"
-        self.app.context.background.run(name, self._end_all())
+        self._run("stopping", self._end_all())
 
     async def _end_all(self) -> None:
         try:
             if self.state == "draining":
                 finishes = self.mode == "cluster"
-                await drain(self.app, self.program, self.endpoints.all, finishes=finishes)
+                await drain(self.app, self.root, self.endpoints.all, finishes=finishes)
                 self._on("drained")
-            await end(self.app, self.program, hung=self.evidence.hung)
+            await end(self.app, self.root, self.tree, hung=self.evidence.hung)
         finally:
             self._look_back()
             self._on("gone")
 
     def _release(self) -> None:
-        self.app.context.store.forget(self.program.token)
-        self.program.output.end()
+        context = self.app.context
+        context.store.forget(self.token)
+        self._output.end()
         joined = self.joined()
         self.endpoints.close()
         for endpoint in joined:
             self.evidence.gone(endpoint)
-        self.program.close()
+        if self._ipc is not None:
+            self._ipc.close()
+        if not self.root.ended:
+            self.root.transport.loseConnection()
+        context.taken_ports.discard(self._record.own_port or 0)
+        context.resources.roots.discard(self.pid)
         self._gone(self)
 
     # -- its end
 
     def _look_back(self) -> None:
         """Report, once, how it ended while it was being stopped, unless it ended as requested."""
-        program, root = self.program, self.program.root
+        root = self.root
         if not root.exited or self._reported:
             return
         self._reported = True
-        program.output.end()
-        sent = program.tree.sent
+        self._output.end()
+        sent = self.tree.sent
         who = f"worker {self.instance} (process {self.pid})"
         if root.signal == signal.SIGKILL and root.signal in sent:
             settings = self.settings
@@ -423,13 +410,13 @@ class Worker:
             self.remark(f"{who} {found.reason}")
 
     def _death(self, reason: str) -> Death:
-        program, root = self.program, self.program.root
+        root = self.root
         return Death(
             time=wall_time(),
             instance=self.instance,
-            pid=program.pid,
+            pid=self.pid,
             reason=reason,
-            uptime_seconds=self.app.context.clock.seconds() - program.started,
+            uptime_seconds=self.app.context.clock.seconds() - self.started,
             code=root.code,
             signal=root.signal,
             evidence=self.evidence.evidence(self.settings, self.joined(), running=not root.exited),

@@ -1,18 +1,18 @@
-"""State of one app, shared by everything that deals with its workers."""
+"""What sites and jobs have in common, and what their workers need of them."""
 
 from __future__ import annotations
 
 import socket
+from abc import ABC, abstractmethod
 from collections.abc import Callable
+from pathlib import Path
 from shlex import quote
-from typing import Protocol
 
 import msgspec
 
 from ood.common.clock import Condition, wall_time
 from ood.common.waiting import Obstacle, Waiters
 from ood.errors import OodError, WorkerError
-from ood.events import EventBus
 from ood.interfaces import Backend
 from ood.model.death import DeathReport
 from ood.model.document import App
@@ -91,110 +91,20 @@ def with_limits(app: App, newest: App) -> App:
     return msgspec.structs.replace(app, **limits)
 
 
-class ReportedWorker(Protocol):
-    @property
-    def pid(self) -> int | None: ...
+class BaseApp(ABC):
+    """An app with a program.
 
-    @property
-    def instance(self) -> int: ...
-
-    @property
-    def state(self) -> str: ...
-
-
-class AppEvents:
-    """Publishes the events of one app.
-
-    :ivar is_errored: whether the last published state is ``errored``.
-    """
-
-    def __init__(self, events: EventBus, app: str) -> None:
-        self._events = events
-        self._app = app
-        self.is_errored = False
-
-    def worker(self, worker: ReportedWorker) -> None:
-        if worker.pid is None and worker.state in {"launching", "stopped"}:
-            return  # there never was a process
-        text = f"worker {worker.instance} of {self._app} is {worker.state}"
-        self._tell("worker", text, instance=worker.instance, pid=worker.pid, state=worker.state)
-
-    def death(self, death: Death) -> None:
-        self._tell(
-            "death",
-            f"worker {death.instance} of {self._app} {death.reason}",
-            instance=death.instance,
-            pid=death.pid,
-            code=death.code,
-            signal=None if death.signal is None else signal_name(death.signal),
-            uptimeMs=round(death.uptime_seconds * 1000),
-            reason=death.reason,
-        )
-
-    def waits(self, instance: int, state: str, seconds: float) -> None:
-        """Publish that a worker's place is empty for a while."""
-        text = f"worker {instance} of {self._app} is {state}"
-        delay_ms = round(seconds * 1000)
-        self._tell("worker", text, instance=instance, pid=None, state=state, delayMs=delay_ms)
-
-    def errored(self, reason: str, young: int) -> None:
-        """Publish, once, that the app's workers keep dying soon after their start."""
-        if self.is_errored:
-            return
-        self.is_errored = True
-        text = (
-            f"{self._app} is errored: its workers exited soon after starting {young} times in a row"
-        )
-        self._tell("errored", text, reason=reason, deaths=young)
-
-    def recovered(self) -> None:
-        self.is_errored = False
-        self._tell("recovered", f"{self._app} responds again")
-
-    def stopped(self) -> None:
-        """Forget what was published: the app is no longer wanted."""
-        self.is_errored = False
-
-    def restart(
-        self, phase: str, *, done: int, workers: int, reason: str = "", doing: str = ""
-    ) -> None:
-        """Publish the progress of a rolling restart.
-
-        :param phase: ``begun``, ``progress``, ``ended`` or ``failed``.
-        :param done: number of new workers that serve.
-        :param doing: the current step, or what the restart waits for.
-        """
-        now = f", {doing}" if doing else ""
-        text = {
-            "begun": f"is being restarted{now}",
-            "progress": f"is being restarted: {done} of {workers} done{now}",
-            "ended": "was restarted",
-            "failed": f"could not be restarted: {reason}",
-        }[phase]
-        data = {"done": done, "workers": workers, "reason": reason, "doing": doing}
-        self._tell("restart", f"{self._app} {text}", phase=phase, **data)
-
-    def _tell(self, kind: str, text: str, **data: object) -> None:
-        self._events.publish(kind, text, self._app, **data)
-
-
-class AppContext:
-    """State and resources of one app, for its workers and everything that starts them.
-
-    :param missing: returns the apps that this one depends on and that don't answer yet.
-    :param obstacle: returns why no request should wait for a worker; None if it may.
-    :param changed: called when a worker's state or servers changed.
+    :param when_gone: called when nothing of it is left.
     :ivar settings: the wanted settings; a worker may still run with older ones.
     :ivar hosts: which requests are the app's own.
     :ivar pool: the endpoints of all workers.
     :ivar servers: what workers on Node's cluster channel share.
-    :ivar deaths: the last ones.
     :ivar size: the number of workers while the app is started.
-    :ivar work: work without visitors that keeps the app awake.
     :ivar tracing: records requests after unexplained deaths.
     :ivar changes: wakes coroutines that wait for a change.
     :ivar settling: waits until the app is in the wanted state.
     :ivar failure: why the last start failed; None if a later one succeeded.
+    :ivar errored: whether its workers keep dying, as last published.
     :ivar uid: the user of the last worker.
     :ivar exclusive: whether a restart has shown that two workers can't run side by side.
     """
@@ -205,34 +115,45 @@ class AppContext:
         name: str,
         settings: App,
         hosts: join.Hosts,
-        *,
-        missing: Callable[[], list[str]],
-        obstacle: Callable[[], Obstacle | None],
-        changed: Callable[[], None],
+        when_gone: Callable[[], None],
     ) -> None:
         self.context = context
         self.name = name
         self.settings = settings
         self.hosts = hosts
-        self.pool = EndpointPool(obstacle, self._tell_edge)
+        self.pool = EndpointPool(self._obstacle, self._tell_edge)
+        self.connect = self.pool.connect
         self.servers = SharedServers(self.privileged)
-        self.events = AppEvents(context.events, name)
-        file = f"{directory_name(name, 0)}.json"
-        self.deaths = CrashHistory(name, context.run / "deaths" / file)
-        self.size = AppSize(context.run / "resizings" / file, settings)
-        self.work: tuple[str, ...] = ()
+        self.crashes = CrashHistory(name, self._file("deaths"))
+        self.size = AppSize(self._file("resizings"), settings)
         self.tracing = RequestTracing(context.clock, self.joined)
         self.changes = Condition(context.clock)
-        self.changed = changed
-        self.missing = missing
         self.settling = Waiters()
         self.failure: WorkerError | None = None
+        self.errored = False
         self.uid: int | None = None
         self.exclusive = False
+        self._when_gone = when_gone
         self._unfit: App | None = None
+        self._begun = False
 
-    def converge(self, settings: App, hosts: join.Hosts) -> None:
-        """Apply new settings, and forget errors that the old ones caused."""
+    def _file(self, directory: str) -> Path:
+        return self.context.run / directory / f"{directory_name(self.name, 0)}.json"
+
+    @abstractmethod
+    def changed(self) -> None:
+        """Update everything that depends on the workers' states and servers."""
+
+    @abstractmethod
+    def _obstacle(self) -> Obstacle | None:
+        """Return why no request should wait for a worker; None if it may."""
+
+    def missing(self) -> list[str]:
+        """Return what its first workers have to wait for."""
+        return []
+
+    def _apply(self, settings: App, hosts: join.Hosts) -> None:
+        """Take new settings, and forget errors that the old ones caused."""
         if settings != self.settings:
             self.failure = None
         self.settings = settings
@@ -272,12 +193,28 @@ class AppContext:
         """Write a line of ood's own into the app's log."""
         self.context.logs.remark(self.name, text)
 
+    def publish(self, kind: str, text: str, **data: object) -> None:
+        self.context.events.publish(kind, text, self.name, **data)
+
+    def publish_worker(self, instance: int, pid: int | None, state: str, **data: object) -> None:
+        text = f"worker {instance} of {self.name} is {state}"
+        self.publish("worker", text, instance=instance, pid=pid, state=state, **data)
+
     # -- deaths
 
     def note(self, death: Death) -> DeathReport:
         """Record a death and report it; return the report."""
-        self.events.death(death)
-        report = self.deaths.append(death, self.settings.release or "")
+        self.publish(
+            "death",
+            f"worker {death.instance} of {self.name} {death.reason}",
+            instance=death.instance,
+            pid=death.pid,
+            code=death.code,
+            signal=None if death.signal is None else signal_name(death.signal),
+            uptimeMs=round(death.uptime_seconds * 1000),
+            reason=death.reason,
+        )
+        report = self.crashes.append(death, self.settings.release or "")
         self.tracing.died(report)
         return report
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
@@ -40,28 +39,31 @@ class _Sample:
 
 
 class Resources:
-    """Samples all workers at once, on demand."""
+    """Samples all workers at once, on demand.
 
-    def __init__(self, clock: IReactorTime, roots: Callable[[], Collection[int]]) -> None:
+    :ivar roots: the workers' root processes.
+    """
+
+    def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
-        self._roots = roots
+        self.roots: set[int] = set()
         self._at = -FORGET_SECONDS
         self._samples: dict[int, _Sample] = {}
         self._usage: dict[int, Usage] = {}
 
-    def usage(self, root: int | None) -> Usage:
+    def usage(self, root: int) -> Usage:
         """Return the resource use of the worker with root process ``root``."""
         age = self._clock.seconds() - self._at
-        unknown = root is not None and root not in self._usage
+        unknown = root not in self._usage
         if age >= (NEW_SAMPLE_SECONDS if unknown else SAMPLE_SECONDS):
             self._sample()
-        return self._usage.get(root or 0, Usage())
+        return self._usage.get(root, Usage())
 
     def _sample(self) -> None:
         self._at = now = self._clock.seconds()
         kinship = processes.Kinship(processes.table())
         samples: dict[int, _Sample] = {}
-        for root in self._roots():
+        for root in self.roots:
             tree = kinship.family((root,))
             cpu = sum(process.cpu_seconds for process in tree)
             memory = sum(process.memory_bytes for process in tree)

@@ -1,0 +1,33 @@
+"""A process monitor without a descriptor store."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from twisted.internet import reactor
+from twisted.internet.defer import succeed
+from twisted.internet.interfaces import IReactorTime
+
+from ood.procmon.context import MonitorContext
+from ood.procmon.logs import Logs
+from ood.procmon.monitor import ProcessMonitor
+from ood.procmon.system.preflight import NodeRuntime
+from ood.traffic.traffic import Traffic
+
+
+class NoStore:
+    """Keeps nothing: workers end with their service."""
+
+    def keep(self, *_: object) -> None: ...
+
+    forget = keep_joining = forget_joining = lead = keep
+
+
+def make_monitor(
+    clock: IReactorTime, run: Path, logs: Logs, runtime: NodeRuntime | None = None
+) -> ProcessMonitor:
+    store: Any = NoStore()
+    runtime = runtime or NodeRuntime()
+    context = MonitorContext(reactor, clock, run, logs, store, Traffic(clock), runtime)
+    return ProcessMonitor(context, lambda _name, _app: succeed(None))
