@@ -5,59 +5,24 @@ from __future__ import annotations
 import os
 import signal
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Protocol
 
 from twisted.application.service import IService
-from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
+from twisted.internet.defer import DeferredList, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
-from ood.common.background import Background
+from ood.common.background import Background, deferred
 from ood.common.home import Home
+from ood.edge.edges import Edges
 from ood.net.systemd import SystemdNotifier
-from ood.procmon.system.heritage import SavedWorker
+from ood.procmon.fdstore.store import FdStore
+from ood.procmon.monitor import ProcessMonitor
 from ood.succession import Inheritance, become_next, check_can, check_next
 
 ANSWER_SECONDS = 0.2
 """Time for sending the response to the client that requested it."""
-
-
-class Workers(Protocol):
-    """The process monitor."""
-
-    def saved(self) -> tuple[SavedWorker, ...]:
-        """Return the state with which the next version can continue all workers."""
-
-    def saved_or_ended(self) -> tuple[SavedWorker, ...]:
-        """Return the same; end workers that can't continue."""
-
-
-class Connections(Protocol):
-    """The edges."""
-
-    def retire(self) -> None:
-        """Stop them once their clients have left."""
-
-    def listening(self) -> tuple[int, ...]:
-        """Return the sockets that listen for visitors."""
-
-    @property
-    def kept(self) -> dict[int, str]:
-        """Return connections that workers have handed back since."""
-
-
-class Store(Protocol):
-    """The descriptor store.
-
-    :ivar pid: its process, which ends after the last edge.
-    """
-
-    pid: int
-
-    def fileno(self) -> int:
-        """Return the socket to it; -1 if it is gone."""
 
 
 class Renewal:
@@ -72,10 +37,10 @@ class Renewal:
         clock: IReactorTime,
         home: Home,
         systemd: SystemdNotifier,
-        workers: Workers,
-        connections: Connections,
+        workers: ProcessMonitor,
+        edges: Edges,
         *,
-        store: Store,
+        store: FdStore,
         others: Iterable[IService],
         last: Iterable[Callable[[], Awaitable[None]]],
     ) -> None:
@@ -83,21 +48,19 @@ class Renewal:
         self._home = home
         self._systemd = systemd
         self._workers = workers
-        self._connections = connections
+        self._edges = edges
         self._store = store
         self._others = others
         self._last = last
         self._background = Background()
         self._begun = False
 
-    def renew(self) -> Deferred[None]:
-        """Fire when it is about to happen.
+    @deferred
+    async def renew(self) -> None:
+        """Return when it is about to happen.
 
         :raises UnavailableError: the new version doesn't start, or this one can't be replaced now.
         """
-        return Deferred.fromCoroutine(self._renew())
-
-    async def _renew(self) -> None:
         check_can()
         await deferToThread(check_next, str(self._home.path))
         self._workers.saved()
@@ -116,7 +79,7 @@ class Renewal:
 
     async def _hand_over(self) -> None:
         self.log.info("another version of ood takes over; workers go on")
-        self._connections.retire()
+        self._edges.retire()
         stops = [maybeDeferred(part.stopService) for part in self._others]
         await DeferredList(stops, consumeErrors=True)
         for stop in self._last:
@@ -124,9 +87,9 @@ class Renewal:
         store = self._store.fileno()
         left = Inheritance(
             self._workers.saved_or_ended(),
-            self._connections.listening(),
+            self._edges.listening(),
             (self._store.pid,),
-            self._connections.kept,
+            self._edges.kept,
             store=store if store >= 0 else None,
         )
         become_next(left, {**os.environ, **self._systemd.environment()})

@@ -15,6 +15,8 @@ from pathlib import Path
 import msgspec
 from twisted.logger import Logger
 
+from ood.common.descriptors import file_with
+from ood.common.programs import run_program
 from ood.errors import UnavailableError
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.system.heritage import SavedWorker
@@ -96,11 +98,8 @@ def become_next(left: Inheritance, environ: dict[str, str]) -> None:
     :param environ: the environment with which this process was started.
     :raises OSError: it can't be executed.
     """
-    memory = os.memfd_create("inheritance", 0)
-    with open(memory, "wb", closefd=False) as file:
-        file.write(msgspec.msgpack.encode(left))
-    os.lseek(memory, 0, os.SEEK_SET)
-    for descriptor in left.descriptors():
+    memory = file_with(msgspec.msgpack.encode(left))
+    for descriptor in (memory, *left.descriptors()):
         os.set_inheritable(descriptor, True)
     arguments = [sys.executable, *sys.orig_argv[1:]]
     os.execve(sys.executable, arguments, {**environ, VARIABLE: str(memory)})  # noqa: S606
@@ -123,14 +122,7 @@ def check_next(home: str) -> None:
     """
     command = [sys.executable, "-m", "ood.service", home]
     try:
-        done = subprocess.run(  # noqa: S603 - ourselves
-            command,
-            capture_output=True,
-            check=False,
-            encoding="utf-8",
-            errors="replace",
-            timeout=TRIAL_SECONDS,
-        )
+        done = run_program(command, env=os.environ, cwd=".", timeout=TRIAL_SECONDS)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NewVersionError(f"the new version of ood can't be run: {error}") from None
     if done.returncode:

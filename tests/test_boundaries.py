@@ -34,7 +34,6 @@ OWN_FILES: Mapping[str, str] = {
     "ood/procmon/appdata/*.py": "below ood's home; in trees of apps by open directories",
     "ood/procmon/archives/*.py": "runs as the site's user",
     "ood/procmon/crashes/evidence.py": "reads a plain file of the app's user, and no link",
-    "ood/procmon/keptlist.py": "ood's home",
     "ood/procmon/crashes/site.py": "acts as the app's user",
     "ood/procmon/endpoints/*.py": "ood's run directory, closed to apps meanwhile",
     "ood/procmon/jobs/timetable.py": "the machine's time zone",
@@ -56,7 +55,6 @@ OWN_FILES: Mapping[str, str] = {
 }
 
 STARTERS: Mapping[str, str] = {
-    "ood/control/logsearch.py": "ood itself",
     "ood/cli/database.py": "a database's own program, for who types the command",
     "ood/data/contents/pausing.py": "says directory and environment",
     "ood/cli/install.py": "systemd's programs, for who types the command",

@@ -26,7 +26,6 @@ from ood.model.notify import NotifyTarget
 from ood.model.upstreams import UPSTREAMS
 from ood.net.listen import bind
 from ood.notify.service import Notifier
-from ood.procmon.hooks import Hooks
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.proxy.external.loadbalancer import ExternalApps
@@ -118,7 +117,7 @@ class EveryService(TestCase):
 
         def make() -> Notifier:
             events = EventBus()
-            notifier = Notifier(self.clock, events, Hooks(reactor, self.clock, {}).run)
+            notifier = Notifier(self.clock, events, run_command)
             target = NotifyTarget(command=("sleep", "60"))
             notifier.converge(Document(settings=Settings(notify=(target,))))
             events.publish("death", "x died", "x")

@@ -57,12 +57,16 @@ class RunningProcess:
 
     def doRead(self) -> None:
         """Record the end, and reap the process."""
-        self.running = False
-        self._reactor.removeReader(self)
-        os.close(self._descriptor)
+        self.close()
         with suppress(ChildProcessError):  # Twisted has reaped it, or it isn't a child
             os.waitpid(self.pid, 0)
         self._waiters.release()
+
+    def close(self) -> None:
+        """Stop watching it."""
+        self.running = False
+        self._reactor.removeReader(self)
+        os.close(self._descriptor)
 
     def connectionLost(self, reason: Failure) -> None:
         """Do nothing: the reactor stops, the process continues."""

@@ -1,4 +1,4 @@
-"""Limits and inheritance of file descriptors."""
+"""File descriptors: their limit, their inheritance, and files in memory."""
 
 from __future__ import annotations
 
@@ -42,3 +42,17 @@ def close_others(*kept: int) -> None:
         if int(name) > 2 and int(name) not in kept:
             with suppress(OSError):  # the descriptor of the listing itself
                 os.close(int(name))
+
+
+def file_with(content: bytes) -> int:
+    """Return the descriptor of a file in memory that holds ``content``."""
+    descriptor = os.memfd_create("ood", os.MFD_CLOEXEC)
+    with open(descriptor, "wb", closefd=False) as file:
+        file.write(content)
+    os.lseek(descriptor, 0, os.SEEK_SET)
+    return descriptor
+
+
+def content_of(descriptor: int) -> bytes:
+    """Return the content of such a file, which stays open."""
+    return os.pread(descriptor, os.fstat(descriptor).st_size, 0)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Generic, TypeVar
 
@@ -13,46 +15,79 @@ from ood.common.atomic import replace_file
 
 FILE_BYTES_MAX = 64 << 10
 """Maximum size to read: usual records take several hundred bytes."""
+LIST_BYTES_MAX = 4 << 20
+"""The same for lists: twenty deaths with all their lines take less than 1 MB."""
 
 R = TypeVar("R", bound=msgspec.Struct)
+T = TypeVar("T")
+
+_log = Logger()
+
+
+def _read(path: Path, kind: type[T], bytes_max: int) -> T | None:
+    try:
+        with path.open("rb") as file:
+            return msgspec.json.decode(file.read(bytes_max), type=kind)  # noqa: TID251 - ood's own record
+    except FileNotFoundError:
+        return None
+    except (OSError, msgspec.MsgspecError) as error:
+        _log.warn("ignoring {path}: {error}", path=path, error=error)
+        return None
+
+
+def _write(path: Path, content: object, *, durable: bool) -> None:
+    """Replace a file that only ood can read: an app's last lines may contain visitors' data."""
+    try:
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        replace_file(path, msgspec.json.encode(content), durable=durable)
+    except OSError as error:
+        _log.warn("{path} can't be written: {error}", path=path, error=error)
 
 
 class RecordFile(Generic[R]):
     """Stores a record; an unreadable file counts as empty.
 
     :param kind: the record's type, with a default for each value.
-    :ivar record: the stored record.
     """
-
-    log = Logger()
 
     def __init__(self, path: Path, kind: type[R]) -> None:
         self._path = path
         self._kind = kind
-        self.record = self._read()
-
-    def _read(self) -> R:
-        try:
-            with self._path.open("rb") as file:
-                return msgspec.json.decode(file.read(FILE_BYTES_MAX), type=self._kind)  # noqa: TID251 - ood's own record
-        except FileNotFoundError:
-            return self._kind()
-        except (OSError, msgspec.MsgspecError) as error:
-            self.log.warn("ignoring {path}: {error}", path=self._path, error=error)
-            return self._kind()
+        self.record = _read(path, kind, FILE_BYTES_MAX) or kind()
 
     def change(self, **values: object) -> None:
         record = msgspec.structs.replace(self.record, **values)
-        if record == self.record:
-            return
-        self.record = record
-        try:
-            self._path.parent.mkdir(mode=0o700, exist_ok=True)
-            replace_file(self._path, msgspec.json.encode(record))
-        except OSError as error:
-            self.log.warn("{path} can't be written: {error}", path=self._path, error=error)
+        if record != self.record:
+            self.record = record
+            _write(self._path, record, durable=True)
 
     def forget(self) -> None:
         self.record = self._kind()
+        with suppress(OSError):
+            self._path.unlink()
+
+
+class RecordList(Generic[R]):
+    """Stores the last ``length`` records, without waiting for the disk; read on first use."""
+
+    def __init__(self, path: Path, kind: type[R], length: int) -> None:
+        self._path = path
+        self._kind = kind
+        self._length = length
+
+    @cached_property
+    def _records(self) -> deque[R]:
+        kind = list[self._kind]  # type: ignore[name-defined]
+        return deque(_read(self._path, kind, LIST_BYTES_MAX) or (), self._length)
+
+    def newest_first(self) -> tuple[R, ...]:
+        return tuple(reversed(self._records))
+
+    def append(self, record: R) -> None:
+        self._records.append(record)
+        _write(self._path, list(self._records), durable=False)
+
+    def forget(self) -> None:
+        self._records = deque(maxlen=self._length)
         with suppress(OSError):
             self._path.unlink()

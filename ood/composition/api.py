@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThread
 
 from ood.api.browser import who_asks
@@ -13,12 +12,12 @@ from ood.api.metrics import MetricsResource
 from ood.api.operations.cluster import ClusterAccess
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite, PageFiles
-from ood.balancer.part import BalancerPart
-from ood.certs.part import CertificatesPart
 from ood.common.background import in_slices
 from ood.common.paths import UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
 from ood.composition.foundation import Foundation
-from ood.control.controller import Controller
+from ood.composition.ondemand import make_founder
+from ood.composition.parts import Parts
+from ood.control.databases import DatabaseAdmin
 from ood.control.logsearch import LogSearch
 from ood.control.metrics import (
     app_metrics,
@@ -27,47 +26,19 @@ from ood.control.metrics import (
     tls_metrics,
     traffic_metrics,
 )
-from ood.edge.edges import Edges
-from ood.interfaces import Histogram, IBuilds, IHistory, IStore, Metric
-from ood.interfaces.backups import IBackups, IMoves
-from ood.interfaces.data import IDatabaseAdmin
-from ood.traffic.traffic import Traffic
+from ood.interfaces import Histogram, Metric
 
 
-def make_api(
-    base: Foundation,
-    store: IStore,
-    controller: Controller,
-    edges: Edges,
-    traffic: Traffic,
-    *,
-    certificates: CertificatesPart,
-    balancer: BalancerPart,
-    history: IHistory,
-    builds: IBuilds,
-    backups: IBackups,
-    moves: IMoves,
-    databases: IDatabaseAdmin,
-    cluster: ClusterAccess,
-) -> ApiSite:
-    services = balancer.resource(
+def make_api(parts: Parts) -> Api:
+    base, store, controller = parts.base, parts.store, parts.controller
+    services = parts.balancer.resource(
         base.token,
         lambda: base.listeners(store.document),
         lambda request: not who_asks(request).read_only,
     )
-    measured = partial(
-        measure,
-        controller,
-        edges,
-        traffic,
-        certificates=certificates,
-        balancer=balancer,
-        backups=backups,
-        clock=base.clock,
-    )
-    metrics = MetricsResource(measured, base.clock)
+    metrics = MetricsResource(partial(_measure, parts), base.clock)
     tls = base.listening.api_tls
-    api = Api(
+    return Api(
         controller,
         base.token,
         mounts={
@@ -76,12 +47,18 @@ def make_api(
                 metrics, is_open=lambda: store.document.settings.metrics_access == "loopback"
             ),
         },
-        certificates=certificates,
-        history=history,
-        builds=builds,
-        backups=backups,
-        moves=moves,
-        databases=databases,
+        certificates=parts.certificates,
+        history=parts.history,
+        builds=parts.builds,
+        backups=parts.backups,
+        moves=parts.moves,
+        databases=DatabaseAdmin(
+            store,
+            controller.machines,
+            parts.databases,
+            releases=parts.releases,
+            configure=controller.configure,
+        ),
         search=LogSearch(controller, base.home.path, base.reactor).here,
         page=PageFiles(
             users=base.home.path / USERS_FILE,
@@ -92,39 +69,32 @@ def make_api(
         events=base.events,
         clock=base.clock,
         tls_hosts=tls[1].hosts() if tls else frozenset(),
-        cluster=cluster,
+        cluster=ClusterAccess(
+            parts.cluster.admin if parts.cluster else None,
+            lambda: make_founder(base, parts.releases.placed, parts.data, parts.renew),
+        ),
     )
-    return ApiSite(api, base.clock)
 
 
-def api_services(base: Foundation, site: ApiSite) -> list[ApiService]:
+def api_services(base: Foundation, api: Api) -> list[ApiService]:
     """Return the services for the API's ports: on loopback, and for other machines if
     configured.
     """
     tls = base.listening.api_tls
-    apis = [ApiService(site, base.listening.api, base.reactor, base.clock)]
+    apis = [ApiService(ApiSite(api, base.clock), base.listening.api, base.reactor, base.clock)]
     if tls:
-        tls_site = ApiSite(site.api, base.clock)
+        tls_site = ApiSite(api, base.clock)
         apis.append(ApiService(tls_site, tls[0], base.reactor, base.clock, tls=tls[1]))
     return apis
 
 
-async def measure(
-    controller: Controller,
-    edges: Edges,
-    traffic: Traffic,
-    *,
-    certificates: CertificatesPart,
-    balancer: BalancerPart,
-    backups: IBackups,
-    clock: IReactorTime,
-) -> list[Metric | Histogram]:
+async def _measure(parts: Parts) -> list[Metric | Histogram]:
     return [
-        *app_metrics(await in_slices(clock, controller.statuses())),
-        *proxy_metrics(edges.totals()),
-        *tls_metrics(edges.totals()),
-        *traffic_metrics(traffic),
-        *certificates.metrics(),
-        *backup_metrics(backups.status()),
-        *await balancer.metrics(),
+        *app_metrics(await in_slices(parts.clock, parts.controller.statuses())),
+        *proxy_metrics(parts.edges.totals()),
+        *tls_metrics(parts.edges.totals()),
+        *traffic_metrics(parts.traffic),
+        *parts.certificates.metrics(),
+        *backup_metrics(parts.backups.status()),
+        *await parts.balancer.metrics(),
     ]

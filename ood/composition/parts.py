@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
-from ood.api.operations.cluster import ClusterAccess
-from ood.api.site import ApiSite
+from ood.api.site import Api
 from ood.backups.moves.service import Moves
 from ood.backups.moves.side import MoveTools
 from ood.backups.service import Backups
@@ -31,13 +30,11 @@ from ood.common.paths import (
     NODES_DIRECTORY,
 )
 from ood.common.registry import plugins
-from ood.composition.api import make_api
 from ood.composition.documents import DocumentInForce
 from ood.composition.foundation import Foundation
-from ood.composition.ondemand import UnverifiedHandshakes, find_cluster, make_founder
+from ood.composition.ondemand import UnverifiedHandshakes, find_cluster
 from ood.control.builds import Builds
 from ood.control.controller import Controller
-from ood.control.databases import DatabaseAdmin
 from ood.control.firststart import FirstStart
 from ood.control.machines import Apps, AppSource
 from ood.control.origins import on_release
@@ -60,13 +57,13 @@ from ood.notify.service import Notifier
 from ood.procmon.appdata.store import AppData
 from ood.procmon.context import MonitorContext
 from ood.procmon.fdstore.store import FdStore
-from ood.procmon.hooks import Hooks
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.store import ReleaseStore
 from ood.procmon.system.heritage import Heritage
 from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system.runner import Runner
 from ood.procmon.workers.startup import ask_first_page
 from ood.proxy.messages import Begin
 from ood.renewal import Renewal
@@ -90,11 +87,12 @@ class Parts:
     :param launch: starts edges.
     :param fdstore: keeps workers' descriptors open if this process is killed.
     :param left: what the previous version of ood left behind.
-    :ivar renewal: replaces the service; set when all parts are composed.
+    :ivar renewal: replaces the service; set when all parts are composed, as is ``api``.
     :raises OodError: the document can't be read, or a port can't be bound.
     """
 
     renewal: Renewal
+    api: Api
 
     def __init__(
         self,
@@ -110,6 +108,7 @@ class Parts:
     ) -> None:
         self.base = base = Foundation(reactor, home, overrides, systemd)
         self.reactor, self.clock, self.events = reactor, base.clock, base.events
+        self.run_hook = Runner(reactor, base.clock).run_hook
         self._open_files = open_files
         self._launch = launch
         self.fdstore = fdstore
@@ -261,7 +260,7 @@ class Parts:
             seed=self.base.secret("backups"),
             in_thread=deferToThread,
             runs_here=self.controller.machines.runs_here,
-            users_changed=lambda: self.api_site.api.users.read(),  # noqa: PLW0108 - made later
+            users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )
 
     @cached_property
@@ -304,7 +303,7 @@ class Parts:
             self.reactor,
             self.clock,
             root=os.geteuid() == 0,
-            run=self.hooks.run,
+            run=self.run_hook,
             publish=self.events.publish,
         )
 
@@ -345,7 +344,7 @@ class Parts:
             self.base.home.path / BALANCER_FILE,
             events=self.events,
             handshakes=UnverifiedHandshakes(self.clock).begin,
-            run=self.hooks.run,
+            run=self.run_hook,
         )
 
     # -- control
@@ -386,11 +385,7 @@ class Parts:
 
     @cached_property
     def notifier(self) -> Notifier:
-        return Notifier(self.clock, self.events, self.hooks.run)
-
-    @cached_property
-    def hooks(self) -> Hooks:
-        return Hooks(self.reactor, self.clock, os.environ)
+        return Notifier(self.clock, self.events, self.run_hook)
 
     @cached_property
     def pushes(self) -> PushHooks:
@@ -400,33 +395,6 @@ class Parts:
             lambda *order: self.controller.deploy(*order),  # noqa: PLW0108 - made later
             self.base.secret("push"),
             self.logs.remark,
-        )
-
-    @cached_property
-    def api_site(self) -> ApiSite:
-        return make_api(
-            self.base,
-            self.store,
-            self.controller,
-            self.edges,
-            self.traffic,
-            certificates=self.certificates,
-            balancer=self.balancer,
-            history=self.history,
-            builds=self.builds,
-            backups=self.backups,
-            moves=self.moves,
-            databases=DatabaseAdmin(
-                self.store,
-                self.controller.machines,
-                self.databases,
-                releases=self.releases,
-                configure=self.controller.configure,
-            ),
-            cluster=ClusterAccess(
-                self.cluster.admin if self.cluster else None,
-                lambda: make_founder(self.base, self.releases.placed, self.data, self.renew),
-            ),
         )
 
     def renew(self) -> Deferred[None]:

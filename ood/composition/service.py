@@ -16,7 +16,7 @@ from twisted.logger import Logger
 import ood
 from ood.common.home import Home
 from ood.common.retries import Retries
-from ood.composition.api import api_services
+from ood.composition.api import api_services, make_api
 from ood.composition.documents import DocumentSaver
 from ood.composition.parts import Parts
 from ood.control.changes import ConfigChangePublisher
@@ -132,7 +132,9 @@ def make_service(parts: Parts) -> OodService:
         first=first,
         last=last,
     )
-    for part in (*_services(parts), *api_services(base, parts.api_site)):
+    services = _services(parts)
+    parts.api = make_api(parts)
+    for part in (*services, *api_services(base, parts.api)):
         part.setServiceParent(service)  # type: ignore[no-untyped-call]
     if parts.cluster is not None:
         _connect(parts, parts.cluster, service, first)
@@ -236,7 +238,7 @@ def _connect(
         balancer=parts.balancer,
         events=parts.events,
         logs=parts.logs,
-        api=parts.api_site.api,
+        api=parts.api,
         history=parts.history,
     )
     cluster.connect(shared)

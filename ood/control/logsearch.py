@@ -11,16 +11,22 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 import msgspec
-from twisted.internet.defer import Deferred, DeferredSemaphore
-from twisted.internet.utils import getProcessOutputAndValue
+from twisted.internet.defer import DeferredSemaphore
 
 from ood.api.problems import WebRequest, answer
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
+from ood.common.clock import MonotonicClock
+from ood.common.descriptors import content_of, file_with
 from ood.control.searching import Search
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
+from ood.procmon.system import accounts
+from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.runner import Runner
 
 PROGRAM = "ood.control.searching"
+START_SECONDS = 60
+"""Time for the process to start on a busy machine; then it limits its own time."""
 PROCESSES_MAX = 2
 """Maximum number of concurrent searches: each uses a whole processor."""
 
@@ -41,7 +47,7 @@ class LogSearch:
     def __init__(self, controller: IController, home: Path, reactor: Any) -> None:
         self._controller = controller
         self._home = home
-        self._reactor = reactor
+        self._runner = Runner(reactor, MonotonicClock(reactor))
         self._turn = DeferredSemaphore(PROCESSES_MAX)
 
     async def here(self, request: WebRequest, app: str) -> bytes:
@@ -51,27 +57,25 @@ class LogSearch:
     async def search(self, app: str, wanted: Search) -> Any:
         """Return the last matching lines."""
         self._controller.status(app)  # reports that there is no such app
-        return await self._turn.run(lambda: Deferred.fromCoroutine(self._search(app, wanted)))
-
-    async def _search(self, app: str, wanted: Search) -> Any:
-        untyped: Any = getProcessOutputAndValue
-        ended = untyped(
-            sys.executable,
-            ["-m", PROGRAM, str(self._home), app],
-            env=dict(os.environ),
-            reactor=self._reactor,
-            stdinBytes=msgspec.json.encode(wanted),
-        )
-        # A process that a signal ended fails with the same error as one that exited.
-        out, err, status = await ended.addErrback(lambda failure: failure.value)
-        if status == signal.SIGALRM:
+        argv = (sys.executable, "-m", PROGRAM, str(self._home), app)
+        async with self._turn:
+            with open(file_with(b""), "rb") as output:
+                done = await self._runner.run(
+                    ResolvedCommand(argv, ".", accounts.find(None, None)),
+                    os.environ,
+                    seconds=wanted.seconds + START_SECONDS,
+                    stdin=msgspec.json.encode(wanted),
+                    stdout=output.fileno(),
+                )
+                lines = content_of(output.fileno())
+        if done.fault.endswith(signal.SIGALRM.name):
             raise SearchError(
                 f"the search took more than {wanted.seconds} s", "name a shorter time with --since"
             )
-        if status:
-            reason = err.decode("utf-8", "replace").strip().rpartition("\n")[2]
+        if done.fault:
+            reason = done.lines[-1] if done.lines else f"the search {done.fault}"
             raise SearchError(f"the log of {app} can't be searched: {reason}")
-        return msgspec.json.decode(out)  # noqa: TID251 - of ood
+        return msgspec.json.decode(lines)  # noqa: TID251 - of ood
 
 
 def wanted_of(request: WebRequest) -> Search:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from ood.common.clock import stamp, wall_time
+from ood.common.recordfile import RecordList
 from ood.model.death import Resizing
 from ood.model.document import App
-from ood.procmon.keptlist import KeptList
 
 RESIZINGS_KEPT = 20
 """Changes to keep for ``ood why``."""
@@ -23,7 +23,7 @@ class AppSize:
     """
 
     def __init__(self, path: Path, settings: App) -> None:
-        self._kept = KeptList(path, Resizing, RESIZINGS_KEPT)
+        self._kept = RecordList(path, Resizing, RESIZINGS_KEPT)
         self._settings: App | None = None
         self.forget = self._kept.forget
         self.count = max(settings.worker_range()[0], 1)

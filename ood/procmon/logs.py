@@ -9,12 +9,12 @@ from itertools import islice
 from pathlib import Path
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, DeferredList, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import InThread
+from ood.common.background import InThread, Pending
 from ood.common.clock import stamp, wall_time
 from ood.errors import without_logins
 from ood.interfaces import ILogs
@@ -69,7 +69,7 @@ class Logs(Service):
         self._in_thread = in_thread
         self._now = now
         self._apps: dict[str, _AppLog] = {}
-        self._compressing: set[Deferred[None]] = set()
+        self._compressing = Pending()
 
     # -- writing
 
@@ -124,13 +124,7 @@ class Logs(Service):
                 self.log.failure("a reader of a log failed")
 
     def _compress(self, path: Path) -> None:
-        done: Deferred[None] = self._in_thread(compress, path)
-        self._compressing.add(done)
-
-        def ended(_: object) -> None:
-            self._compressing.discard(done)
-
-        _ = done.addBoth(ended)
+        _ = self._compressing.wait_for(self._in_thread(compress, path))
 
     # -- reading
 
@@ -162,6 +156,4 @@ class Logs(Service):
         _ = super().stopService()  # type: ignore[no-untyped-call]
         for entry in self._apps.values():
             entry.file.close()
-        if not self._compressing:
-            return succeed(None)
-        return DeferredList(list(self._compressing)).addCallback(lambda _: None)
+        return self._compressing.ended()

@@ -11,22 +11,21 @@ import errno
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.atomic import FULL_ERRORS, replace_file
-from ood.common.background import InThread
+from ood.common.background import InThread, deferred
 from ood.common.paths import DOCUMENT_FILE, VERSIONS_DIRECTORY
 from ood.errors import InvalidError, StoreError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings, names_by_key, to_plain
 from ood.model.schema import AT_START
 from ood.model.schema.checks import read_document
-from ood.store.files import FileOperations, RealFiles
+from ood.store.files import RealFiles
 
 VERSIONS_KEPT = 20
 """Number of previous documents to keep: some weeks of changes by hand."""
@@ -34,8 +33,6 @@ VERSIONS_KEPT_FULL = 2
 """The number to keep if the disk is full and a change needs their space."""
 
 _VERSION = re.compile(r"config\.(\d{8})\.json")
-
-T = TypeVar("T")
 
 
 def encode(document: Document) -> bytes:
@@ -65,7 +62,7 @@ class FileStore:
         self,
         directory: Path,
         in_thread: InThread,
-        files: FileOperations | None = None,
+        files: RealFiles | None = None,
         *,
         instead: Document | None = None,
         before: Document | None = None,
@@ -73,7 +70,7 @@ class FileStore:
     ) -> None:
         self.path = directory / DOCUMENT_FILE
         self._versions = directory / VERSIONS_DIRECTORY
-        self._files: FileOperations = files or RealFiles()
+        self._files = files or RealFiles()
         self._in_thread = in_thread
         self._lock = DeferredLock()
         self._subscribers: list[Callable[[Document], None]] = []
@@ -110,17 +107,15 @@ class FileStore:
             raise StoreError(f"{self.path} can't be used: {error.message}", hint) from None
         return document
 
-    def update(
+    @deferred
+    async def update(
         self, change: Callable[[Document], Document], *, must_last: bool = True
-    ) -> Deferred[Document]:
+    ) -> Document:
         """Replace the document by ``change(document)``; see :class:`IStore`.
 
         Edits of the file are applied first, and never overwritten: while the file has an error,
         nothing else can be changed.
         """
-        return Deferred.fromCoroutine(self._update(change, must_last=must_last))
-
-    async def _update(self, change: Callable[[Document], Document], *, must_last: bool) -> Document:
         await self._lock.acquire()
         known = self._known
         try:
@@ -141,7 +136,8 @@ class FileStore:
         """Return ``document`` with the values that the service chooses."""
         return self._complete(self.document, document)
 
-    def accept(self, document: Document, edited: Document | None, *, save: bool) -> Deferred[None]:
+    @deferred
+    async def accept(self, document: Document, edited: Document | None, *, save: bool) -> None:
         """Replace the document by one that the cluster has decided on.
 
         It takes effect even if it can't be written; then it is :attr:`unsaved`.
@@ -149,9 +145,6 @@ class FileStore:
         :param edited: the earlier result of :meth:`edited`: a newer edit is not overwritten.
         :param save: whether to write it at all.
         """
-        return Deferred.fromCoroutine(self._accept(document, edited, save=save))
-
-    async def _accept(self, document: Document, edited: Document | None, *, save: bool) -> None:
         await self._lock.acquire()
         try:
             if not save or self.edited() != edited:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Protocol
 
 from ood.common.atomic import sync_directory, write_file
 
@@ -16,36 +15,8 @@ FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
 
 
-class FileOperations(Protocol):
-    """File operations of a store; every failure is an OSError."""
-
-    def read(self, path: Path) -> bytes | None:
-        """Return the content of ``path``; None if there is no such file."""
-
-    def names(self, directory: Path) -> list[str]:
-        """Return the names in ``directory``; an empty list if it doesn't exist."""
-
-    def make_directory(self, directory: Path) -> None:
-        """Create ``directory`` if necessary."""
-
-    def write(self, path: Path, content: bytes) -> None:
-        """Write a new file and wait until its content is on disk."""
-
-    def link(self, source: Path, target: Path) -> None:
-        """Create a hard link."""
-
-    def rename(self, source: Path, target: Path) -> None:
-        """Rename ``source`` to ``target``, replacing it atomically."""
-
-    def remove(self, path: Path) -> None:
-        """Remove ``path`` if it exists."""
-
-    def sync_directory(self, directory: Path) -> None:
-        """Wait until the names in ``directory`` are on disk."""
-
-
 class RealFiles:
-    """:class:`FileOperations` on the file system."""
+    """Every failure is an OSError; missing files are none for reading and removing."""
 
     def read(self, path: Path) -> bytes | None:
         try:
@@ -63,6 +34,7 @@ class RealFiles:
         directory.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
 
     def write(self, path: Path, content: bytes) -> None:
+        """Write a new file and wait until its content is on disk."""
         write_file(path, content, mode=FILE_MODE)
 
     def link(self, source: Path, target: Path) -> None:

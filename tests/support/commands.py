@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Awaitable, Mapping
 
 from twisted.internet import reactor
 
 from ood.common.clock import MonotonicClock
-from ood.procmon.hooks import Hooks
+from ood.procmon.system.runner import Runner
 
 
 def run_command(
     argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
 ) -> Awaitable[str]:
-    return Hooks(reactor, MonotonicClock(reactor), os.environ).run(argv, env, stdin, seconds)
+    return Runner(reactor, MonotonicClock(reactor)).run_hook(argv, env, stdin, seconds)

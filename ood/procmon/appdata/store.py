@@ -14,7 +14,7 @@ import os
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from twisted.application.service import Service
@@ -38,8 +38,6 @@ from ood.procmon.system.runner import Runner
 
 PASSAGE_MODE = 0o711
 """Mode of the directories above: the app's user can pass, but list nothing."""
-
-T = TypeVar("T")
 
 
 @implementer(IAppData)
@@ -65,17 +63,14 @@ class AppData(Service):
     # -- IAppData
 
     def make_user(self, name: str, user: str | None = None) -> Deferred[str]:
-        """Return the app's user, created if necessary."""
         home = data_directory(str(self._apps), name)
         return self._pending.wait_for(Deferred.fromCoroutine(self._users.make(name, home, user)))
 
     def remove_user(self, name: str, user: str) -> Deferred[None]:
-        """Remove a user that was created for the app; others are kept."""
         home = data_directory(str(self._apps), name)
         return self._pending.wait_for(Deferred.fromCoroutine(self._users.remove(user, home)))
 
     def settle(self, name: str, app: App) -> Deferred[None]:
-        """Create the app's user if necessary, and make it own the app's files."""
         return self._pending.wait_for(Deferred.fromCoroutine(self._settle(name, app)))
 
     async def _settle(self, name: str, app: App) -> None:
@@ -88,7 +83,6 @@ class AppData(Service):
             _ = await self._do(lambda: self._give(name, account.uid, account.gid))
 
     async def lend(self, name: str, app: App) -> int | None:
-        """Make the app's user own the app's files, but keep their group."""
         if os.geteuid() != 0:
             return None
         try:
@@ -99,21 +93,17 @@ class AppData(Service):
         return found
 
     async def take_back(self, name: str, user: int) -> None:
-        """Undo :meth:`lend`."""
         _ = await self._do(lambda: self._give(name, user))
 
     def prepare(self, name: str, app: App) -> Deferred[None]:
-        """Create the app's data directory if necessary, and give it to the app's user."""
         return self._do(lambda: self._prepare(name, find(app.user, app.group)))
 
     def written(self, name: str, app: App) -> Deferred[Written]:
-        """Return the files that the app wrote into its present release."""
         return self._do(lambda: self._written(name, app))
 
     def share(
         self, name: str, app: App, before: App | None, along: Iterable[str]
     ) -> Deferred[None]:
-        """Link files that the app wrote into a release."""
         return self._do(lambda: self._share(name, app, before, along))
 
     def _do(self, work: Any) -> Deferred[Any]:
@@ -143,27 +133,23 @@ class AppData(Service):
         before = [own(directory, uid, gid) for directory in kept if directory.is_dir()]
         return next((one for one in before if one != uid), None)
 
+    def _release(self, name: str, app: App) -> Path:
+        assert app.release is not None, "only releases share data"
+        return Path(release_directory(str(self._apps), name, app.release))
+
     def _is_here(self, name: str, app: App) -> bool:
         """Whether the files of the app's release are on this machine; a new machine has none."""
-        return app.release is not None and os.path.isdir(
-            release_directory(str(self._apps), name, app.release)
-        )
-
-    def _release(self, name: str, app: App, account: SystemUser) -> Tree:
-        assert app.release is not None, "only releases are shared with"
-        top = Path(release_directory(str(self._apps), name, app.release))
-        return Tree(top, account, app.directory)
+        return app.release is not None and os.path.isdir(self._release(name, app))
 
     def _written(self, name: str, app: App) -> Written:
         if not self._is_here(name, app):
             return Written()
-        assert app.release is not None, "one that is here has a name"
-        with self._release(name, app, find(app.user, app.group)) as tree:
+        release = self._release(name, app)
+        with Tree(release, find(app.user, app.group), app.directory) as tree:
             now = tree.files()
-        before = self._manifest(name, app.release)
+        before = _manifest(release)
         if before is None:  # an older ood made it: its original files are older than its record
-            record = Path(f"{release_directory(str(self._apps), name, app.release)}.json")
-            complete = record.stat().st_mtime_ns
+            complete = Path(f"{release}.json").stat().st_mtime_ns
             before = {path: one for path, one in now.items() if one[0] <= complete}
         return written(before, now)
 
@@ -172,11 +158,13 @@ class AppData(Service):
         self._prepare(name, account)
         with ExitStack() as stack:
             data = stack.enter_context(Tree(self._data(name), account))
-            new = stack.enter_context(self._release(name, app, account))
-            self._note(name, app, new, account)
+            new = stack.enter_context(Tree(self._release(name, app), account, app.directory))
+            _note_files(self._release(name, app), app.directory, new, account)
             old = None
             if before is not None and self._is_here(name, before):
-                old = stack.enter_context(self._release(name, before, account))
+                old = stack.enter_context(
+                    Tree(self._release(name, before), account, before.directory)
+                )
             for path in outermost(app.shared):
                 _share_one(path, data, new, old)
             if old is not None:
@@ -189,11 +177,11 @@ class AppData(Service):
         """Link files that the app wrote outside its own directory into a release."""
         kept = KeptPaths(self._apps / name / "beside.json")
         with ExitStack() as stack:
-            new = stack.enter_context(self._whole(name, app, account))
+            new = stack.enter_context(Tree(self._release(name, app), account))
             old, paths = None, kept.with_new(())
-            if before is not None and before.release is not None and self._is_here(name, before):
-                old = stack.enter_context(self._whole(name, before, account))
-                manifest = self._manifest(name, before.release)
+            if before is not None and self._is_here(name, before):
+                old = stack.enter_context(Tree(self._release(name, before), account))
+                manifest = _manifest(self._release(name, before))
                 paths = kept.with_new(written_beside(manifest, old, before.directory))
             if not paths:
                 return
@@ -204,35 +192,31 @@ class AppData(Service):
             for path in outermost(paths):
                 _share_one(path, data, new, old)
 
-    def _whole(self, name: str, app: App, account: SystemUser) -> Tree:
-        assert app.release is not None, "only releases are shared with"
-        return Tree(Path(release_directory(str(self._apps), name, app.release)), account)
 
-    # -- manifests
+def _manifest_path(release: Path) -> Path:
+    return release.parents[1] / "manifests" / f"{release.name}.json"
 
-    def _manifest_path(self, name: str, release: str) -> Path:
-        return self._apps / name / "manifests" / f"{release}.json"
 
-    def _manifest(self, name: str, release: str) -> Files | None:
-        try:
-            content = self._manifest_path(name, release).read_bytes()
-            return msgspec.json.decode(content, type=dict[str, Version])  # noqa: TID251 - ood's own record
-        except (OSError, msgspec.DecodeError):
-            return None
+def _manifest(release: Path) -> Files | None:
+    try:
+        content = _manifest_path(release).read_bytes()
+        return msgspec.json.decode(content, type=dict[str, Version])  # noqa: TID251 - ood's own record
+    except (OSError, msgspec.DecodeError):
+        return None
 
-    def _note(self, name: str, app: App, tree: Tree, account: SystemUser) -> None:
-        """Record the files of a release, once, and forget deleted releases."""
-        assert app.release is not None, "only releases are noted"
-        path = self._manifest_path(name, app.release)
-        path.parent.mkdir(exist_ok=True, mode=0o700)
-        for other in path.parent.iterdir():
-            if not os.path.isdir(release_directory(str(self._apps), name, other.stem)):
-                other.unlink()
-        if not path.exists():
-            with self._whole(name, app, account) as release:
-                beside = {"": (0, 0), **files_beside(release, app.directory)}
-            files = {**tree.files(), **{f"{UP}{one}": version for one, version in beside.items()}}
-            path.write_bytes(msgspec.json.encode(files))
+
+def _note_files(release: Path, directory: str, tree: Tree, account: SystemUser) -> None:
+    """Record the files of a release, once, and forget deleted releases."""
+    path = _manifest_path(release)
+    path.parent.mkdir(exist_ok=True, mode=0o700)
+    for other in path.parent.iterdir():
+        if not os.path.isdir(release.with_name(other.stem)):
+            other.unlink()
+    if not path.exists():
+        with Tree(release, account) as whole:
+            beside = {"": (0, 0), **files_beside(whole, directory)}
+        files = {**tree.files(), **{f"{UP}{one}": version for one, version in beside.items()}}
+        path.write_bytes(msgspec.json.encode(files))
 
 
 def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:

@@ -49,8 +49,7 @@ class SystemUsers:
         :param wanted: its name; None: any free one that fits.
         :raises WorkerError: it can't be created.
         """
-        await self._lock.acquire()
-        try:
+        async with self._lock:
             if wanted is None:
                 name, exists = usernames.choose(app, home, home_of)
             else:
@@ -61,8 +60,6 @@ class SystemUsers:
                 for command in usernames.making(user, busybox=_is_busybox()):
                     await self._do(command, f"can't create the user {name}", app)
             return name
-        finally:
-            self._lock.release()
 
     async def remove(self, name: str, home: str) -> None:
         """Remove a user that was created for the app; one with another home is somebody else's."""
@@ -92,9 +89,7 @@ class SystemUsers:
         if program is None:
             raise WorkerError(f"{fault}: there is no program {argv[0]}", hint)
         resolved = ResolvedCommand((program, *argv[1:]), "/", find(None, None))
-        outcome = await self._runner.run(
-            resolved, SYSTEM_ENVIRONMENT, seconds=COMMAND_SECONDS_MAX, said=lambda _: None
-        )
+        outcome = await self._runner.run(resolved, SYSTEM_ENVIRONMENT, seconds=COMMAND_SECONDS_MAX)
         if outcome.fault:
             raise WorkerError(f"{fault}: {command[0]} {outcome.fault}", hint, outcome.lines)
 

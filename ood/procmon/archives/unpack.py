@@ -91,10 +91,9 @@ async def unpack(
     """
     kind = "url" if archive.remote else "file"
     command = separate(PROGRAM, account, kind, target, keep)
-    with _opened(archive) as descriptor:
-        env = downloader_environment(env)
+    with _opened(archive) as stdin:
         done = await runner.run(
-            command, env, seconds=SECONDS_MAX, said=lambda _: None, stdin=descriptor
+            command, downloader_environment(env), seconds=SECONDS_MAX, stdin=stdin
         )
     if not done.fault:
         return True
@@ -104,18 +103,16 @@ async def unpack(
 
 
 @contextmanager
-def _opened(archive: Archive) -> Iterator[int]:
+def _opened(archive: Archive) -> Iterator[int | bytes]:
     """Open what the program reads, which the app's user may not be able to."""
     if archive.remote:
-        descriptor = os.memfd_create("url")
-        os.write(descriptor, archive.place.encode())
-        os.lseek(descriptor, 0, os.SEEK_SET)
-    else:
-        try:
-            descriptor = userfiles.open_file(archive.place)
-        except OSError as error:
-            reason = f"{archive.shown} can't be read: {error.strerror}"
-            raise ReleaseError(reason, "choose another file") from None
+        yield archive.place.encode()
+        return
+    try:
+        descriptor = userfiles.open_file(archive.place)
+    except OSError as error:
+        reason = f"{archive.shown} can't be read: {error.strerror}"
+        raise ReleaseError(reason, "choose another file") from None
     try:
         yield descriptor
     finally:

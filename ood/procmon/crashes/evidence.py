@@ -9,18 +9,17 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
-from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
 from ood.model.death import RequestInFlight
 from ood.model.document import App
 from ood.procmon.core.crashreport import FILE_BYTES_MAX, NOTHING, CrashReport, parse, requests_of
-from ood.procmon.core.join import Stats
 from ood.procmon.crashes.record import CrashFacts
 from ood.procmon.crashes.site import site_facts
 from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.crashes.tail import Tail
+from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.system.machine import OomKills
 from ood.procmon.system.preflight import NodeRuntime
 
@@ -34,16 +33,6 @@ RISES = 3
 """Consecutive rises that count as a leak: an app's memory levels off after its first requests."""
 RISE_MIN = 1.02
 """Smallest ratio of two samples that counts as a rise."""
-
-
-class JoinedProcess(Protocol):
-    """A process of the worker that has joined."""
-
-    pid: int
-    stats: Stats
-
-    def silent_seconds(self) -> float:
-        """Return the seconds since its last message."""
 
 
 def take(directory: Path, pid: int) -> CrashReport:
@@ -66,7 +55,7 @@ def take(directory: Path, pid: int) -> CrashReport:
     return parse(content)
 
 
-def memory(joined: Iterable[JoinedProcess]) -> float:
+def memory(joined: Iterable[JoinedEndpoint]) -> float:
     """Return the reported memory of processes; several threads report the same."""
     return sum({endpoint.pid: endpoint.stats.rss for endpoint in joined}.values())
 
@@ -106,7 +95,7 @@ class CrashEvidence:
         """Record the worker's present memory."""
         self.growth.add(self._clock.seconds(), count)
 
-    def gone(self, joined: JoinedProcess) -> None:
+    def gone(self, joined: JoinedEndpoint) -> None:
         """Keep the report of a dead process, or its last messages."""
         if joined.stats.rss > self.growth.last:  # else it was one of several processes
             self.weigh(joined.stats.rss)
@@ -118,7 +107,7 @@ class CrashEvidence:
         if words != NOTHING:
             self._words, self._words_at = words, self._clock.seconds()
 
-    async def look_into(self, joined: Sequence[JoinedProcess], stacks: Stacks) -> None:
+    async def look_into(self, joined: Sequence[JoinedEndpoint], stacks: Stacks) -> None:
         """Determine the stack of the process that has been silent for longest."""
         if not joined:
             return
@@ -127,7 +116,7 @@ class CrashEvidence:
         self.stack, self.requests = look.stack, look.requests
 
     def evidence(
-        self, app: App, joined: Iterable[JoinedProcess], *, running: bool = False
+        self, app: App, joined: Iterable[JoinedEndpoint], *, running: bool = False
     ) -> CrashFacts:
         """Return all data after the worker's death.
 
@@ -161,7 +150,7 @@ class CrashEvidence:
         )
 
 
-def _slow(joined: JoinedProcess) -> tuple[RequestInFlight, ...]:
+def _slow(joined: JoinedEndpoint) -> tuple[RequestInFlight, ...]:
     """Return the slow requests in the process's last message."""
     since = joined.silent_seconds() * 1000
     return requests_of((method, path, age + since) for method, path, age in joined.stats.slow)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from ood.common.clock import stamp
+from ood.common.recordfile import RecordList
 from ood.model.death import DeathList, DeathReport
 from ood.procmon.core.causes import Cause, ExitFacts, explain
 from ood.procmon.core.crashreport import pattern
 from ood.procmon.crashes.record import Death, signal_name
-from ood.procmon.keptlist import KeptList
 
 DEATHS_KEPT = 20
 """Deaths to keep for ``ood why``."""
@@ -38,37 +38,12 @@ def cause_of(app: str, death: Death, current: str = "") -> Cause:
     return explain(facts)
 
 
-def report(app: str, death: Death, current: str = "") -> DeathReport:
-    """Convert a death for the API; the arguments are those of :func:`cause_of`."""
-    evidence = death.evidence
-    cause = cause_of(app, death, current)
-    return DeathReport(
-        time=stamp(death.time),
-        instance=death.instance,
-        pid=death.pid,
-        reason=death.reason,
-        cause=cause.kind,
-        explanation=cause.text,
-        advice=cause.advice,
-        error=cause.error,
-        exit_code=death.code,
-        signal="" if death.signal is None else signal_name(death.signal),
-        uptime_ms=round(death.uptime_seconds * 1000),
-        release=evidence.release,
-        memory_bytes=evidence.memory_bytes,
-        memory_growth=evidence.memory_growth,
-        requests=evidence.requests,
-        stack=evidence.stack,
-        log=evidence.log,
-    )
-
-
 class CrashHistory:
     """:param path: the file; read when it is first needed."""
 
     def __init__(self, app: str, path: Path) -> None:
         self._app = app
-        self._kept = KeptList(path, DeathReport, DEATHS_KEPT)
+        self._kept = RecordList(path, DeathReport, DEATHS_KEPT)
         self.forget = self._kept.forget
 
     def append(self, death: Death, current: str = "") -> DeathReport:
@@ -76,9 +51,29 @@ class CrashHistory:
 
         :param current: the app's release.
         """
-        told = report(self._app, death, current)
-        self._kept.append(told)
-        return told
+        evidence = death.evidence
+        cause = cause_of(self._app, death, current)
+        report = DeathReport(
+            time=stamp(death.time),
+            instance=death.instance,
+            pid=death.pid,
+            reason=death.reason,
+            cause=cause.kind,
+            explanation=cause.text,
+            advice=cause.advice,
+            error=cause.error,
+            exit_code=death.code,
+            signal="" if death.signal is None else signal_name(death.signal),
+            uptime_ms=round(death.uptime_seconds * 1000),
+            release=evidence.release,
+            memory_bytes=evidence.memory_bytes,
+            memory_growth=evidence.memory_growth,
+            requests=evidence.requests,
+            stack=evidence.stack,
+            log=evidence.log,
+        )
+        self._kept.append(report)
+        return report
 
     def listed(self) -> DeathList:
         """Return the deaths, newest first, and what they have in common."""

@@ -6,7 +6,6 @@ may be added to messages to the store.
 
 from __future__ import annotations
 
-import os
 import socket
 
 import msgspec
@@ -96,17 +95,3 @@ def hear_store(sock: socket.socket) -> tuple[Kept | AllKept | None, list[int]]:
     """Return a message from the store, with descriptors; None at its end."""
     data, descriptors = _received(sock)
     return _from_store(data) if data else None, descriptors
-
-
-def file_with(content: bytes) -> int:
-    """Return the descriptor of a file in memory that holds ``content``."""
-    descriptor = os.memfd_create("ood", os.MFD_CLOEXEC)
-    with open(descriptor, "wb", closefd=False) as file:
-        file.write(content)
-    os.lseek(descriptor, 0, os.SEEK_SET)
-    return descriptor
-
-
-def content_of(descriptor: int) -> bytes:
-    """Return the content of such a file, which stays open."""
-    return os.pread(descriptor, os.fstat(descriptor).st_size, 0)

@@ -24,6 +24,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.cgroups import worker_group
 from ood.common.clock import MonotonicClock
+from ood.common.descriptors import content_of, file_with
 from ood.procmon.core.outputlines import Overflow
 from ood.procmon.fdstore import messages as m
 from ood.procmon.system import processes
@@ -186,7 +187,7 @@ class StoreProcess:
 
 def _give(service: socket.socket, name: str, entry: _Entry) -> None:
     read = [one.written() for one in entry.outputs]
-    files = [m.file_with(data) for _, data in read]
+    files = [file_with(data) for _, data in read]
     omitted = tuple(count for count, _ in read)
     try:
         message = m.Kept(name, len(files), omitted)
@@ -204,7 +205,7 @@ def begin_to_end(contents: Sequence[int]) -> int:
 
     :param contents: files that describe them.
     """
-    workers = [msgspec.msgpack.decode(m.content_of(one), type=SavedWorker) for one in contents]
+    workers = [msgspec.msgpack.decode(content_of(one), type=SavedWorker) for one in contents]
     ended, ending = os.pipe()
     if os.fork() == 0:
         try:

@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from ood.common.descriptors import content_of, file_with
 from ood.procmon.fdstore import messages as m
 from ood.procmon.system.heritage import SavedWorker
 
@@ -44,7 +45,7 @@ class Left:
 
     def add(self, kept: m.Kept, descriptors: list[int]) -> None:
         file, *others = descriptors
-        content = m.content_of(file)
+        content = content_of(file)
         os.close(file)
         if kept.name == VISITORS:
             self.listening = tuple(others)
@@ -106,7 +107,7 @@ class FdStore:
 
     def _keep(self, message: m.Keep, content: bytes, descriptors: Sequence[int]) -> None:
         try:
-            file = m.file_with(content)
+            file = file_with(content)
         except OSError as error:  # there are no descriptors left
             self._not_kept(error)
             return

@@ -6,18 +6,18 @@ import os
 import shutil
 import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from twisted.internet._baseprocess import BaseProcess
 from twisted.internet.error import ProcessTerminated
-from twisted.internet.interfaces import IReactorProcess, IReactorTime, IReadDescriptor
+from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.internet.process import Process, ProcessReader, registerReapProcessHandler
 from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
-from zope.interface import implementer
 
 from ood.common.clock import Condition
+from ood.common.daemons import RunningProcess
 from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import acting_as
 from ood.errors import WorkerError
@@ -156,7 +156,7 @@ class AdoptedProcess(Process):
         if self._is_child:
             registerReapProcessHandler(pid, self)  # type: ignore[no-untyped-call]
         else:
-            ExitWatch(reactor, pid, began, lambda: self.processEnded(0))
+            _watch_exit(reactor, pid, began, lambda: self.processEnded(0))
 
     def _getReason(self, status: int) -> BaseException:
         """Return the reason for its end; called by Twisted."""
@@ -174,44 +174,19 @@ def _is_child(pid: int) -> bool:
     return True
 
 
-@implementer(IReadDescriptor)
-class ExitWatch:
-    """Detects the exit of a process that isn't a child of this one.
+def _watch_exit(reactor: Any, pid: int, began: int, ended: Callable[[], None]) -> None:
+    """Call ``ended`` when a process that isn't a child has exited, but not immediately.
 
     :param began: its start; a process with another start has taken over its id.
-    :param ended: called once, but not immediately.
     """
-
-    def __init__(self, reactor: Any, pid: int, began: int, ended: Callable[[], None]) -> None:
-        self._reactor = reactor
-        self._ended = ended
-        try:
-            self._process = os.pidfd_open(pid)
-        except ProcessLookupError:
-            self._process = -1
-        # After that: the pidfd keeps its id from being reused unnoticed.
+    with suppress(ProcessLookupError):
+        watched = RunningProcess(reactor, pid)  # first: its pidfd refers to one process for good
         process = processes.read(pid)
-        if process is None or process.zombie or began not in (0, process.started):
-            reactor.callLater(0, self.doRead)
-        else:
-            reactor.addReader(self)
-
-    def fileno(self) -> int:
-        """The descriptor becomes readable when the process exits."""
-        return self._process
-
-    def logPrefix(self) -> str:
-        return "exit"
-
-    def doRead(self) -> None:
-        if self._process >= 0:
-            self._reactor.removeReader(self)
-            os.close(self._process)
-            self._process = -1
-        self._ended()
-
-    def connectionLost(self, reason: Failure) -> None:
-        """Do nothing: the reactor stops."""
+        if process is not None and not process.zombie and began in (0, process.started):
+            _ = watched.ended().addCallback(lambda _: ended())
+            return
+        watched.close()
+    reactor.callLater(0, ended)
 
 
 def wait_for(reactor: Any, pid: int) -> RootProcess:

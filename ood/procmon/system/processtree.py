@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 from collections.abc import Callable, Collection, Iterable
-from typing import Protocol, TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -130,9 +129,7 @@ class ProcessTree:
         if self._token:
             self._find_detached()
         first = addressees(self.alive(), self._root)
-        for process in first:
-            if process.pid not in self._signalled:
-                self._signal(process.pid, number)
+        self._signal_once(first, number)
         clock, changes = self._clock, self._changes
         rest = deadline - (deadline - clock.seconds()) * REST_SHARE
         await changes.until(lambda: not any(map(processes.lives, first)), rest, LOOK_AGAIN_SECONDS)
@@ -161,11 +158,11 @@ class ProcessTree:
             if since and processes.environment(process.pid).get("OOD_TOKEN") == self._token:
                 self._known[process.pid] = process
 
-    def _signal(self, pid: int, number: signal.Signals) -> None:
-        self._signalled.add(pid)
-        process = self._known.get(pid)
-        if process is not None:
-            self._send([process], number)
+    def _signal_once(self, to: list[Process], number: signal.Signals) -> None:
+        new = [process for process in to if process.pid not in self._signalled]
+        self._signalled.update(process.pid for process in new)
+        if new:
+            self._send(new, number)
 
     def _send(self, to: list[Process], number: signal.Signals) -> None:
         if number != signal.SIGKILL or any(process.pid == self._root for process in to):
@@ -174,9 +171,7 @@ class ProcessTree:
 
     def _end_rest(self, number: signal.Signals) -> bool:
         alive = self.alive()
-        for process in alive:
-            if process.pid not in self._signalled:
-                self._signal(process.pid, number)
+        self._signal_once(alive, number)
         return not alive
 
     def _kill(self) -> bool:
@@ -185,23 +180,7 @@ class ProcessTree:
         return not alive
 
 
-class RunningProcess(Protocol):
-    """The relevant properties of a process."""
-
-    @property
-    def pid(self) -> int: ...
-
-    @property
-    def parent(self) -> int: ...
-
-    @property
-    def name(self) -> str: ...
-
-
-ProcessT = TypeVar("ProcessT", bound=RunningProcess)
-
-
-def addressees(processes: Iterable[ProcessT], root: int) -> list[ProcessT]:
+def addressees(processes: Iterable[Process], root: int) -> list[Process]:
     """Return the processes of a worker that get the stop signal: the app's own, and shells above
     it.
 
@@ -209,7 +188,7 @@ def addressees(processes: Iterable[ProcessT], root: int) -> list[ProcessT]:
     clean-up short. A launcher that started several programs gets the signal itself.
     """
     by_pid = {process.pid: process for process in processes}
-    found: list[ProcessT] = []
+    found: list[Process] = []
     process = by_pid.get(root)
     while process is not None:
         name = process.name.partition(" ")[0]

@@ -6,14 +6,19 @@ import os
 import signal
 from collections import deque
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
 from ood.common.background import to_the_end
 from ood.common.clock import Condition
+from ood.common.descriptors import file_with
 from ood.common.lines import Lines
+from ood.common.system import SYSTEM_PATH
+from ood.errors import OodError
+from ood.procmon.core.environment import INHERITED
+from ood.procmon.system import accounts
 from ood.procmon.system.preflight import ResolvedCommand
 from ood.procmon.system.process import RootProcess, spawn
 from ood.procmon.system.processtree import ProcessTree
@@ -91,14 +96,15 @@ class Runner:
         env: Mapping[str, str],
         *,
         seconds: float,
-        said: Said,
-        stdin: int | None = None,
+        said: Said = lambda _: None,
+        stdin: int | bytes | None = None,
         stdout: int | None = None,
         memory_bytes: int | None = None,
     ) -> CommandResult:
         """Run ``command`` and wait for its end; if cancelled, end it first.
 
         :param seconds: its timeout.
+        :param stdin: its input, or a descriptor for it.
         :param stdout: descriptor for its output, which isn't passed to ``said`` then.
         :param memory_bytes: memory limit of all its processes together.
         :raises WorkerError: it can't be started.
@@ -106,7 +112,11 @@ class Runner:
         changes, written = Condition(self._clock), _Written(said)
         process = RootProcess()
         process.output, process.changed = written.take, changes.notify
-        pid = spawn(self._reactor, process, command, env, None, stdin=stdin, stdout=stdout)
+        with ExitStack() as stack:
+            if isinstance(stdin, bytes):
+                stdin = file_with(stdin)
+                stack.callback(os.close, stdin)
+            pid = spawn(self._reactor, process, command, env, None, stdin=stdin, stdout=stdout)
         _stand_back(pid)
         family = ProcessTree(self._clock, pid)
         greedy = False
@@ -128,6 +138,22 @@ class Runner:
         if greedy and memory_bytes is not None:
             fault = f"used more than {memory_bytes / 1e9:.1f} GB of memory"
         return CommandResult(fault, tuple(written.last))
+
+    async def run_hook(
+        self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
+    ) -> str:
+        """Run an administrator's command as the service's user; see :class:`~.RunCommand`."""
+        try:
+            account = accounts.find(None, None)
+            own = {"HOME": account.home, "USER": account.name, "LOGNAME": account.name}
+            system = {name: text for name, text in os.environ.items() if INHERITED.fullmatch(name)}
+            env = {"PATH": SYSTEM_PATH, **system, **own, **env}
+            command = ResolvedCommand(argv, "/", account)
+            done = await self.run(command, env, seconds=seconds, stdin=stdin)
+        except OodError as error:
+            return error.message
+        said = f": {done.lines[-1]}" if done.lines else ""
+        return f"{argv[0]} {done.fault}{said}" if done.fault else ""
 
     async def _end(self, family: ProcessTree, process: RootProcess, changes: Condition) -> None:
         """End remaining processes, including detached children."""
