@@ -414,7 +414,7 @@ class Replacement(WorkerOwner):
     def __init__(self, launcher: Launcher, instance: int, settings: App) -> None:
         self._app = launcher.app
         self._launcher = launcher
-        self._failure = WorkerError(f"{self._app.name}: there is no new worker")
+        self._failure: WorkerError | None = None
         self.instance = instance
         self.settings = settings
         self.worker: Worker | None = None
@@ -434,7 +434,7 @@ class Replacement(WorkerOwner):
         """
         if self.worker is None or not self.is_online:
             self.drop("the new worker doesn't respond")
-            raise self._failure
+            raise self._failure or WorkerError(f"{self._app.name}: there is no new worker")
         worker, self.worker = self.worker, None
         return worker
 
