@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from datetime import date
+from datetime import date, timedelta
 from typing import Any
 
 import msgspec
@@ -31,6 +31,8 @@ GUARDED_SINCE = 18
 """The oldest major in which the guard works."""
 SUPPORTED_YEARS = 3
 """Years for which a release line of Node is supported."""
+SUPPORT_LEFT_MIN = timedelta(days=90)
+"""Support that a line must have left to be chosen for a new site."""
 LTS_NAMES = (
     "argon", "boron", "carbon", "dubnium", "erbium", "fermium", "gallium", "hydrogen", "iron",
     "jod", "krypton", "lithium",
@@ -197,6 +199,22 @@ def best(wanted: Range, versions: Iterable[Version], today: date) -> Version | N
     """Return the newest version in ``wanted``, preferably an LTS version."""
     fitting = [version for version in versions if version in wanted]
     return max(fitting, key=lambda one: (is_lts(one[0], today), one), default=None)
+
+
+def proven(wanted: Range, today: date) -> list[int]:
+    """Return the LTS lines in ``wanted`` that stay supported for a while, the oldest first.
+
+    That is the order for a site that leaves the choice open. Each new line removes something that
+    packages in older lock files use, and has no prebuilt native modules in them.
+    """
+    lasting = supported_lts(today) & supported_lts(today + SUPPORT_LEFT_MIN)
+    return sorted(
+        {
+            major
+            for low, high in (wanted & lasting).majors().intervals
+            for major in range(low[0], high[0])
+        }
+    )
 
 
 # -- ranges

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import tempfile
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from ood.model.nodeversions import NodeChoice, supported_lts
 from ood.procmon.core.lockfiles import needs
 from ood.procmon.crashes.site import site_facts
 from ood.procmon.nodes import versions
+from ood.procmon.nodes import wanted as requirements
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.nodes.wanted import wishes
 from ood.procmon.nodes.wheel import unpack
@@ -209,9 +211,14 @@ class VersionsTests(unittest.TestCase):
         self.machine.chmod(0o755)
         for version in ("20.9.0", "22.1.0", "22.3.0", "23.0.0", "24.2.0"):
             tiny_wheel(self.index, version)
+        self.set_date(date(2026, 12, 1))
         self.restored: list[str] = []
         self.attempts = self.failures = 0
         self.versions = self.service(str(self.machine))
+
+    def set_date(self, day: date) -> None:
+        for module in (versions, requirements):
+            self.patch(module, "today", lambda: day)
 
     def service(self, node: str | None) -> NodeVersions:
         inherited = {**os.environ, **only_wheels(self.index)}
@@ -255,7 +262,7 @@ class VersionsTests(unittest.TestCase):
         npm.write_text("#!/bin/sh\n")
         npm.chmod(0o755)
         lock = self.site / "package-lock.json"
-        for asked, wanted in (("^18", "system"), (">=22.2", "24.2.0"), ("^20.4 || ^22", "system")):
+        for asked, wanted in (("^18", "system"), (">=22.2", "22.3.0"), ("^20.4 || ^22", "system")):
             package = {"engines": {"node": asked}}
             packages = {"": {"dependencies": {"x": "1"}}, "node_modules/x": package}
             lock.write_text(json.dumps({"packages": packages}))
@@ -271,7 +278,7 @@ class VersionsTests(unittest.TestCase):
         old = {"engines": {"node": "^18.17 || >=20.3"}}
         packages = {"node_modules/x": {"engines": {"node": ">=22.2"}}, "node_modules/y": old}
         (self.site / "package-lock.json").write_text(json.dumps({"packages": packages}))
-        for asked, wanted in ((None, "24.2.0"), (">=18 <23", "22.3.0"), ("^20", "system")):
+        for asked, wanted in ((None, "22.3.0"), (">=18 <23", "22.3.0"), ("^20", "system")):
             choice = await self.versions.choose(self.app(asked), installs=True)
             assert choice is not None
             self.assertEqual(choice.version, wanted, asked)
@@ -281,7 +288,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_choice(self) -> None:
-        """The machine's own, one that is there, or the newest LTS that fits, in this order."""
+        """The machine's own, one that is there, or the oldest LTS that fits, in this order."""
         seen = [await self.choose(self.app(one)) for one in (None, ">=18", ">=20.6 <23", "^22")]
         self.assertEqual(seen, ["system", "system", "22.3.0", "22.3.0"])
         self.assertEqual(self.versions.present(), ["22.3.0"])
@@ -322,9 +329,9 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_no_machine_node(self) -> None:
-        """It gets the newest LTS version, or what comes closest to the site's wish."""
+        """It gets an LTS version, or what comes closest to the site's wish."""
         self.versions = self.service(str(self.directory / "none"))
-        self.assertEqual(await self.choose(self.app()), "24.2.0")
+        self.assertEqual(await self.choose(self.app()), "22.3.0")
         choice = await self.versions.choose(self.app("^18"))
         assert choice is not None
         self.assertEqual(choice.version, "20.9.0")
@@ -332,9 +339,46 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual(await self.choose(self.app("^22.99.1 || ^26.1")), "22.3.0")
 
     @run
+    async def test_open_choice(self) -> None:
+        """A neighbour's newer Node isn't forced on a site; a line that is about to end isn't."""
+        self.versions = self.service(None)
+        self.assertEqual(await self.choose(self.app(node=">=20")), "24.2.0")
+        self.assertEqual(await self.choose(self.app(">=14")), "22.3.0")
+        self.set_date(date(2027, 3, 1))
+        self.assertEqual(await self.choose(self.app(">=14")), "24.2.0")
+
+    @run
+    async def test_open_choice_offline(self) -> None:
+        """An installed version will do if the preferred one can't be downloaded."""
+        self.versions = self.service(None)
+        await self.choose(self.app("^24"))
+        for wheel in self.index.iterdir():
+            wheel.unlink()
+        choice = await self.versions.choose(self.app(">=14"))
+        self.assertEqual(choice, NodeChoice(version="24.2.0", because=choice.because))
+
+    @run
+    async def test_missing_library(self) -> None:
+        """A version that doesn't run here is replaced by an older one, or refused by its cause."""
+        said = "error while loading shared libraries: libatomic.so.1: cannot open shared object"
+        node = f"#!/bin/sh\necho $0: {said} >&2; exit 127\n".encode()
+        for version in ("25.1.0", "26.1.0", "26.2.0"):
+            write_wheel(
+                self.index, version, {"bin/node": node, "lib/node_modules/npm/bin/npm-cli.js": b""}
+            )
+        self.versions = self.service(None)
+        steps: list[str] = []
+        choice = await self.versions.choose(self.app(">=26"), steps.append)
+        self.assertEqual(choice.version, "24.2.0")
+        self.assertIn("needs the library libatomic.so.1", choice.lacking)
+        self.assertEqual(len([one for one in steps if "Node 26" in one]), 1, steps)
+        with self.assertRaisesRegex(UnavailableError, "26.2.0 .*apt install libatomic1"):
+            await self.versions.choose(self.app(node="26"))
+
+    @run
     async def test_no_machine_npm(self) -> None:
         """Debian has npm in a package of its own; the machine's Node may be too old to be had."""
-        for machine, wanted in (("20.5.0", "20.9.0"), ("18.19.1", "24.2.0")):
+        for machine, wanted in (("20.5.0", "20.9.0"), ("18.19.1", "22.3.0")):
             self.machine.write_text(f"#!/bin/sh\necho v{machine}\n")
             self.versions = self.service(str(self.machine))
             choice = await self.versions.choose(self.app(), installs=True)

@@ -6,12 +6,14 @@ Each is in ``nodes/VERSION/`` of ood's home, as Node's own archives have it.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from shlex import quote
 
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
@@ -36,6 +38,13 @@ PARTIAL = ".partial"
 
 Told = Callable[[str], None]
 """``told(text)``: called with the present step, if that takes long."""
+
+_LIBRARY = re.compile(r"loading shared libraries: (lib[\w+]+)\.so\.(\d+)")
+"""The dynamic linker's message; Node 25 and later need libatomic, which small systems lack."""
+
+
+class UnusableNodeError(UnavailableError):
+    """A version was downloaded, but doesn't run on this machine; an older one may."""
 
 
 class NodeInstaller:
@@ -74,12 +83,29 @@ class NodeInstaller:
 
     async def version_of(self, node: str) -> Version | None:
         """Return the version that a Node program reports."""
+        return parse_version(await self._last_line(node))
+
+    async def _check(self, node: str, version: Version) -> None:
+        """:raises UnusableNodeError: the program doesn't run, or is another version."""
+        said = await self._last_line(node)
+        if parse_version(said) == version:
+            return
+        reason = f"Node {spelled(version)} doesn't run on this machine"
+        if library := _LIBRARY.search(said):
+            name, number = library.groups()
+            hint = f"install it: apt install {quote(name + number)}"
+            raise UnusableNodeError(f"{reason}: it needs the library {name}.so.{number}", hint)
+        why = said.replace(f"{node}: ", "")
+        hint = "choose an older one, or install it yourself and set node to system"
+        raise UnusableNodeError(f"{reason}: {why}" if why else reason, hint)
+
+    async def _last_line(self, node: str) -> str:
         lines: list[str] = []
         command = ResolvedCommand((node, "--version"), "/", runner_of(node))
         _ = await self._runner.run(
             command, SYSTEM_ENVIRONMENT, seconds=VERSION_SECONDS_MAX, said=lines.append
         )
-        return parse_version(lines[-1]) if lines else None
+        return lines[-1] if lines else ""
 
     async def offered(self) -> dict[Version, bool]:
         """Return the available versions, and whether each is known to fix vulnerabilities.
@@ -135,11 +161,7 @@ class NodeInstaller:
             await self._remove(partial)
             try:
                 await self._get(version, partial, place, other)
-                if await self.version_of(str(partial / "bin/node")) != version:
-                    hint = "install it yourself, and set node to system"
-                    raise UnavailableError(
-                        f"Node {spelled(version)} doesn't run on this machine", hint
-                    )
+                await self._check(str(partial / "bin/node"), version)
                 await self._run("sync", "-f", str(partial))
                 partial.rename(target)
             except OSError as error:

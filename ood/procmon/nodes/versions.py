@@ -27,11 +27,12 @@ from ood.model.nodeversions import (
     best,
     of_major,
     parse_version,
+    proven,
     shortcoming,
     spelled,
     supported_lts,
 )
-from ood.procmon.nodes.installer import NodeInstaller, Told
+from ood.procmon.nodes.installer import NodeInstaller, Told, UnusableNodeError
 from ood.procmon.nodes.options import check_options
 from ood.procmon.nodes.wanted import NODE_PROGRAMS, Wanted, today, wanted_by
 from ood.procmon.system.preflight import NodeRuntime
@@ -57,6 +58,12 @@ class _Offer:
     machine: Version | None
     versions: Collection[Version]
     fault: UnavailableError | None = None
+
+    def give_up(self, version: Version, error: UnavailableError) -> None:
+        """Stop offering what would fail as ``version`` has."""
+        self.fault = error
+        is_too_new = isinstance(error, UnusableNodeError)
+        self.versions = [one for one in self.versions if is_too_new and one[0] < version[0]]
 
     def refusal(self, wanted: Wanted) -> OodError:
         """Return the error that says what isn't available, and what is."""
@@ -267,23 +274,27 @@ class NodeVersions(TaskService):
             kept = app.release is not None and app.node_version() in self.present()
             # A release runs on the Node that it was built with.
             return app.node_choice if kept else None
-        here = self._here(wanted.range, app, machine)
+        here = self._here(wanted.range, app, machine, newest=wanted.by_user)
         if here is not None:
             return NodeChoice(version=here, because=wanted.because)
         told("asking which versions of Node there are")
         offer = await self._offer(machine)
-        fetched = await self._fetch(wanted.range, offer, told)
+        fetched = await self._fetch(wanted.range, offer, told, newest=wanted.by_user)
         if fetched is not None:
             return NodeChoice(version=fetched, because=wanted.because)
         if wanted.by_user:
             raise offer.refusal(wanted)
         return await self._instead(wanted, app, offer, told)
 
-    def _here(self, allowed: Range, app: App, machine: Version | None) -> str | None:
+    def _here(
+        self, allowed: Range, app: App, machine: Version | None, *, newest: bool = False
+    ) -> str | None:
         """Return a version that needs no download.
 
         The app's current version is preferred, then others of the same major, which fit its native
-        modules, then the machine's own, then the best of the rest.
+        modules, then the machine's own. What other apps use doesn't decide on the line.
+
+        :param newest: any line will do, the newer the better.
         """
         present = self._installer.present()
         before = parse_version(app.node_version())
@@ -295,7 +306,8 @@ class NodeVersions(TaskService):
                 return spelled(akin)
         if machine is not None and machine in allowed:
             return SYSTEM
-        version = best(allowed, present, today())
+        lines = [] if newest else proven(allowed, today())
+        version = best(allowed & of_major(lines[0]) if lines else allowed, present, today())
         return None if version is None else spelled(version)
 
     async def _offer(self, machine: Version | None) -> _Offer:
@@ -304,17 +316,20 @@ class NodeVersions(TaskService):
         except UnavailableError as error:
             return _Offer(machine, [], error)
 
-    async def _fetch(self, allowed: Range, offer: _Offer, told: Told) -> str | None:
-        """Download the best allowed version; return None if that failed or there is none."""
-        version = best(allowed, offer.versions, today())
-        if version is None:
-            return None
-        try:
-            await self._installer.fetch(version, told)
-        except UnavailableError as error:
-            offer.fault = error
-            return None
-        return spelled(version)
+    async def _fetch(
+        self, allowed: Range, offer: _Offer, told: Told, *, newest: bool = False
+    ) -> str | None:
+        """Return the best allowed version that is installed or can be; None if there is none."""
+        lines = [] if newest else proven(allowed, today())
+        for one in (*(allowed & of_major(line) for line in lines), allowed):
+            while version := best(one, (*offer.versions, *self._installer.present()), today()):
+                try:
+                    await self._installer.fetch(version, told)
+                except UnavailableError as error:
+                    offer.give_up(version, error)
+                else:
+                    return spelled(version)
+        return None
 
     async def _instead(self, wanted: Wanted, app: App, offer: _Offer, told: Told) -> NodeChoice:
         """Return the closest available version to the one that the site's files require."""
@@ -331,13 +346,14 @@ class NodeVersions(TaskService):
         if found is None and offer.machine is not None:
             found = SYSTEM
         elif found is None:
-            supported = supported_lts(today())
-            found = self._here(supported, app, None) or await self._fetch(supported, offer, told)
+            found = await self._fetch(
+                supported_lts(today()), offer, told, newest=not wanted.guessed
+            )
         if found is None:
             raise offer.refusal(wanted)
         if wanted.guessed:
             return NodeChoice(version=found, because=wanted.because)
-        why = f": {offer.fault.message}" if offer.fault else ""
+        why = f": {offer.fault}" if offer.fault else ""
         lacking = f"{wanted.because} is not available{why}"
         return NodeChoice(version=found, because=wanted.because, lacking=lacking)
 

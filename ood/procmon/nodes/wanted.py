@@ -19,6 +19,7 @@ from ood.model.nodeversions import (
     Range,
     Version,
     parse_range,
+    proven,
     spelled,
     supported_lts,
 )
@@ -142,9 +143,9 @@ def _with_packages(
                 suits = Wanted(both, wish.text, str(wish))
     if suits is None:
         return wanted
-    if machine is None:  # the newest LTS version would be downloaded
-        (newest, _, _), _ = max(supported_lts(today()).intervals)
-        machine = newest, 999, 0
+    if machine is None:  # the newest version of a line would be downloaded
+        lines = proven(supported_lts(today()) if wanted is None else wanted.range, today())
+        return wanted if lines and (lines[0], 999, 0) in suits.range else suits
     return wanted if machine in suits.range else suits
 
 
