@@ -21,10 +21,14 @@ from ood.net.link import Link
 from ood.proxy import messages as m
 from ood.proxy.state import EdgeState, Update
 
-SILENT_SECONDS = 10.0
-"""An edge reports something each second; after this long a silence it hangs."""
 LOOK_SECONDS = 1.0
-"""How often to look for one that hangs."""
+"""Interval between hang checks; an edge reports something each second."""
+SILENT_LOOKS_MAX = 10
+"""Checks in a row that may find an edge silent.
+
+Not a duration: a service that was stalled itself, by a slow disk for example, hasn't read what its
+edges sent meanwhile.
+"""
 YOUNG_SECONDS = 5.0
 """An edge that ends younger than this can't start properly, so the next one waits."""
 PAUSE_SECONDS = 1.0
@@ -42,7 +46,7 @@ class EdgeProcess:
     :ivar send: sends it a message.
     :ivar kill: kills it.
     :ivar began: when it was started.
-    :ivar heard: time of its last message.
+    :ivar silent_looks: hang checks since its last message.
     :ivar up: whether it has sent a message.
     :ivar leaving: whether it was asked to end.
     :ivar served: whether it has served visitors on every port.
@@ -56,7 +60,8 @@ class EdgeProcess:
         self.number = number
         self.send = link.send
         self.kill = kill
-        self.began = self.heard = now
+        self.began = now
+        self.silent_looks = 0
         self.up = self.leaving = self.served = False
         self.silence = ""
         self.ended: Deferred[None] = Deferred()
@@ -207,7 +212,7 @@ class EdgeProcesses:
                 _introduce(edge, other)
 
     def _received(self, edge: EdgeProcess, message: m.FromEdge, sock: socket.socket | None) -> None:
-        edge.heard, edge.up = self._clock.seconds(), True
+        edge.silent_looks, edge.up = 0, True
         if sock is not None:
             sock.close()  # edges never send sockets
         if isinstance(message, m.Done):
@@ -216,10 +221,10 @@ class EdgeProcesses:
             self._owner.received(edge, message)
 
     def _look(self) -> None:
-        """End those that hang."""
-        now = self._clock.seconds()
+        """Kill edges that hang."""
         for edge in self:
-            if now - edge.heard > SILENT_SECONDS:
+            edge.silent_looks += 1
+            if edge.silent_looks > SILENT_LOOKS_MAX:
                 self.log.error("edge {number} does not respond; it is replaced", number=edge.number)
                 edge.kill()
 

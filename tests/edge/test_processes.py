@@ -11,7 +11,7 @@ from twisted.internet.testing import MemoryReactor
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edge.processes import PAUSE_SECONDS, EdgeProcesses
+from ood.edge.processes import LOOK_SECONDS, PAUSE_SECONDS, SILENT_LOOKS_MAX, EdgeProcesses
 from ood.net.link import Link
 from ood.proxy import messages as m
 
@@ -46,6 +46,16 @@ class ProcessesTests(SynchronousTestCase):
         self.assertIs(edges.next(), first)
         edges.retire()
         self.assertIsNone(edges.next())
+
+    def test_silence(self) -> None:
+        """A stall of the service itself kills no edge; lasting silence does."""
+        self.edges.want(1)
+        (edge,) = self.edges
+        self.clock.advance(100 * LOOK_SECONDS)
+        edge.kill.assert_not_called()
+        self.clock.pump([LOOK_SECONDS] * SILENT_LOOKS_MAX)
+        edge.kill.assert_called_once()
+        self.edges.retire()
 
     def test_obstacle(self) -> None:
         """It is said why nobody takes connections; while they start, that is no trouble yet."""
