@@ -29,12 +29,14 @@ def _masked(login: re.Match[str]) -> str:
 class OodError(Exception):
     """:ivar message: one sentence: what is wrong, and where; without logins, as the hint.
     :ivar hint: what to do about it; may be empty.
+    :ivar packages: Debian's packages, of which the first that exists would help.
     :cvar code: a stable word for programs.
     :cvar http_status: the status of the API's response.
     """
 
     code = "failed"
     http_status = 500
+    packages: tuple[str, ...] = ()
 
     def __init__(self, message: str, hint: str = "") -> None:
         self.message = without_logins(message)
@@ -93,6 +95,15 @@ class ReleaseError(WorkerError):
     code = "release"
 
 
+class MissingProgramError(ReleaseError):
+    """A release needs a program from one of Debian's packages."""
+
+    def __init__(self, message: str, package: str, log: tuple[str, ...] = ()) -> None:
+        hint = f"install it, then repeat the command: apt install {quote(package)}"
+        super().__init__(message, hint, log)
+        self.packages = (package,)
+
+
 class NoReleaseError(ReleaseError):
     """There is no earlier release."""
 
@@ -100,10 +111,7 @@ class NoReleaseError(ReleaseError):
 
 
 class MissingPackagesError(OodError):
-    """Something has to be installed first; nothing was done.
-
-    :ivar packages: Debian's packages: the first one that exists.
-    """
+    """Something has to be installed first; nothing was done."""
 
     code = "missing_packages"
     http_status = 409

@@ -8,7 +8,7 @@ import msgspec
 
 from ood.api.types import JSON_TYPE
 from ood.common.leafresource import LeafResource
-from ood.errors import InvalidError, MissingPackagesError, OodError, QuestionError, WorkerError
+from ood.errors import InvalidError, OodError, QuestionError, WorkerError
 
 WebRequest: TypeAlias = Any
 """A :class:`twisted.web.server.Request`, whose methods have no type annotations."""
@@ -92,7 +92,7 @@ def problem(error: OodError) -> dict[str, Any]:
         ]
     if isinstance(error, WorkerError):
         inner["log"] = list(error.log)
-    if isinstance(error, MissingPackagesError):
+    if error.packages:
         inner["packages"] = list(error.packages)
     if isinstance(error, QuestionError):
         inner["option"] = error.option

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from shlex import quote
 from typing import Any
 
@@ -10,11 +10,11 @@ import click
 from twisted.internet.defer import CancelledError
 
 from ood.api.types import app_path
-from ood.cli.access import ApiError
 from ood.cli.asking import answer_to
 from ood.cli.config import show_trouble
 from ood.cli.input import absolute
 from ood.cli.names import APP
+from ood.cli.packages import install_missing
 from ood.cli.progress import Steps
 from ood.cli.root import command
 from ood.cli.session import CommandContext, HereOnlyError, Invocation
@@ -62,24 +62,20 @@ def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, 
     return {**order, "source": absolute(source) if session.tunnel is None else _there(source)}
 
 
-async def carry_out(
-    session: CommandContext,
-    path: str,
-    body: dict[str, Any],
-    install: Callable[[ApiError], Awaitable[None]] | None = None,
-) -> DeployProgress:
-    """Create a release, and answer questions meanwhile.
-
-    :param install: installs packages that an error names, or raises it.
+async def carry_out(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
+    """Create a release; answer questions and install missing packages meanwhile.
 
     :raises OodError: it failed, or nobody can answer.
     """
+    installed: list[list[str]] = []
     while True:
         steps = await _once(session, path, body)
         if steps.error is None:
             return steps
-        if install is not None and "packages" in steps.error.error:
-            await install(steps.error)
+        packages = steps.error.error.get("packages")
+        if packages and packages not in installed:
+            installed.append(packages)
+            await install_missing(session.invocation, steps.error)
         else:
             answers = {**body.get("answers", {}), **answer_to(session.output, steps.error)}
             body = {**body, "answers": answers}

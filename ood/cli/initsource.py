@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
+from collections.abc import Mapping
 from shlex import quote
 from typing import Any
 
 import click
 
 from ood.api.types import app_path
-from ood.cli.access import ApiError
 from ood.cli.asking import ROOT, ask_about_root, somebody_there
 from ood.cli.deploy import carry_out, with_source
-from ood.cli.packages import install_missing
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.model.logins import ASK, DATABASE
@@ -41,7 +38,7 @@ def init_from_source(
     }
 
     async def work(session: CommandContext) -> None:
-        await _init(session, app, order, partial(install_missing, invocation))
+        await _init(session, app, order)
 
     invocation.run(work)
 
@@ -55,15 +52,10 @@ async def offer_sleep(session: CommandContext, app: str, status: Mapping[str, An
             await offer(session, app, advice)
 
 
-async def _init(
-    session: CommandContext,
-    app: str,
-    order: Mapping[str, Any],
-    install: Callable[[ApiError], Awaitable[None]],
-) -> None:
+async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     output = session.output
     body = with_source(session, order)
-    steps = await carry_out(session, app_path(app, "init"), body, install)
+    steps = await carry_out(session, app_path(app, "init"), body)
     assert steps.result is not None, "it has ended well"
     if output.json:
         output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})

@@ -227,6 +227,7 @@ class Parts:
             in_thread=deferToThread,
             run=str(self.base.home.run),
             databases=self.databases,
+            settings=lambda: self.store.document.settings,
         )
 
     @cached_property

@@ -189,7 +189,7 @@ def _sharing(app: App) -> Sharing:
     project = Project(Directory(Path(app.cwd), confined=True))
     try:
         packages = {*project.table("dependencies")}
-        for _, imported in loaded_files(project, [app.script or ""]):
+        for _, _, imported in loaded_files(project, [app.script or ""]):
             packages |= imported
     except BrokenPackageError:
         return Sharing()

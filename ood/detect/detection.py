@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 
 from ood.detect.core import frontends, planning, serving, startquestion
+from ood.detect.core.commands import COMMAND_FILE
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.migrations import migration_at_start
 from ood.detect.core.plan import Plan, Question, Result, Server, Site
 from ood.detect.core.project import Files, Project
 from ood.detect.detectors import detectors
@@ -46,6 +50,23 @@ def result(
         or serving.by_program(project, detectors())
         or startquestion.which_start(files, made.directory)
     )
+
+
+def with_migration(files: Files, found: Result) -> Result:
+    """Return ``found`` with a start that first migrates the site's SQLite, if it needs that."""
+    project, server = Project(files, found.directory), found.serving
+    if not isinstance(server, Server) or server.interpreter != "node":
+        return found
+    command = migration_at_start(project, server.script)
+    has_placeholders = any("{" in one for one in server.args)
+    if not command or has_placeholders or not SiteDatabases(project).is_in_files():
+        return found
+    # One worker at a time: tools refuse to wait for each other.
+    line = f"flock {COMMAND_FILE} {command} && exec {replace(server, env={}).command()}"
+    shell = replace(
+        server, script=COMMAND_FILE, interpreter="sh", args=(), node_args=(), command_line=line
+    )
+    return replace(found, serving=shell, prune=False)
 
 
 def pages_beside(files: Files, found: Result) -> str:

@@ -103,6 +103,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_d
     acme_eab_key_file: str | None = None
     acme_ca_file: str | None = None
     node_mirror: str | None = None
+    build_timeout: int = 1_800_000
     backup_to: str | None = None
     backup_daily: int = 7
     backup_weekly: int = 4

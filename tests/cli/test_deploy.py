@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
 
-from ood.errors import ReleaseError
+from ood.errors import MissingProgramError, ReleaseError
 from ood.model.release import KeptCopy, Order, Step
 from ood.model.status import AppStatus
-from tests.cli.support import CliCase, WaitingCase
+from tests.cli.support import CliCase, PackageCase, WaitingCase
 
 
 class DeployTests(CliCase):
@@ -121,3 +121,21 @@ class TerminalTests(WaitingCase):
         self.assertIn("installing: added 3 packages … 1 s", result.err)
         self.assertTrue(result.err.endswith("\r\x1b[K"))
         self.assertEqual(self.clock.getDelayedCalls(), [])
+
+
+class PackageTests(PackageCase):
+    def test_installed_once(self) -> None:
+        """A missing compiler is installed and the deployment repeated, but only once."""
+        self.program("apt-get")
+        failed = MissingProgramError("it has native code", "build-essential")
+
+        def deploy(name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+            told(Step(step="compiling", elapsed_ms=0))
+            return fail(failed)
+
+        self.controller.deploy = deploy
+        result = self.ood("deploy", "shop.example")
+        self.assertEqual((result.status, result.err.count("compiling")), (1, 2))
+        install = "apt-get install -y --no-install-recommends build-essential"
+        self.assertEqual(self.called.read_text().splitlines(), [install])
+        self.assertIn("apt install build-essential", result.err)

@@ -119,7 +119,7 @@ ROWS = (
         "run build", {"dist/src/main.js": ""}, "node dist/src/main.js"),
     Row("AdonisJS", project("@adonisjs/core", scripts={"build": "node ace build",
         "start": "node bin/server.js"}), "run build", {"build/bin/server.js": ""},
-        "node build/bin/server.js"),
+        "HOST=127.0.0.1 LOG_LEVEL=info node build/bin/server.js"),
     Row("Strapi", {**project("@strapi/strapi", scripts={"build": "strapi build",
         "start": "strapi start", "develop": "strapi develop"}), "config/server.js": ""},
         "run build", program("@strapi/strapi", "bin/strapi.js"),

@@ -7,14 +7,15 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.examples import missing_settings, package_elsewhere, required_settings
-from ood.detect.core.frontends import api_variables
-from ood.detect.core.plan import Plan, Question, Result
+from ood.detect.core.frontends import api_variables, vacancy
+from ood.detect.core.plan import Plan, Question, Result, Server
 from ood.detect.core.project import Project
 from ood.detect.core.saving import Saving, saving_of
 from ood.detect.core.variables import (
     absent_files,
     addresses_in,
     needed_variables,
+    secrets_in,
     usual_values,
 )
 from ood.detect.detection import pages_beside, plan, result
@@ -231,6 +232,23 @@ class PruneTests(SynchronousTestCase):
             }
             self.assertEqual(served(files)[1].prune, prune, text)
 
+    def test_unlisted(self) -> None:
+        """A package that only comes with a tool is needed, too."""
+        files = {"package.json": package("express", dev=["gulp"]), "server.js": "require('ms')"}
+        for entry, prune in (({"dev": True}, False), ({}, True)):
+            lock = {"packages": {"node_modules/ms": entry, "node_modules/gulp": {"dev": True}}}
+            self.assertEqual(served({**files, "package-lock.json": lock})[1].prune, prune)
+        installed = {"package-lock.json": "", "node_modules/ms/package.json": {}}
+        self.assertFalse(served({**files, **installed})[1].prune)
+
+    def test_configuration(self) -> None:
+        """The program of a package loads the project's configuration at each start."""
+        for tool, file in (("gulp", "gulpfile.js"), ("next", "next.config.mjs")):
+            own = package(tool, dev=["plugin"], scripts={"start": f"{tool} start"})
+            built = {**program(tool, "bin/cli.js"), ".next/BUILD_ID": ""}
+            for text, prune in (("import p from 'plugin'", False), ("", True)):
+                self.assertEqual(served({"package.json": own, file: text}, built)[1].prune, prune)
+
     def test_settings_in_yaml(self) -> None:
         """The package config reads YAML with what comes along with tools."""
         for packages, prune in ((["config"], False), (["config", "js-yaml"], True)):
@@ -351,6 +369,38 @@ class WorkspaceTests(SynchronousTestCase):
             ({"server/package.json": server, "client/package.json": package("expo")}, ""),
         ):  # fmt: skip
             self.assertEqual(plan(Tree(files)).frontend, wanted, files)
+
+    def test_built_into_the_server(self) -> None:
+        """A package is built first whose bundler writes into the server's directory."""
+        files = {
+            "package.json": package("express", scripts={"start": "node app.js"}),
+            "app.js": "",
+            "app/package.json": package("vue", scripts={"build": "webpack"}),
+        }
+        for place, built in (("'../public/app'", ["app", "app"]), ("'dist'", [])):
+            settings = f"output: {{\n path: path.resolve(__dirname, {place}),\n}}"
+            made = plan(Tree({**files, "app/webpack.config.js": settings}))
+            self.assertEqual([one.directory for one in made.build], built)
+
+    def test_vacancy(self) -> None:
+        """The directory that a server publishes and that the sources lack is for the front end."""
+        for code, wanted in (
+            ("use(express.static(__dirname + '/static'))", ("api/src/static", False)),
+            ("static(join(__dirname, '..', 'build')); get('index.html')", ("api/build", True)),
+            ("express.static(`${__dirname}/../../public`)", ("public", False)),
+            ("express.static('public', {index: 'a'})", ("api/public", False)),
+            ("express.static(join(process.cwd(), 'public'))", ("api/public", False)),
+            ("express.static('uploads'); express.static('www')", ("", False)),
+            ("express.static('../../public')", ("", False)),
+        ):
+            project = Project(Tree({"api/src/a.js": code, "api/www/logo.png": ""}), "api")
+            self.assertEqual(vacancy(project, Server("src/a.js")), wanted, code)
+
+    def test_library_with_a_program(self) -> None:
+        """A main file that only exports is started by the package's program."""
+        files = {"package.json": package("express", main="app.js", bin="cli.js"), "cli.js": ""}
+        for code, script in (("module.exports = start", "cli.js"), ("app.listen(1)", "app.js")):
+            self.assertEqual(served({**files, "app.js": code})[1].serving.script, script)
 
     def test_main_in_a_package(self) -> None:
         """A root that only installs its packages isn't the site."""
@@ -588,6 +638,17 @@ class VariableTests(SynchronousTestCase):
         files = {".env": "APP_URL=x", ".env.example": f'{example}APP_URL="http://localhost:1"'}
         found = addresses_in(Project(Tree({**files, "package.json": package("next-auth")})))
         self.assertEqual(found, ("SITE_URL", "NEXTAUTH_URL"))
+
+    def test_secrets(self) -> None:
+        """A secret whose absence turns logins off stays unset."""
+        default = "const APP_SECRET = env('APP_SECRET', '');"
+        for code, wanted in (
+            (f"{default} if (config.APP_SECRET === '') return 'guest'", ()),
+            (f"{default} if (APP_SECRET === '') {{\n  throw new Error('a') }}", ("APP_SECRET",)),
+            ("sign(process.env.APP_SECRET || '')", ("APP_SECRET",)),
+            ("sign(process.env.APP_SECRET || 'keyboard cat')", ("APP_SECRET",)),
+        ):
+            self.assertEqual(secrets_in(Project(Tree({})), ["APP_SECRET"], [code]), wanted, code)
 
     def test_usual_values(self) -> None:
         """The example fills in what the code does not; nothing private, nothing of this machine."""

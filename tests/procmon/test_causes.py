@@ -254,6 +254,10 @@ class CauseTests(SynchronousTestCase):
         )
         self.assertEqual(explain(waits).kind, "refused")
         self.assertTrue(explain(waits).text.endswith("refuses connections: ::1:27017"))
+        log = ("[nodemon] app crashed - waiting for file changes before starting...",)
+        watched = explain(replace(silent, err=tuple(UNCAUGHT.splitlines()), log=log))
+        self.assertEqual(watched.news, "TypeError: no price at /srv/shop/server.js:3:11")
+        self.assertNotIn("worker", watched.advice)
         unready = ExitFacts("a", "/", "did not report that it is ready within 3 s")
         self.assertEqual(explain(unready).kind, "unready")
 

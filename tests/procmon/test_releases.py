@@ -28,9 +28,9 @@ from zope.interface.verify import verifyObject
 from ood.common.clock import MonotonicClock
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
-from ood.model.document import App
+from ood.model.document import App, Settings
 from ood.model.release import Order
-from ood.procmon.releases import installing, steps, unfinished
+from ood.procmon.releases import steps, unfinished
 from ood.procmon.releases.store import ReleaseStore
 from ood.procmon.system.accounts import find
 from ood.procmon.system.preflight import ResolvedCommand
@@ -65,7 +65,10 @@ class ReleasesCase(TestCase):
         self.write("site/server.js", "// a server")
         self.app = App(cwd=str(self.site), port=3001, script="server.js")
         self.apps = self.directory / "apps"
-        self.releases = ReleaseStore(reactor, MonotonicClock(reactor), self.apps)
+        self.settings = Settings()
+        self.releases = ReleaseStore(
+            reactor, MonotonicClock(reactor), self.apps, settings=lambda: self.settings
+        )
         self.releases.startService()
         self.addCleanup(self.releases.stopService)
         self.told: list[tuple[str, str]] = []
@@ -539,6 +542,29 @@ class MakingTests(ReleasesCase):
         self.app = structs.replace(self.app, release="20261224-120000-0000")
         self.assertEqual(await self._variables(), {})
 
+    @run
+    async def test_volume(self) -> None:
+        """A new site keeps a container's data in its own directory; others' data stays put."""
+        self.write("site/Dockerfile", "FROM node\nENV DB_FILE=/data/db/site.db")
+        self.app = App(port=3001, source=str(self.site))
+        self.assertEqual(await self._variables(), {"DB_FILE": "{data}/data/db/site.db"})
+        self.assertEqual(os.listdir(self.apps / "app/data/data/db"), [])
+        self.app = structs.replace(self.app, release="20261224-120000-0000")
+        self.assertEqual(await self._variables(), {})
+
+    @run
+    async def test_sqlite(self) -> None:
+        """A site that has migrated at its start goes on doing so; others don't begin to."""
+        self.write("site/sqlite/package.json", json.dumps({"name": "sqlite", "version": "1.0.0"}))
+        self.package(scripts={"migrate": "true"}, dependencies={"sqlite": "file:sqlite"})
+        self.app = App(port=3001, source=str(self.site))
+        first = await self.made(source=str(self.site))
+        self.assertIn("npm run migrate && exec node", (first / "ood-start.sh").read_text())
+        for release, migrates in ((first.name, True), ("20261224-120000-0000", False)):
+            self.app = structs.replace(self.app, release=release)
+            made = await self.made(source=str(self.site))
+            self.assertEqual((made / "ood-start.sh").exists(), migrates)
+
     async def _variables(self) -> dict[str, str]:
         """Return the variables that a new release brings; only root may read them."""
         release = await self.made(source=str(self.site))
@@ -570,6 +596,31 @@ class MakingTests(ReleasesCase):
         page = (release / "client/dist/index.html").read_text()
         self.assertEqual(page, "<script>fetch('/api')</script>")
         self.assertEqual((release / "client/dist/api.js").read_text(), "/v1\n")
+
+    @run
+    async def test_frontend_of_the_server(self) -> None:
+        """A server that sends pages from a directory of its own gets them there."""
+        build = {"build": "mkdir -p dist && cp index.html dist"}
+        self.write("site/client/package.json", json.dumps({"scripts": build}))
+        self.write("site/client/index.html", "pages")
+        self.write("site/package.json", json.dumps({"scripts": {"start": "node server.js"}}))
+        self.write("site/server.js", "use(static('public')); sendFile('public/index.html')")
+        self.app = App(port=3001, source=str(self.site))
+        release = await self.made(source=str(self.site))
+        self.assertEqual((release / "public/index.html").read_text(), "pages")
+        (record,) = self.releases.listed("app", None)
+        self.assertEqual(record.found, {"script": "server.js"})
+
+    @run
+    async def test_no_compiler(self) -> None:
+        """A package is asked for only if the machine lacks its program, whatever a site prints."""
+        fails = "echo 'gyp ERR! stack Error: not found: make'; false"
+        self.package(scripts={"preinstall": fails})
+        for program, packages in (("no-such-make", ("build-essential",)), ("sh", ())):
+            self.patch(steps, "COMPILERS", {program: "build-essential"})
+            error = await self.refused(ReleaseError)
+            self.assertIn("no compiler", error.message)
+            self.assertEqual(error.packages, packages)
 
     @run
     async def test_nothing_new(self) -> None:
@@ -611,10 +662,11 @@ class MakingTests(ReleasesCase):
     @run
     async def test_too_slow(self) -> None:
         """A command that takes too long is ended, with what it started."""
-        self.patch(installing, "BUILD_SECONDS_MAX", 0.5)
-        self.package(scripts={"build": f"sleep {LONG} & sleep {LONG}"})
-        error = await self.refused(ReleaseError, build=True)
-        self.assertIn("took longer than", error.message)
+        self.settings = Settings(build_timeout=1500)
+        self.write("site/Procfile", f"release: sleep {LONG} & sleep {LONG}")
+        error = await self.refused(ReleaseError)
+        self.assertIn("took longer than 1.5 seconds", error.message)
+        self.assertIn("ood config -s buildTimeout 1m", error.hint)
         self.assertEqual(sleepers(), [])
 
     @run

@@ -108,7 +108,7 @@ def _steps(end: str, **last: Schema) -> Schema:
 
 def _error() -> Schema:
     fault = object_of({"key": TEXT, "problem": TEXT, "allowed": TEXT})
-    packages = "With code missing_packages: Debian packages, one of which has to be installed."
+    packages = "Debian packages, one of which has to be installed first."
     choices = "With code question: suggested answers, the best one first."
     fields = {
         "code": text("A stable word for programs."),

@@ -11,7 +11,13 @@ from shlex import quote
 from ood.detect.core.examples import missing_settings
 from ood.detect.core.plan import Question
 from ood.detect.core.project import Project
-from ood.detect.core.variables import examples_in, own_variables, usual_values
+from ood.detect.core.variables import (
+    data_paths,
+    examples_in,
+    own_variables,
+    secrets_in,
+    usual_values,
+)
 from ood.errors import Choice
 from ood.model.logins import DATABASE, NONE
 
@@ -37,7 +43,9 @@ _IMAGE = re.compile(
 )
 _SCHEMA = re.compile(r"datasource\s+\w+\s*\{(.*?)\}", re.S)
 _PROVIDER = re.compile(r"provider\s*=\s*\"(\w+)\"")
-_PRISMA_URL = re.compile(r"(?:url|directUrl)\s*=\s*env\(\s*\"(\w+)\"\s*\)")
+_PRISMA_URL = re.compile(
+    r"""(?:url|directUrl)\s*[=:]\s*(?:env\(\s*["']|process\.env(?:\.|\[["']))(\w+)"""
+)
 ORM_CONFIGURATION = tuple(f"ormconfig.{end}" for end in ("json", "js", "ts", "yml", "yaml"))
 _CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
 """Where a file of settings names the kind of database."""
@@ -173,6 +181,11 @@ class SiteDatabases:
             return ""
         return "" if url[1] in own_variables(self._project) else url[1]
 
+    def is_in_files(self) -> bool:
+        """Whether its database is SQLite."""
+        has_driver = any(map(_SQLITE.search, self._project.dependencies))
+        return has_driver and {*self._wanted()} <= {SQLITE, REDIS}
+
     def variable_of_mongodb(self) -> str:
         """Return the variable with the address of MongoDB; empty if it isn't known."""
         given = (one for text in self._beside_code() for one in _MONGODB_URL.findall(text))
@@ -183,6 +196,12 @@ class SiteDatabases:
         """Return the variables of the examples that the site needs, but for its databases."""
         found = usual_values(self._project, self._code)
         return {name: value for name, value in found.items() if name not in self.own_variables}
+
+    def data_paths(self) -> dict[str, str]:
+        return data_paths(self._project, self._code)
+
+    def secrets(self) -> tuple[str, ...]:
+        return secrets_in(self._project, self.names, self._code)
 
     @cached_property
     def own_variables(self) -> frozenset[str]:
@@ -233,9 +252,10 @@ class SiteDatabases:
 
     @cached_property
     def _prisma(self) -> str:
-        """The part of Prisma's schema about the database."""
+        """The part of Prisma's schema about the database; since version 7 its URL is elsewhere."""
         found = (_SCHEMA.search(self._project.text(name)) for name in PRISMA)
-        return next((one[1] for one in found if one is not None), "")
+        source = next((one[1] for one in found if one is not None), "")
+        return source and source + self._project.configuration("prisma.config")
 
     def _parts(self, engine: str) -> dict[str, str]:
         """Return the site's variables about an engine, by the part of a login that each has."""

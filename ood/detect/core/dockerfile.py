@@ -8,6 +8,7 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 
 _INSTRUCTION = re.compile(r"^[ \t]*([A-Za-z]+)[ \t]+(.*)$")
 _VARIABLE = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.DOTALL)
@@ -15,10 +16,12 @@ _OF_THE_CONTAINER = frozenset({"PATH", "PORT", "HOME", "HOST", "HOSTNAME", "NODE
 """Variables about the container: ood sets its own."""
 _CONTAINER = re.compile(r"docker|container", re.IGNORECASE)
 """Variables by which a program detects a container, such as ``SOURCE=docker``."""
+_PATH = re.compile(r"/[\w./-]*")
 _NEIGHBOUR = re.compile(r"\w+://(?:[^/@]*@)?(?!localhost\b)[\w-]+(?::\d+)?(?:[/?].*)?")
 """The address of another container, whose name has no dots."""
 _BUILDS = re.compile(r"(?:npm|pnpm|yarn)((?:\s+[\w@/.:=-]+)*\s+build[\w:.-]*(?:\s+[\w@/.:=-]+)*)")
 """A command that builds a package, and its arguments."""
+_SCRIPT = re.compile(r"(?:npm run|(?:pnpm|yarn)(?: run)?) (\w[\w:.-]*)")
 _NO_BUILD = re.compile(r"\s(?:install|i|ci|add|dlx|exec)\s")
 
 
@@ -28,18 +31,24 @@ class Image:
 
     :ivar entrypoint: run with ``command`` as its arguments; empty without one.
     :ivar env: variables that are valid outside of the container, too.
+    :ivar paths: variables with absolute paths in the container.
+    :ivar volumes: the directories with its data.
     :ivar directory: its working directory.
     :ivar copies: what it has of other stages, as paths relative to their working directory and its
         own.
     :ivar builds: arguments for the package manager that build it, those of other stages included.
+    :ivar scripts: the scripts of package.json that any stage runs without changing its directory.
     """
 
     entrypoint: str = ""
     command: str = ""
     env: Mapping[str, str] = field(default_factory=dict)
+    paths: Mapping[str, str] = field(default_factory=dict)
+    volumes: tuple[str, ...] = ()
     directory: str = "/"
     copies: tuple[tuple[str, str], ...] = ()
     builds: tuple[tuple[str, ...], ...] = ()
+    scripts: tuple[str, ...] = ()
 
     def start(self) -> str:
         """The command for a shell."""
@@ -50,6 +59,7 @@ def image(text: str) -> Image:
     """Parse the last stage of a Dockerfile."""
     stages: dict[str, Image] = {}
     builds: list[tuple[str, ...]] = []
+    scripts: list[str] = []
     current, name = Image(), ""
     for instruction, value in _instructions(text):
         if instruction == "FROM":
@@ -62,18 +72,25 @@ def image(text: str) -> Image:
         elif instruction == "ENTRYPOINT":
             current = replace(current, entrypoint=_command(value), command="")
         elif instruction == "ENV":
-            current = replace(current, env={**current.env, **dict(_variables(value))})
+            current = _with_variables(current, dict(_variables(value)))
+        elif instruction == "VOLUME":
+            current = replace(current, volumes=(*current.volumes, *_PATH.findall(value)))
         elif instruction == "WORKDIR":
             current = replace(current, directory=posixpath.join(current.directory, value))
         elif instruction == "COPY":
             copies = (*current.copies, *_copied(value, current.directory, stages))
             current = replace(current, copies=copies)
         elif instruction == "RUN":
-            found = (_BUILDS.fullmatch(part.strip()) for part in value.split("&&"))
+            parts = [part.strip() for part in value.split("&&")]
+            here = takewhile(lambda part: not part.startswith("cd "), parts)
+            scripts += [
+                one[1] for one in map(_SCRIPT.fullmatch, here) if one and one[1] != "install"
+            ]
+            found = map(_BUILDS.fullmatch, parts)
             builds += [
                 tuple(one[1].split()) for one in found if one and not _NO_BUILD.search(one[0])
             ]
-    return replace(current, builds=tuple(builds))
+    return replace(current, builds=tuple(builds), scripts=tuple(dict.fromkeys(scripts)))
 
 
 def _copied(value: str, here: str, stages: Mapping[str, Image]) -> Iterator[tuple[str, str]]:
@@ -112,6 +129,12 @@ def _command(value: str) -> str:
     return shlex.join(map(str, words)) if isinstance(words, list) else value
 
 
+def _with_variables(stage: Image, variables: Mapping[str, str]) -> Image:
+    paths = {name: text for name, text in variables.items() if _PATH.fullmatch(text)}
+    env = {name: text for name, text in variables.items() if not text.startswith("/")}
+    return replace(stage, env={**stage.env, **env}, paths={**stage.paths, **paths})
+
+
 def _variables(value: str) -> Iterator[tuple[str, str]]:
     """Yield the variables that ENV sets, without those that only make sense in a container."""
     try:
@@ -124,5 +147,5 @@ def _variables(value: str) -> Iterator[tuple[str, str]]:
         found = _VARIABLE.fullmatch(word)
         if found is None or found[1] in _OF_THE_CONTAINER or _CONTAINER.search(word):
             continue
-        if not re.match(r"/|.*\$", found[2]) and not _NEIGHBOUR.fullmatch(found[2]):
+        if "$" not in found[2] and not _NEIGHBOUR.fullmatch(found[2]):
             yield found[1], found[2]

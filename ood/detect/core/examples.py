@@ -29,7 +29,7 @@ def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
 def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]]:
     """Yield those of :func:`missing_settings` without which a program doesn't start."""
     missing: set[str] = set()
-    texts = [text for text, _ in loaded_files(project, [script], missing)]
+    texts = [one.text for one in loaded_files(project, [script], missing)]
     for example, real in missing_settings(project):
         named = re.compile(rf"""["'`/]{re.escape(posixpath.basename(real))}["'`]""")
         reading = [text for text in texts if named.search(text)]

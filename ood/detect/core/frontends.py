@@ -25,6 +25,8 @@ NAMES = re.compile(
     r"(?:.*[/_-])?(?:client|front-?end|front|web|webapp|www|ui|spa|site|view)(?:[_-].*)?", re.I
 )
 """Directories of front ends beside a server."""
+_CLIENT = re.compile(r"client|front", re.I)
+"""Those of them that can't be the project's own web site."""
 OF_APIS = frozenset({"nest", "adonis", "strapi", "keystone"})
 """Frameworks for servers that have no pages for visitors."""
 RENDERING = (
@@ -42,13 +44,24 @@ LOOPBACK = r"https?://(localhost|127\.0\.0\.1):[0-9]+"
 """How a front end calls the API on its developer's machine."""
 EXAMPLES = (".env.example", ".env.sample", ".env.template", ".env.development", "env.example")
 """Files with the variables that a front end is built with."""
+BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "angular")
+"""Files that say where a front end is built to."""
+_STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
+"""The path in a call that publishes a directory."""
+_PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
+_FOR_PAGES = frozenset({"public", "static", "build", "dist", "www", "client", "web", "frontend"})
 _API_VARIABLE = re.compile(rf"""^(\w+)[ \t]*=[ \t]*["']?({LOOPBACK}[^\s"'#]*)""", re.M)
 _SENDS = re.compile(
     r"sendFile|[sS]tatic\b|index\.html|\.render\(|readFile|ReadStream|inert|sirv|koa-send"
     r"|serve-handler|\b(?:vite|next|nuxt)\b"
 )
 """Code of a server that sends pages of its own package."""
-_WRITES = r"\b(?:outDir|outputDir|outputPath|output-path|BUILD_PATH|cp|mv)\b[^\n]{0,99}?"
+_PUBLISHES = re.compile(r"[sS]tatic\b|sendFile|dirname\b")
+"""A line of a server that may name a directory which it publishes as it is."""
+_WRITES = (
+    r"(?:\b(?:outDir|outputDir|outputPath|output-path|BUILD_PATH|cp|mv)\b"
+    r"|\boutput\b[^}]{0,200}?\b(?:path|dir|file)\b)[^\n]{0,99}?"
+)
 """Text before the name of a front end's build directory."""
 _BUILT = re.compile(r"^(?:dist|build|lib|out)/(?:src/)?")
 """Output directories of compilers."""
@@ -60,13 +73,15 @@ def builds(root: Project, project: Project) -> Iterator[Build]:
     """Yield the commands that install and build the frontends."""
     for directory in sent_by(root, project):
         yield Build(("install",), directory)
-        yield Build(run_arguments("build"), directory)
+        pages = Project(root.files, directory)
+        is_nuxt = pages.uses("nuxt") and "generate" in pages.scripts  # its build is a server
+        yield Build(run_arguments("generate" if is_nuxt else "build"), directory)
 
 
 def sent_by(root: Project, project: Project) -> list[str]:
     """Return the packages whose build a server serves, but doesn't run itself."""
     sends = _sent(project)
-    own = " ".join(project.scripts.get(name, "") for name in BUILDING)
+    own = workspaces.commands(project, *BUILDING)
     return [
         directory
         for directory in workspaces.beside(root)
@@ -80,12 +95,15 @@ def sent_by(root: Project, project: Project) -> list[str]:
 def _sent(server: Project) -> Callable[[Project], bool]:
     """Return a predicate for servers that send a front end's pages."""
     code = "\n".join(sources(server))
+    published = "\n".join(line for line in code.splitlines() if _PUBLISHES.search(line))
 
     def sends(pages: Project) -> bool:
         way = posixpath.relpath(server.directory or ".", pages.directory or ".")
-        texts = (pages.configuration("vite.config", "vue.config"), *pages.scripts.values())
+        texts = (*map(pages.configuration, BUNDLERS), *pages.scripts.values())
         into = re.compile(rf"{_WRITES}(?<![\w.]){re.escape(way)}/")
         name = pages.directory.rpartition("/")[2]
+        if not _is_buildable(pages) and re.search(rf"""["'`/]{re.escape(name)}["'`/]""", published):
+            return True
         return _names_output(code, name) or any(map(into.search, texts))
 
     return sends
@@ -96,7 +114,7 @@ def sources(project: Project) -> Iterator[str]:
     started = started_file(project)
     if isinstance(started, Server) and started.interpreter == "node":
         places = (started.script, _BUILT.sub("src/", started.script))
-        yield from (text for text, _ in loaded_files(project, places))
+        yield from (one.text for one in loaded_files(project, places))
     names = [
         f"{directory}/{name}".lstrip("/")
         for directory in SOURCE_DIRECTORIES
@@ -143,6 +161,8 @@ def before(root: Project, server: Project, detectors: Sequence[IDetector]) -> st
         and is_frontend(Project(root.files, one), detectors)
         and not sends(Project(root.files, one))
     ]
+    if len(found) > 1:
+        found = [one for one in found if _CLIENT.search(one)]
     return found[0] if len(found) == 1 else ""
 
 
@@ -166,8 +186,35 @@ def left_behind(project: Project, server: Server, detectors: Sequence[IDetector]
     pages = next((one.serving for one in found if isinstance(one.serving, Site)), None)
     if pages is None or server.interpreter != "node" or "node_modules/" in server.script:
         return ""
-    code = "\n".join(text for text, _ in loaded_files(project, [server.script]))
+    code = "\n".join(one.text for one in loaded_files(project, [server.script]))
     return "" if _SENDS.search(code) else project.path(pages.directory)
+
+
+def built_beside(root: Project, server: Project) -> str:
+    """Return the directory with the built pages of another package; empty unless there is one."""
+    others = (one for one in workspaces.packages(root) if one != server.directory)
+    places = (f"{one}/{out}" for one in others for out in ("dist", "build"))
+    found = [one for one in places if root.has(f"{one}/index.html")]
+    return found[0] if len(found) == 1 else ""
+
+
+def vacancy(project: Project, server: Server) -> tuple[str, bool]:
+    """Return the directory that a server publishes, if the sources lack its pages.
+
+    A Dockerfile or a script of the developers' copies the built front end there.
+
+    :return: its path from the root, empty if there is none; and whether the server sends the start
+        page for the paths of the browser's router itself.
+    """
+    for path, text, _ in loaded_files(project, [server.script]):
+        for arguments in _STATIC.findall(text):
+            base = posixpath.dirname(path) if "dirname" in arguments.lower() else ""
+            parts = (one.lstrip("/") for one in _PATH_PART.findall(arguments))
+            place = project.path(posixpath.join(base, *parts))
+            is_inside = not place.startswith("..") and posixpath.basename(place) in _FOR_PAGES
+            if is_inside and not project.files.has_directory(place):
+                return place, "index.html" in text
+    return "", False
 
 
 def is_api(project: Project, detectors: Sequence[IDetector]) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from ood.detect.core.project import Project
 
@@ -21,13 +22,42 @@ _IMPORT = re.compile(
 )
 
 
+class Module(NamedTuple):
+    """One of a program's own files, with the packages that it imports."""
+
+    path: str
+    text: str
+    packages: set[str]
+
+
 def needs_development(project: Project, starts: Iterable[str]) -> bool:
-    """Whether files, or their imports, import a package of ``devDependencies``."""
+    """Whether files, or their imports, import a package that only ``devDependencies`` bring."""
     only = project.development.keys() - project.dependencies.keys()
-    own = [one for one in starts if only and "node_modules/" not in one]
-    return _lacks_yaml(project) or any(
-        packages & only for _, packages in loaded_files(project, own)
-    )
+    if not only:
+        return _lacks_yaml(project)
+    own = [file for one in starts for file in _own_files(one)]
+    imported = {name for one in loaded_files(project, own) for name in one.packages}
+    unlisted = imported - project.dependencies.keys()
+    return _lacks_yaml(project) or bool(unlisted & only) or _are_brought(project, unlisted)
+
+
+def _own_files(start: str) -> Iterator[str]:
+    """Yield a start file; for a package's program, the project's files that it loads."""
+    _, installed, path = start.rpartition("node_modules/")
+    if not installed:
+        yield start
+    else:
+        name = _package(path).rpartition("/")[2]
+        yield from (f"{name}.config", f"{name}file")
+
+
+def _are_brought(project: Project, names: Iterable[str]) -> bool:
+    """Whether one of some packages is installed, or will be, only because a tool depends on it."""
+    lock = project.text("package-lock.json")
+    if not lock:
+        return any(project.installed(f"{name}/package.json") for name in names)
+    entries = (lock.partition(f'"node_modules/{name}": {{')[2].partition("}")[0] for name in names)
+    return any('"dev": true' in entry for entry in entries)
 
 
 def _lacks_yaml(project: Project) -> bool:
@@ -46,8 +76,8 @@ def hashes_with_md4(project: Project) -> bool:
 
 def loaded_files(
     project: Project, starts: Iterable[str], missing: set[str] | None = None
-) -> Iterator[tuple[str, set[str]]]:
-    """Yield the text of each of a program's own files, with the packages that it imports.
+) -> Iterator[Module]:
+    """Yield a program's own files.
 
     :param missing: gets the paths of own files that it imports and that don't exist.
     """
@@ -67,7 +97,7 @@ def loaded_files(
         names = [called or named for called, named in _IMPORT.findall(text)]
         own = (name for name in names if name.startswith("."))
         waiting += [posixpath.join(posixpath.dirname(path), name) for name in own]
-        yield text, {_package(name) for name in names if not name.startswith(".")}
+        yield Module(path, text, {_package(name) for name in names if not name.startswith(".")})
 
 
 def _typescript(project: Project, name: str) -> str | None:

@@ -65,7 +65,7 @@ _OF_NODE = frozenset(
 def opens_no_port(project: Project, script: str) -> bool:
     """Whether a program certainly opens no port; in doubt it may."""
     timer, loaded = False, set[str]()
-    for text, packages in loaded_files(project, [script]):
+    for _, text, packages in loaded_files(project, [script]):
         if len(text) >= TEXT_LENGTH_MAX or _SERVES.search(text) or _UNKNOWN.search(text):
             return False
         timer = timer or _TIMER.search(text) is not None

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from ood.detect.core import backends, frontends, managers, serving, workspaces
 from ood.detect.core.adapters import Adapted, adapted
 from ood.detect.core.dockerfile import image
+from ood.detect.core.migrations import needs_prisma_client
 from ood.detect.core.plan import (
     Build,
     PackageManager,
@@ -29,6 +31,12 @@ BUILDS = (
     *((DOCUMENTATION := "docs:build"), "generate", "compile"),
 )
 """Scripts that build a site."""
+_PREPARES = re.compile(
+    r"(?!.*(?:test|lint|dev|docker|watch|migrat|seed|hook|post))"
+    r".*(?:build|bundle|compile|generate|install|assets).*"
+)
+"""Scripts in a Dockerfile that make files which the site needs."""
+_BUILDS_ITSELF = re.compile(r"build|bundle|compile")
 PAGES = ("dist", "build", "dist/client", "build/client")
 """Directories with pages that only a build creates."""
 
@@ -78,9 +86,10 @@ def plan(
             *frontends.builds(root, project),
             *_own_packages(root, project, expected),
             *node.builds,
+            *(() if packed or contained else _preparations(project, manager, build)),
             *build,
         ),
-        env=detector.build_env if detector is not None else {},
+        env={**_lenient(root, project), **(detector.build_env if detector is not None else {})},
         files=detector.files if detector is not None else {},
         changed=node.files,
         frontend=""
@@ -111,16 +120,18 @@ def _directory(root: Project, detectors: Sequence[IDetector], answer: str) -> st
         return found[0] if len(found) == 1 else ""
     if len(found) < 2:
         return next(iter(found), "")
-    for one in found:
+    main = workspaces.without_accessories(found)
+    for one in main:
         server = Project(root.files, one)
         pages = {*frontends.sent_by(root, server), frontends.before(root, server, detectors)}
-        if {*found} == {one, *pages} - {""}:
+        is_site = serving.detector_of(server, detectors) or frontends.is_api(server, detectors)
+        if is_site and {*main} == {one, *pages} - {""}:
             return one
     text = "The sources contain several sites. Which one should be used?"
     has_api = any(frontends.is_api(Project(root.files, one), detectors) for one in found)
     if together or (len(found) == 2 and has_api):
         text = f"{' and '.join(found)} are apps of their own (see: ood help projects). Which one?"
-    site = backends.beside(root, found, detectors)
+    site = backends.beside(root, main, detectors)
     return Question(DIRECTORY, text, _choices(root, found, detectors), site)
 
 
@@ -211,6 +222,29 @@ def _builds(
         if "build" in Project(project.files, one).scripts
     ]
     return (*before, *_own_build(project, manager, detector, present))
+
+
+def _preparations(
+    project: Project, manager: PackageManager, builds: Sequence[Build]
+) -> Iterator[Build]:
+    """Yield what developers do before they build, and their build script takes for granted."""
+    scripts = [one.arguments[-1] for one in builds if one.directory == project.directory]
+    for directory in (one for name in scripts for one in workspaces.uninstalled(project, name)):
+        yield Build(("install",), directory)
+    if needs_prisma_client(project, scripts):
+        yield Build(managers.program_arguments(manager, ("prisma", "generate")), project.directory)
+    for name in image(project.text("Dockerfile")).scripts:
+        is_done = name in scripts or (builds and _BUILDS_ITSELF.match(name))
+        if name in project.scripts and _PREPARES.fullmatch(name) and not is_done:
+            yield Build(managers.run_arguments(name), project.directory)
+
+
+def _lenient(root: Project, project: Project) -> Mapping[str, str]:
+    """Return variables without which warnings fail the build: Create React App's do under CI."""
+    packages = (project, *(Project(root.files, one) for one in workspaces.packages(root)))
+    return (
+        {"CI": "false"} if any('"react-scripts"' in one.text(PACKAGE) for one in packages) else {}
+    )
 
 
 def _own_packages(root: Project, project: Project, serving: Serving | None) -> Iterator[Build]:

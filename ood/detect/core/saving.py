@@ -44,7 +44,7 @@ def saving_of(project: Project, script: str) -> Saving | None:
     none.
     """
     texts: list[str] = []
-    for text, _ in loaded_files(project, [script]):
+    for _, text, _ in loaded_files(project, [script]):
         texts.append(text)
         if sum(map(len, texts)) > CHARACTERS_MAX:
             return None

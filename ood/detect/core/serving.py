@@ -32,6 +32,7 @@ DEVELOPMENT = ("dev", "start:dev", "develop", "start")
 USUAL_NAMES = ("server", "app", "index", "main")
 """Usual names of the start file, in order of preference."""
 _LISTENS = re.compile(r"\blisten\s*\(")
+_EXPORTS = re.compile(r"^(?:module\.)?exports\b|^export\s", re.M)
 USUAL_DIRECTORIES = ("", "dist", "build", "lib", "out", "src", "server")
 """Directories in which to look for it: built code comes before its source."""
 PUBLISHED = (
@@ -92,8 +93,9 @@ def results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result
 def _results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result]:
     detector = detector_of(project, detectors)
     title = title_of(project, detector)
-    starts = [start for start in _starts(project) if start.serving is not None]
     known = list(detector.results(project)) if detector is not None else []
+    is_built = any(isinstance(one.serving, Server) for one in known)
+    starts = [one for one in _starts(project, development=not is_built) if one.serving is not None]
     for start in starts:
         if start.plain and is_there(project, start.serving):
             yield _of_framework(known, start) or Result(title, _the(start), project.directory)
@@ -131,7 +133,7 @@ def contained_server(project: Project) -> Server | None:
 def _listening(project: Project, title: str) -> Iterator[Result]:
     """Yield a server with a usual name in a project that is built to pages, too."""
     file = _file(project) if server_framework(project) else None
-    code = (text for text, _ in loaded_files(project, [file] if file else []))
+    code = (one.text for one in loaded_files(project, [file] if file else []))
     if file is not None and any(map(_LISTENS.search, code)):
         yield Result(title, Server(file), project.directory)
 
@@ -156,8 +158,11 @@ def _of_framework(known: Sequence[Result], start: Start) -> Result | None:
     return None
 
 
-def _starts(project: Project) -> Iterator[Start]:
-    """Yield the starts that the project's own files specify."""
+def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
+    """Yield the starts that the project's own files specify.
+
+    :param development: whether the script ``dev`` counts.
+    """
     if main := main_process(project):
         command = processes(project)[main]
         yield start_of_command(project, command) or by_shell(command)
@@ -169,7 +174,7 @@ def _starts(project: Project) -> Iterator[Start]:
     yield with_env(start, container.env)
     for name in STARTS:
         yield start_of_script(project, name)
-    if (start := start_of_script(project, DEVELOPMENT[0])).plain:
+    if development and (start := start_of_script(project, DEVELOPMENT[0])).plain:
         yield start
     if _is_deno(project):
         tasks = (texts(project.settings(one).get("tasks")) for one in _DENO_FILES)
@@ -246,6 +251,9 @@ def _unnamed(project: Project, title: str) -> Iterator[Result]:
     yield from (replace(one, title=title) for one in generic.results(project))
     main = project.package.get("main")
     entry = project.script_file(main) if isinstance(main, str) else None
+    if entry is not None and _EXPORTS.search(project.text(entry)):  # a library with a program
+        program = own_program(project, str(project.package.get("name", "")))
+        entry = program if program and project.has(program) else entry
     entry = entry or _file(project)
     if entry is not None and _serves(project):
         yield Result(title, Server(entry), project.directory)

@@ -5,8 +5,9 @@ them.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from ood.detect.core.dockerfile import image
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import Project
 
@@ -61,6 +62,14 @@ _OTHERWISE = re.compile(
     re.IGNORECASE,
 )
 """Code after a variable's name by which the program does without it."""
+_REFUSES = re.compile(r"\A\s*\)\s*\{?\s*(?:console\.\w+\(.*\s*)?(?:throw\b|process\.exit\b)")
+"""Code after a condition that ends the program."""
+_VOLUME = re.compile(r"/(?:data|db|storage|uploads|var/lib)(?:/[\w./-]*)?")
+_DEFAULT_PATH = re.compile(
+    rf"""process\.env\.(\w+)\s*(?:\|\||\?\?)\s*["']({_VOLUME.pattern}|/(?:etc|app)/[\w./-]+)["']"""
+)
+_FOR_DATA = re.compile(r"(?:DB|DATA|DATABASE|SQLITE|STORAGE|UPLOADS?)_(?:DIR|FILE|FOLDER|LOC|PATH)")
+"""Variables that name a place in the file system; others may be paths of URLs."""
 _FILE = re.compile(r"(?:--env-file[\s=]+|\benv-cmd\s+(?:-f|--file)\s+)[\"']?([\w./-]+)")
 """Where a script wants a file of variables, and refuses to run without it."""
 
@@ -101,10 +110,40 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
     return {name: value for name, value in found.items() if needed.get(name)}
 
 
-def secrets_in(project: Project, names: Iterable[str]) -> tuple[str, ...]:
+def secrets_in(project: Project, names: Iterable[str], code: Sequence[str]) -> tuple[str, ...]:
     """Return those of a site's variables that any random text suits."""
     own = own_variables(project)
-    return tuple(name for name in names if _SECRET.fullmatch(name) and name not in own)
+    found = (name for name in names if _SECRET.fullmatch(name) and name not in own)
+    return tuple(name for name in found if not _is_switch(name, code))
+
+
+def _is_switch(name: str, code: Sequence[str]) -> bool:
+    """Whether a secret is empty by default, and then turns something off, such as logins.
+
+    Nobody could get in with a secret that only ood knows.
+    """
+    empty = re.compile(rf"""\b{name}["'\]]*\s*(?:\|\||\?\?|,)\s*(?:""|'')""")
+    asked = re.compile(rf"""\b{name}\s*[!=]==?\s*(?:""|'')(?=([^}}]{{0,200}}))""")
+    rests = [rest for text in code if name in text for rest in asked.findall(text)]
+    return bool(rests) and not any(map(_REFUSES.search, rests)) and any(map(empty.search, code))
+
+
+def data_paths(project: Project, code: Iterable[str]) -> dict[str, str]:
+    """Return the variables whose usual value is a container's volume, which no site may create."""
+    container = image(project.text("Dockerfile"))
+    volumes = [one for one in container.volumes if not _is_below(one, container.directory)]
+    found = {name: path for text in code for name, path in _DEFAULT_PATH.findall(text)}
+    found = {name: path for name, path in found.items() if _FOR_DATA.search(name)}
+    for name, path in container.paths.items():
+        if _VOLUME.fullmatch(path) or any(_is_below(path, one) for one in volumes):
+            found[name] = path
+    own = own_variables(project)
+    return {name: path for name, path in found.items() if name not in own and ".." not in path}
+
+
+def _is_below(path: str, directory: str) -> bool:
+    directory = directory.rstrip("/")
+    return bool(directory) and f"{path}/".startswith(f"{directory}/")
 
 
 def addresses_in(project: Project) -> tuple[str, ...]:
@@ -131,7 +170,7 @@ def needed_variables(project: Project, script: str, known: Iterable[str]) -> tup
     needed: dict[str, None] = {}
     optional = {*known, *own_variables(project)}
     characters = 0
-    for text, _ in loaded_files(project, [] if "node_modules/" in script else [script]):
+    for _, text, _ in loaded_files(project, [] if "node_modules/" in script else [script]):
         characters += len(text)
         if characters > CHARACTERS_MAX:
             break

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.core.serving import STARTS, can_serve, detector_of
 from ood.detect.interfaces import IDetector
@@ -29,7 +30,13 @@ _PLACES = re.compile(
     r"""(?:--prefix[\s=]+|\s-C\s+|\bcd\s+|--cwd[\s=]+|--workspace[\s=]+)["']?([\w@/.-]+)"""
 )
 """The directories in which a script runs commands."""
-_LIBRARY = re.compile(r"(?:^|[/-])(?:e2e|tests?|docs?|examples?|storybook)(?:$|[/-])")
+_ACCESSORY = re.compile(
+    r"(?:^|[/-])(?:e2e|tests?|docs?|documentation|examples?|storybook|marketing|landing)(?:$|[/-])"
+)
+"""Packages that come with a site, and are rarely the one that is wanted."""
+_INSTALLS = re.compile(
+    r"\b(?:npm|pnpm|yarn|bun)\b[^&|;\n]*?\s(?:install|ci|i)(?![\w:-])|\byarn\s*(?:$|[&;)])", re.M
+)
 
 
 def patterns(root: Project) -> tuple[str, ...]:
@@ -77,9 +84,30 @@ def beside(root: Project) -> Sequence[str]:
 def started_together(root: Project) -> Sequence[str]:
     """Return the directories of packages that the root's start script runs side by side."""
     command = next((_in_full(root, name) for name in STARTS if name in root.scripts), "")
-    found = dict.fromkeys(one.removeprefix("./").rstrip("/") for one in _PLACES.findall(command))
-    packages = [one for one in found if root.has(f"{one}/{PACKAGE}")]
+    packages = _entered(root, command)
     return packages if len(packages) > 1 else ()
+
+
+def uninstalled(project: Project, script: str) -> Sequence[str]:
+    """Return the directories of packages that a script works in, and that nothing installs."""
+    if patterns(project) or script not in project.scripts:
+        return ()
+    scripts = commands(project, f"pre{script}", script, *LIFECYCLE)
+    installing = "\n".join(filter(_INSTALLS.search, scripts.splitlines()))
+    entered = _entered(project, _in_full(project, script))
+    return [one for one in entered if one not in _entered(project, installing)]
+
+
+def _entered(project: Project, command: str) -> Sequence[str]:
+    """Return the directories of the other packages in which a command works."""
+    found = dict.fromkeys(project.path(one) for one in _PLACES.findall(command))
+    others = (one for one in found if one != project.directory and not one.startswith(("/", "..")))
+    return [one for one in others if project.files.has(f"{one}/{PACKAGE}")]
+
+
+def commands(project: Project, *names: str) -> str:
+    """Return those of some scripts that exist, and the scripts that they run, a line each."""
+    return "\n".join(_in_full(project, one) for one in names if one in project.scripts)
 
 
 def _in_full(root: Project, name: str, above: frozenset[str] = frozenset()) -> str:
@@ -111,7 +139,12 @@ def sites(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
     found = [name for name in declared if _can_run(Project(root.files, name), detectors)]
     if whole := _made_of(root, declared, found):
         return (whole,)
-    return sorted(found, key=lambda name: (bool(_LIBRARY.search(name)), declared.index(name)))
+    return sorted(found, key=lambda name: (bool(_ACCESSORY.search(name)), declared.index(name)))
+
+
+def without_accessories(directories: Sequence[str]) -> Sequence[str]:
+    """Return the packages that aren't documentation, tests and the like."""
+    return [one for one in directories if not _ACCESSORY.search(one)]
 
 
 def _made_of(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:

@@ -1,6 +1,6 @@
 """Server frameworks that need more than a start file."""
 
-from ood.detect.core.framework import Directory, Framework, Output, Server
+from ood.detect.core.framework import GENERAL, Directory, Framework, Output, Server
 
 nest = Framework(
     name="nest",
@@ -19,7 +19,23 @@ adonis = Framework(
     title="AdonisJS",
     packages=("@adonisjs/core",),
     build=("node", "ace", "build"),
-    outputs=(Output("build/bin/server.js", Server("build/bin/server.js")),),
+    outputs=(
+        Output(
+            "build/bin/server.js",
+            Server(
+                "build/bin/server.js",
+                env={"HOST": "127.0.0.1", "LOG_LEVEL": "info"},  # it has no defaults
+                writes=("build/tmp/", "build/storage/"),
+            ),
+        ),
+    ),
+)
+nx = Framework(
+    name="nx-node",
+    title="Node.js with Nx",
+    packages=("@nx/node", "@nrwl/node"),
+    outputs=tuple(Output(one, Server(one)) for one in ("dist/*/main.js", "dist/apps/*/main.js")),
+    rank=GENERAL,
 )
 strapi = Framework(
     name="strapi",

@@ -111,6 +111,10 @@ SETTINGS_KEYS: Mapping[str, Key] = {
     "nodeMirror": Key(
         HTTPS_URL, "Mirror of https://nodejs.org/dist, from which versions of Node come."
     ),
+    "buildTimeout": Key(
+        valuetypes.DURATION,
+        "Time that each command has which installs or builds a site; 0 is no limit.",
+    ),
     "backupTo": Key(
         PLACE, "Where backups go; ood backup --to sets it, and shows the recovery key."
     ),

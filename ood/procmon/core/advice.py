@@ -98,7 +98,7 @@ def with_option(site: SiteFacts, option: str) -> str:
 def old_openssl(site: SiteFacts, _: str) -> str:
     """Enable what OpenSSL 3 has disabled."""
     command = with_option(site, "--openssl-legacy-provider")
-    return f"ask the developer to update the package that uses it; until then: {command}"
+    return f"a newer version of the app may not need it; until then: {command}"
 
 
 def larger_heap(site: SiteFacts, _: str) -> str:
@@ -144,8 +144,8 @@ def syntax(site: SiteFacts, about: str) -> str:
     if site.script.endswith(TYPESCRIPT):
         return typescript(site, about)
     return (
-        "if the code is right, it needs a newer version of Node; otherwise tell its developers and "
-        f"return to an earlier release. To try a newer Node: {newer_node(site)}"
+        "if the code is right, it needs a newer version of Node; otherwise return to an earlier "
+        f"release (ood rollback {{app}}). To try a newer Node: {newer_node(site)}"
     )
 
 

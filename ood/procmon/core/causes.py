@@ -176,10 +176,14 @@ def _by_ood(facts: ExitFacts) -> Cause | None:
         return Cause(
             "unready",
             "waitReady is set, but the app never called process.send('ready')",
-            "ask the developer to call it when the app is ready, or turn waitReady off: "
+            "unless its code is changed to call it, turn waitReady off: "
             f"ood config -a {{app}} --unset waitReady{RESTART}",
         )
     return Cause("start" if "start" in facts.reason else "ood")
+
+
+_WATCHER = re.compile(r"[Ww]aiting for (?:file )?changes")
+"""Tools such as nodemon keep running after their server has crashed."""
 
 
 def _silent(facts: ExitFacts) -> Cause:
@@ -187,6 +191,10 @@ def _silent(facts: ExitFacts) -> Cause:
     if other:
         text = f"it listens on{ports}, not on the port in PORT"
         return Cause(NO_PORT, text, elsewhere(facts.site, ports.split(",")[0].strip()))
+    if any(map(_WATCHER.search, (*facts.err, *facts.log))):
+        crash = _by_exit(replace(facts, code=1))
+        if crash.error:
+            return crash
     if waits := next(filter(None, map(WAITS.fullmatch, facts.err)), None):
         return _by_logged(facts, "", "", waits[1])
     if facts.site.handed and any(LISTENS.search(line) for line in facts.log):

@@ -14,6 +14,7 @@ LINES_KEPT = 20
 
 DISK_FULL = ("the disk is full", "free some space, then deploy again")
 """The reason, and what to do about it."""
+NO_COMPILER = "it contains native code to be compiled, and this machine has no compiler"
 _REASONS = (
     (r"ENOSPC|No space left on device", *DISK_FULL),
     (r"EDQUOT|[Dd]isk quota exceeded", "the user's disk quota is exceeded", "raise it"),
@@ -32,7 +33,7 @@ _REASONS = (
     # Before the network's reasons: packages are compiled if no binary could be downloaded.
     (r"gyp ERR! .*(?:not found: make|any Python installation)"
      r"|make: (?:g\+\+|c\+\+|gcc|cc): No such",
-     "it contains native code to be compiled, and this machine has no compiler",
+     NO_COMPILER,
      "install one, then repeat the command: apt install build-essential python3"),
     (r"is not a member of .?v8::|error: [^\n]*\bv8::",
      "one of its native modules doesn't support this version of Node",
@@ -49,7 +50,7 @@ _REASONS = (
      "exists: ood config -a APP -s node VERSION"),
     (r"npm (error|ERR!) code ERESOLVE",
      "its packages require versions of another one that don't fit together",
-     "ask the developer for a lock file (package-lock.json)"),
+     "another version of the app may have ones that do: ood init ... --ref TAG"),
     (r"dubious ownership", "the repository belongs to another user",
      "as the app's user: git config --global --add safe.directory PATH"),
     (r"couldn't find remote ref|not our ref|unadvertised object",
@@ -79,7 +80,7 @@ _REASONS = (
 "again"),
     (r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
      "a file that its sources load is missing, or its name has other capital letters",
-     "tell the developer: on Linux, unlike macOS and Windows, Page.js and page.js are two files"),
+     "add or rename that file in the sources: on Linux, Page.js and page.js are two files"),
     (r"EACCES|Permission denied", "the app's user doesn't have permission", "see the lines above"),
     (r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
      "package.json and the lock file don't match",

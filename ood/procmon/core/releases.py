@@ -276,6 +276,7 @@ def build_environment(worker: Mapping[str, str], cache: str) -> dict[str, str]:
         "NG_CLI_ANALYTICS": "false",
         "STRAPI_TELEMETRY_DISABLED": "true",
         "DO_NOT_TRACK": "1",
+        "HUSKY": "0",  # git's hooks for developers, which fail without a repository
         "CYPRESS_INSTALL_BINARY": "0",  # half a gigabyte that only tests need
     }
     if options:  # such as a larger heap

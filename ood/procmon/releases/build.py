@@ -202,7 +202,7 @@ class SourceFetch:
         attributes = Directory(Path(self._target), confined=True).text(".gitattributes")
         if "filter=lfs" in (attributes or ""):
             self._steps.begin("fetching large files (Git LFS)")
-            self._steps.found("git-lfs", "install it (apt install git-lfs): large files need it")
+            self._steps.found("git-lfs")
             lfs = ("git", "-C", self._target, "lfs")
             # Without its filters, git-lfs fetches the files but leaves pointers in their place.
             for arguments in (("install", "--local", "--skip-repo"), ("pull",)):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -11,7 +12,7 @@ from shlex import quote
 from ood.detect.core import appjson
 from ood.detect.core.databases import REDIS, SiteDatabases, advice, question
 from ood.detect.core.project import Project
-from ood.detect.core.variables import addresses_in, secrets_in
+from ood.detect.core.variables import addresses_in
 from ood.errors import QuestionError
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
@@ -46,6 +47,7 @@ def no_mongodb(name: str, variable: str) -> str:
 class Provided:
     """:ivar env: the release's variables for databases, with placeholders, and for secrets.
     :ivar migrates: whether one of the databases needs migrations.
+    :ivar migrates_at_start: whether the site's own SQLite, if any, is migrated by its start.
     :ivar notes: what was done, and what the user has to do.
     :ivar missing: engines of missing databases that the release needs.
     """
@@ -54,22 +56,24 @@ class Provided:
     notes: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
     migrates: bool = False
+    migrates_at_start: bool = False
 
 
 ABOUT_LENGTH_MAX = 120
 """Characters of a developer's description to show."""
+MKDIR_SECONDS_MAX = 60.0
 SECRET_BYTES = 32
 """Length of the keys that are derived from it."""
 
 
-def provide_own(
+async def provide_own(
     app: App,
     before: Mapping[str, str],
     project: Project,
     steps: Steps,
     filled: Callable[[Mapping[str, str]], Mapping[str, str]],
 ) -> Provided:
-    """Give a new site its secrets, usual values, address, and a place for Prisma's SQLite.
+    """Give a new site its secrets, usual values, address, and places for its data.
 
     A site with a release keeps what it has.
 
@@ -79,20 +83,32 @@ def provide_own(
     site, kept, is_new = SiteDatabases(project), {**before, **app.env}, app.release is None
     usual = site.usual_values()
     wanted = {**usual, **dict.fromkeys(addresses_in(project), URL)}
+    places = site.data_paths() if app.source is not None else {}
+    wanted |= {name: DATA + path for name, path in places.items()}
     file = site.variable_of_file() if app.source is not None else ""
     wanted |= {file: FILE} if file else {}
-    random = {*secrets_in(project, site.names), *appjson.generated_secrets(project)}
+    random = {*site.secrets(), *appjson.generated_secrets(project)}
     wanted |= {name: secrets.token_hex(SECRET_BYTES) for name in sorted(random)}
     env = {name: kept.get(name, text) for name, text in wanted.items() if is_new or name in kept}
-    new = [name for name in env if name not in kept and name != file]
+    new = [name for name in env if name not in kept and name != file and name not in places]
+    moved = {name: env[name] for name in places if name in env and name not in kept}
     taken = [f"{name}={env[name]}" for name in new if env[name] == usual.get(name)]
     own = [name for name in new if env[name] != usual.get(name)]
     notes = [f"has values of its own for {', '.join(own)}"] if own else []
     notes += [f"takes from its example of .env: {', '.join(taken)}"] if taken else []
+    if moved:
+        notes.append(f"keeps its data in its data directory: {', '.join(moved)}")
+        directories = map(_directory_of, filled(moved).values())
+        await steps.run(("mkdir", "-p", "--", *directories), MKDIR_SECONDS_MAX)
     if is_new:
         notes += _lacking(project, {*env, *app.env, *site.own_variables}, steps)
     steps.context = steps.context.with_variables(filled(env))
     return Provided(env, tuple(notes), migrates=env.get(file) == FILE)
+
+
+def _directory_of(path: str) -> str:
+    """Return a directory's path itself, and for a file's the directory above."""
+    return posixpath.dirname(path) if posixpath.splitext(path)[1] else path
 
 
 def _lacking(project: Project, known: Collection[str], steps: Steps) -> Iterator[str]:

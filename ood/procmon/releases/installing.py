@@ -16,9 +16,6 @@ from ood.procmon.releases.managers import command_of, compile_with_python_3
 from ood.procmon.releases.steps import Steps
 from ood.procmon.system.preflight import OWN_PROGRAMS, NodeRuntime, runnable
 
-INSTALL_SECONDS_MAX = 1800.0
-"""Timeout for installing dependencies: some compile for many minutes."""
-BUILD_SECONDS_MAX = 1800.0
 BUILD_ENV = {"npm_config_include": "dev"}
 """For build scripts that install another package of the project, which needs its development
 dependencies.
@@ -45,9 +42,7 @@ OLD_OPENSSL = "--openssl-legacy-provider"
 LENIENT = {"npm_config_legacy_peer_deps": "true"}
 
 
-async def install(
-    steps: Steps, argv: tuple[str, ...], seconds: float, step: str, *, directory: str = ""
-) -> None:
+async def install(steps: Steps, argv: tuple[str, ...], step: str, *, directory: str = "") -> None:
     """Run a command that installs packages; repeat it without the check for conflicts if that
     fails.
 
@@ -56,14 +51,14 @@ async def install(
     """
     steps.begin(step)
     try:
-        await steps.run(argv, seconds, directory=directory)
+        await steps.run(argv, directory=directory)
     except ReleaseError as error:
         if not any(CONFLICT in line for line in error.log):
             raise
         # Later commands would refuse them, too.
         steps.context = steps.context.with_variables(LENIENT)
         steps.begin(f"{step}, despite conflicting requirements of packages")
-        await steps.run(argv, seconds, directory=directory)
+        await steps.run(argv, directory=directory)
 
 
 def is_outdated(error: ReleaseError) -> bool:
@@ -152,7 +147,7 @@ class Installation:
         self._steps.installed.managers[plan.base] = name
         if brought and not resumed and name == "npm" and "ci" not in command:
             self._steps.begin("building native modules for this Node")
-            await self._steps.run((*manager, "rebuild"), INSTALL_SECONDS_MAX, directory=plan.base)
+            await self._steps.run((*manager, "rebuild"), directory=plan.base)
         for one in build:
             await self._build(one, plan, manager, {**self._build_env(name), **plan.env})
         if whole and prune:
@@ -170,13 +165,13 @@ class Installation:
             await self._run_install(command, f"{step}, those of the last try are here", plan.base)
         except ReleaseError:
             rest = os.path.join(plan.base, "node_modules")
-            await self._steps.run(("rm", "-rf", "--", rest), INSTALL_SECONDS_MAX)
+            await self._steps.run(("rm", "-rf", "--", rest))
             return False
         return True
 
     async def _run_install(self, command: tuple[str, ...], step: str, directory: str) -> None:
         try:
-            await install(self._steps, command, INSTALL_SECONDS_MAX, step, directory=directory)
+            await install(self._steps, command, step, directory=directory)
         except ReleaseError as error:
             if lacks_old_python(error):
                 await compile_with_python_3(self._steps, self._runtime)
@@ -184,10 +179,10 @@ class Installation:
                 # Without a lock file npm looks for all versions, also of tools it doesn't install.
                 npm = command[: command.index("install")]
                 forget = (*npm, "pkg", "delete", "devDependencies")
-                await self._steps.run(forget, INSTALL_SECONDS_MAX, directory=directory)
+                await self._steps.run(forget, directory=directory)
             else:
                 raise
-            await install(self._steps, command, INSTALL_SECONDS_MAX, step, directory=directory)
+            await install(self._steps, command, step, directory=directory)
 
     async def _build(
         self, build: Build, plan: Plan, manager: tuple[str, ...], env: Mapping[str, str]
@@ -199,7 +194,7 @@ class Installation:
         self._steps.begin(f"building ({plan.manager.name} {' '.join(build.arguments)}{where})")
         command = (*manager, *build.arguments)
         try:
-            await self._steps.run(command, BUILD_SECONDS_MAX, directory=place, env=env)
+            await self._steps.run(command, directory=place, env=env)
         except ReleaseError as error:
             options = self._steps.context.env.get("NODE_OPTIONS", "")
             if lacks_old_openssl(error) and OLD_OPENSSL not in options:
@@ -214,7 +209,7 @@ class Installation:
                 self.type_errors = error  # the compiler may have written all files nevertheless
                 return
             command = (*manager, *build.unchecked)
-            await self._steps.run(command, BUILD_SECONDS_MAX, directory=place, env=env)
+            await self._steps.run(command, directory=place, env=env)
 
     def _warn(self, text: str) -> None:
         self.warnings = (*self.warnings, text)
@@ -241,12 +236,12 @@ class Installation:
         """Remove build dependencies, if there are any."""
         if self._prune_command:
             self._steps.begin("removing build dependencies")
-            await self._steps.run(self._prune_command, INSTALL_SECONDS_MAX, directory=plan.base)
+            await self._steps.run(self._prune_command, directory=plan.base)
             await self.link_manager(plan)  # pnpm removes it from packages of a workspace
 
     async def link_manager(self, plan: Plan) -> None:
         """Let release commands and servers find a package manager that ood has downloaded."""
         if self._manager.startswith(f"{self._steps.context.cache}/"):
-            await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), 60, directory=plan.directory)
+            await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), directory=plan.directory)
             link = ("ln", "-sf", "--", self._manager, OWN_PROGRAMS)
-            await self._steps.run(link, 60, directory=plan.directory)
+            await self._steps.run(link, directory=plan.directory)

@@ -20,8 +20,6 @@ FETCH_SECONDS_MAX = 900.0
 QUIET = "--loglevel=error"
 """Limits npm's output to results and errors."""
 LOCK = "package-lock.json"
-LOCK_SECONDS_MAX = 900.0
-"""Timeout for npm's queries: for hundreds of packages, rarely thousands."""
 _ARGUMENTS = ("install", "--package-lock-only", "--ignore-scripts", "--no-audit", "--no-fund")
 
 
@@ -65,4 +63,4 @@ async def lock(steps: Steps, runtime: NodeRuntime, directory: str = "") -> None:
     :raises ReleaseError: that failed, for example because there is no such package.
     """
     command, step = (*runtime.npm(), *_ARGUMENTS), "resolving dependencies"
-    await install(steps, command, LOCK_SECONDS_MAX, step, directory=directory)
+    await install(steps, command, step, directory=directory)

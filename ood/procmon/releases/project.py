@@ -16,7 +16,7 @@ from ood.detect import detection
 from ood.detect.core import appjson
 from ood.detect.core.commands import start_of_command
 from ood.detect.core.examples import missing_settings, package_elsewhere, required_settings
-from ood.detect.core.frontends import LOOPBACK, api_variables
+from ood.detect.core.frontends import LOOPBACK, api_variables, built_beside, vacancy
 from ood.detect.core.imports import hashes_with_md4
 from ood.detect.core.managers import LOCK_FILES
 from ood.detect.core.migrations import migration
@@ -35,7 +35,7 @@ from ood.model.document import FOUND, App, to_plain
 from ood.model.release import Order
 from ood.model.schema.apptypes import MEANINGLESS
 from ood.procmon.releases.databases import Provided
-from ood.procmon.releases.installing import BUILD_SECONDS_MAX, OLD_OPENSSL, Installation
+from ood.procmon.releases.installing import OLD_OPENSSL, Installation
 from ood.procmon.releases.managers import on_machine
 from ood.procmon.releases.ownapi import API, ApiAddress
 from ood.procmon.releases.steps import Steps
@@ -111,9 +111,9 @@ class ProjectBuild:
         plan = self._plan()
         front = await self._make_frontend(plan.frontend) if plan.frontend else Found()
         found = await self._make_ready_with_api(plan) if self._api else await self._make_ready(plan)
-        if front.settings and found.settings.get("type") != STATIC:
-            settings = {**found.settings, **front.settings}
-            found = Found(settings, (*front.notes, *found.notes))
+        if not self._settled and found.settings.get("type") != STATIC:
+            front = await self._hand_to_server(front, plan, found.settings.get("script", ""))
+            found = Found({**found.settings, **front.settings}, (*front.notes, *found.notes))
         found = Found(found.settings, (*self._installation.warnings, *found.notes))
         if self._settled:
             return found
@@ -150,6 +150,15 @@ class ProjectBuild:
         self._steps.context = outside
         path = os.path.join(directory, found.settings.get("root", "")).rstrip("/")
         return await self._with_pages(Found(notes=site._installation.warnings), path)
+
+    async def _hand_to_server(self, front: Found, plan: Plan, script: str) -> Found:
+        """Copy a built front end to the directory from which the server wants to send it."""
+        server = Project(self._files, plan.directory)
+        pages = front.settings.get("frontend") or built_beside(Project(self._files), server)
+        place, sends_all = vacancy(server, Server(script)) if pages else ("", False)
+        if place:
+            await self._copy("", Copy(pages, place))
+        return Found(notes=front.notes) if sends_all else front
 
     async def _with_pages(self, found: Found, path: str) -> Found:
         """Add built pages that ood serves in front of a server."""
@@ -247,7 +256,7 @@ class ProjectBuild:
         self._steps.context = self._steps.context.with_program_directories(programs)
         shell = ("sh", "-c", command)
         try:
-            await self._steps.run(shell, BUILD_SECONDS_MAX, directory=plan.directory)
+            await self._steps.run(shell, directory=plan.directory)
         except ReleaseError as error:
             needed = ",".join(databases.missing)
             if not needed:
@@ -281,7 +290,7 @@ class ProjectBuild:
             if self._prunable_settled(plan):
                 await self._installation.prune(plan)
             return Found()
-        result = self._result(plan)
+        result = self._migrating(self._result(plan))
         for copy in result.copies:
             await self._copy(result.directory, copy)
         if isinstance(result.serving, Server) and result.serving.command_line:
@@ -311,7 +320,9 @@ class ProjectBuild:
         try:
             plan = detection.plan(files or self._files, self._answers, programs)
         except BrokenPackageError as error:
-            raise ReleaseError(str(error), "fix it on your development machine") from None
+            raise ReleaseError(
+                str(error), "correct it, or use another version: --ref TAG"
+            ) from None
         if plan.question is not None:
             raise _asked(plan.question)
         if plan.lacking:
@@ -329,6 +340,11 @@ class ProjectBuild:
             reason = f"it is not a static site: {plan.title} must run on the server"
             raise ReleaseError(reason, self._add_anew())
         return result or Result("files", Site())
+
+    def _migrating(self, result: Result) -> Result:
+        if self._databases is None or not self._databases.migrates_at_start:
+            return result
+        return detection.with_migration(self._files, result)
 
     def _described(self, result: Result) -> str:
         """Describe the program or files that serve the release."""

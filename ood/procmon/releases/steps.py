@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import shlex
 import shutil
@@ -10,19 +11,23 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
-from ood.errors import ReleaseError
+from ood.errors import MissingProgramError, ReleaseError
 from ood.procmon.appdata.tree import Tree
-from ood.procmon.core.commanderrors import DISK_FULL, CommandErrors
+from ood.procmon.core.commanderrors import DISK_FULL, NO_COMPILER, CommandErrors
 from ood.procmon.releases.unfinished import Installed
 from ood.procmon.system.accounts import SystemUser
 from ood.procmon.system.machine import total_bytes
 from ood.procmon.system.preflight import ResolvedCommand
-from ood.procmon.system.runner import Runner
+from ood.procmon.system.runner import TOO_SLOW, Runner
 
 MEMORY_SHARE_MAX = 0.8
 """Share of the machine's memory that a command may use; running sites need the rest."""
 FULL_BYTES = 1 << 20
 """Free space below which a failure is put down to the disk: git, for one, doesn't say so."""
+COMPILERS = {"make": "build-essential", "g++": "build-essential", "python3": "python3"}
+"""Debian's packages by the programs that compile native modules."""
+PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
+"""The only packages that a release can have installed, whatever it runs or prints."""
 
 Told = Callable[[str, str], None]
 """``told(step, line)``: called with the present step, and with a line of output, if any."""
@@ -38,12 +43,14 @@ class BuildContext:
     :ivar target: the release's directory, initially empty.
     :ivar env: environment of the commands.
     :ivar cache: directory of the app's user for downloads.
+    :ivar build_seconds: timeout of commands that install or build.
     """
 
     target: str
     account: SystemUser
     env: Mapping[str, str]
     cache: str
+    build_seconds: float
 
     def with_program_directories(self, *directories: str) -> BuildContext:
         """Return a copy with more directories at the beginning of PATH."""
@@ -85,7 +92,7 @@ class Steps:
         self._step = step
         self.told(step, "")
 
-    def found(self, program: str, hint: str = "", *, env: Mapping[str, str] | None = None) -> str:
+    def found(self, program: str, *, env: Mapping[str, str] | None = None) -> str:
         """Return the path of a program.
 
         :param env: environment with the PATH to search instead of the release's.
@@ -93,10 +100,12 @@ class Steps:
         """
         env = self.context.env if env is None else env
         path = shutil.which(program, path=env.get("PATH", SYSTEM_PATH))
-        if path is None:
-            usual = f"install it (apt install {os.path.basename(program)})"
-            raise ReleaseError(f"there is no program {program}", hint or usual)
-        return path
+        if path is not None:
+            return path
+        reason = f"there is no program {program}"
+        if program in PACKAGES:
+            raise MissingProgramError(reason, PACKAGES[program])
+        raise ReleaseError(reason, f"install it (apt install {os.path.basename(program)})")
 
     def write(self, name: str, text: str) -> None:
         """Write a file of ood into the release, for the app's user; keep an existing one.
@@ -116,7 +125,7 @@ class Steps:
     async def run(
         self,
         argv: tuple[str, ...],
-        seconds: float,
+        seconds: float | None = None,
         *,
         directory: str = "",
         env: Mapping[str, str] | None = None,
@@ -125,6 +134,7 @@ class Steps:
     ) -> tuple[str, ...]:
         """Run a command of the present step; return its last lines of output.
 
+        :param seconds: its timeout; by default the setting ``buildTimeout``.
         :param directory: working directory, relative to the release.
         :param env: additional variables.
         :param account: another user than the app's to run it, without the app's environment.
@@ -145,7 +155,7 @@ class Steps:
                 account or context.account,
             ),
             {**base, **(env or {})},
-            seconds=seconds,
+            seconds=seconds or context.build_seconds,
             said=said,
             stdin=stdin,
             memory_bytes=int(total_bytes() * MEMORY_SHARE_MAX),
@@ -154,7 +164,14 @@ class Steps:
             reason, hint = heard.explain()
             if not reason and shutil.disk_usage(context.target).free < FULL_BYTES:
                 reason, hint = DISK_FULL
+            if seconds is None and outcome.fault.startswith(TOO_SLOW):
+                minutes = math.ceil(2 * context.build_seconds / 60)
+                reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
             hint = hint.replace(" APP ", f" {shlex.quote(context.env['OOD_APP'])} ")
             why = reason or f"it {outcome.fault}"
-            raise ReleaseError(f"{self._step} failed: {why}", hint, heard.lines)
+            message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
+            for name, package in COMPILERS.items() if reason == NO_COMPILER else ():
+                if shutil.which(name, path=path) is None:
+                    raise MissingProgramError(message, package, heard.lines)
+            raise ReleaseError(message, hint, heard.lines)
         return outcome.lines

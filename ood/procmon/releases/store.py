@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Coroutine, Iterable, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Protocol
@@ -21,17 +21,19 @@ from zope.interface import implementer
 from ood.common import userfiles
 from ood.common.background import InThread, TaskService, to_the_end
 from ood.common.clock import Periodic, stamp, wall_time
+from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
 from ood.errors import OodError, ReleaseError, without_logins
 from ood.interfaces import IReleases
 from ood.interfaces.data import IDatabases
 from ood.model.apptypes import STATIC
-from ood.model.document import App
+from ood.model.document import App, Settings
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import with_databases
 from ood.model.release import Order, Release, placed
 from ood.model.sitefile import SiteFile, read_site_file
+from ood.model.valuetypes import DURATION_MS_MAX
 from ood.procmon.core import environment, releases
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.build import SourceFetch, source_of
@@ -101,9 +103,11 @@ class ReleaseStore(TaskService):
         in_thread: InThread = maybeDeferred,
         run: str = "",
         databases: IDatabases | None = None,
+        settings: Callable[[], Settings] = Settings,
     ) -> None:
         super().__init__()
         self._databases = databases
+        self._settings = settings
         self._runner = Runner(reactor, clock)
         self._apps = apps
         self._files = ReleaseFiles(apps)
@@ -297,15 +301,20 @@ class ReleaseStore(TaskService):
             known = self.placed(name, structs.replace(app, env=env)).env
             return {key: known[key] for key in env}
 
-        own = provide_own(app, self._found(name, app).get("env", {}), project, steps, filled)
-        if self._databases is None:
-            return own
-        found = await provide(name, app, order, project, steps, databases=self._databases)
+        before = self._found(name, app)
+        own = await provide_own(app, before.get("env", {}), project, steps, filled)
+        found = Provided()
+        if self._databases is not None:
+            found = await provide(name, app, order, project, steps, databases=self._databases)
+        migrates = own.migrates or found.migrates
+        # A site that has done without it may have been set up by hand.
+        at_start = app.release is None or before.get("script") == COMMAND_FILE
         return Provided(
             {**own.env, **found.env},
             (*own.notes, *found.notes),
             found.missing,
-            migrates=own.migrates or found.migrates,
+            migrates=migrates,
+            migrates_at_start=at_start and not migrates,
         )
 
     async def _digest(self, name: str, app: App, order: Order, target: Path) -> str:
@@ -350,7 +359,8 @@ class ReleaseStore(TaskService):
             reason = f"can't create {cache}: {error.strerror}"
             raise ReleaseError(reason, "is the disk full or read-only?") from None
         env = self._environment(name, app, account, cache)
-        return BuildContext(str(target), account, env, str(cache))
+        timeout_ms = self._settings().build_timeout or DURATION_MS_MAX
+        return BuildContext(str(target), account, env, str(cache), timeout_ms / 1000)
 
     def _environment(self, name: str, app: App, account: SystemUser, cache: Path) -> dict[str, str]:
         known = self._databases

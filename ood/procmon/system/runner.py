@@ -32,6 +32,8 @@ PIECE_BYTES_MAX = 16_384
 
 A flood of output must not block the service.
 """
+TOO_SLOW = "took longer than"
+"""Beginning of the fault of a command that ran into its timeout."""
 STOP_SECONDS = 3.0
 """Time for a command to stop on SIGTERM: npm and git have little to clean up."""
 LAST_WORDS_SECONDS = 2.0
@@ -174,7 +176,7 @@ def _stand_back(pid: int) -> None:
 def _fault(process: RootProcess, in_time: bool, seconds: float) -> str:
     if not in_time:
         whole = f"{seconds:g} seconds" if seconds < 60 else f"{seconds / 60:g} minutes"
-        return f"took longer than {whole}"
+        return f"{TOO_SLOW} {whole}"
     if process.signal is not None:
         return f"was killed by {signal.Signals(process.signal).name}"
     return f"exited with status {process.code}" if process.code else ""

@@ -1,0 +1,139 @@
+"""What developers do by hand or in a Dockerfile, and their scripts take for granted."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.migrations import migration
+from ood.detect.core.project import Project
+from ood.detect.detection import plan, with_migration
+from tests.detect.support import Tree, package
+from tests.detect.test_generic import served
+
+SERVER = package("express", scripts={"start": "node index.js"})
+VITE = package("react", dev=["vite"], scripts={"build": "vite build"})
+
+
+def builds(files: dict[str, Any]) -> list[str]:
+    return [" ".join((f"{one.directory}:", *one.arguments)) for one in plan(Tree(files)).build]
+
+
+class BuildTests(SynchronousTestCase):
+    def test_uninstalled_package(self) -> None:
+        """A package that the build script enters is installed, unless a script does that."""
+        for scripts, first in (
+            ({"build": "cd client && npm run build"}, ["client: install"]),
+            ({"build": "npm run ui", "ui": "npm run build --prefix client"}, ["client: install"]),
+            ({"build": "cd client && npm ci && npm run build"}, []),
+            ({"build": "cd client && yarn && yarn build"}, []),
+            ({"build": "yarn --cwd client build", "postinstall": "npm i --prefix client"}, []),
+            ({"build": "npm i --prefix client; cd nowhere"}, []),
+        ):
+            own = package("express", scripts={"start": "node index.js", **scripts})
+            code = "static('client/dist')"
+            files = {"package.json": own, "index.js": code, "client/package.json": VITE}
+            found = builds(files)
+            self.assertEqual(found[-len(first) - 1 :], [*first, ": run build"], scripts)
+            self.assertEqual(found.count("client: install"), len(first), scripts)
+
+    def test_scripts_of_a_dockerfile(self) -> None:
+        """Those that make files run once; tests and those of other directories don't."""
+        names = ("build", "build:other", "install:components", "test:build", "generate:ui")
+        own = package("express", scripts=dict.fromkeys(names, "x"))
+        image = (
+            "FROM node\nRUN npm install && npm run install:components && yarn test:build\n"
+            "RUN cd ui && npm run generate:ui\nRUN npm run build:other && npm run generate:none"
+        )
+        found = builds({"package.json": own, "index.js": "", "Dockerfile": image})
+        self.assertEqual(found, [": run install:components", ": run build"])
+
+    def test_prisma_client(self) -> None:
+        for scripts, wanted in (
+            ({}, [": exec --no -- prisma generate"]),
+            ({"postinstall": "prisma generate"}, []),
+            ({"build": "prisma generate && tsc"}, [": run build"]),
+        ):
+            own = package("@prisma/client", dev=["prisma"], scripts=scripts)
+            self.assertEqual(builds({"package.json": own, "prisma/schema.prisma": ""}), wanted)
+
+    def test_warnings(self) -> None:
+        """Create React App fails on warnings where CI is set, also below another build."""
+        for client, env in ((package("react-scripts"), {"CI": "false"}), (VITE, {})):
+            made = plan(Tree({"package.json": SERVER, "index.js": "", "web/package.json": client}))
+            self.assertEqual(made.env, env)
+
+    def test_built_server(self) -> None:
+        """A framework's built server comes before the script for development."""
+        own = package("@adonisjs/core", scripts={"dev": "node ace serve --hmr", "build": "x"})
+        _, found = served({"package.json": own, "ace.js": ""}, {"build/bin/server.js": ""})
+        self.assertEqual(found.serving.script, "build/bin/server.js")
+
+    def test_nx(self) -> None:
+        own = package("express", dev=["@nx/node"], scripts={"start": "nx serve", "build": "x"})
+        _, found = served({"package.json": own}, {"dist/api/main.js": ""})
+        self.assertEqual(found.serving.command(), "node dist/api/main.js")
+
+
+class PackageTests(SynchronousTestCase):
+    def test_accessories(self) -> None:
+        """Documentation beside a site is no reason to ask; beside a library it is."""
+        docs = {"docs/package.json": package("@docusaurus/core", scripts={"start": "x"})}
+        site = {"server/package.json": SERVER, "client/package.json": VITE}
+        made = plan(Tree({**docs, **site}))
+        self.assertEqual((made.directory, made.frontend), ("server", "client"))
+        library = {"lib/package.json": package(scripts={"start": "tsdx watch"})}
+        self.assertIsNotNone(plan(Tree({**docs, **library})).question)
+
+    def test_own_web_site(self) -> None:
+        files = {"package.json": SERVER, "client/package.json": VITE, "web/package.json": VITE}
+        self.assertEqual(plan(Tree(files)).frontend, "client")
+
+    def test_plain_pages_of_the_server(self) -> None:
+        """Pages that the server publishes stay behind its logins."""
+        for code, frontend in (("use(login, express.static('web'))", ""), ("'web'", "web")):
+            files = {"package.json": SERVER, "index.js": code, "web/index.html": ""}
+            self.assertEqual(plan(Tree(files)).frontend, frontend)
+
+
+class DataTests(SynchronousTestCase):
+    def test_volumes(self) -> None:
+        """Paths for data outside of the project are found, and no others."""
+        image = (
+            "FROM node\nWORKDIR /app\nENV FILES=/data/up STATE=/srv/state/a.db BASE_PATH=/shop\n"
+            'ENV OWN=/app/own UP=/data/../etc\nVOLUME ["/srv/state", "/app/own"]'
+        )
+        code = "process.env.SQLITE_DB_LOCATION || '/etc/a/a.db'; process.env.ROUTE || '/data'"
+        found = SiteDatabases(Project(Tree({"Dockerfile": image, "index.js": code}))).data_paths()
+        wanted = {"FILES": "/data/up", "STATE": "/srv/state/a.db"}
+        self.assertEqual(found, {**wanted, "SQLITE_DB_LOCATION": "/etc/a/a.db"})
+
+    def test_sqlite(self) -> None:
+        """Its tables are made before each start, unless the server makes them."""
+        migrating = "flock ood-start.sh knex migrate:latest && exec node index.js"
+        for driver, code, wanted in (
+            ("sqlite3", "", migrating),
+            ("sqlite3", "await db.migrate.latest()", "node index.js"),
+            ("pg", "", "node index.js"),
+        ):
+            own = package("knex", driver, scripts={"start": "node index.js"})
+            files = {"package.json": own, "index.js": code, "knexfile.js": ""}
+            found = with_migration(Tree(files), served(files)[1])
+            self.assertEqual(found.serving.command(), wanted)
+
+    def test_drizzle(self) -> None:
+        files = {"package.json": package(dev=["drizzle-kit"]), "drizzle.config.ts": "x"}
+        self.assertEqual(migration(Project(Tree(files))), "drizzle-kit push")
+        files["src/db/meta/_journal.json"] = "{}"
+        self.assertEqual(migration(Project(Tree(files))), "drizzle-kit migrate")
+
+    def test_prisma_7(self) -> None:
+        """The variable with the URL is in its configuration, no longer in the schema."""
+        for url in ('env("MY_DB")', "process.env.MY_DB", "process.env['MY_DB']"):
+            files = {
+                "prisma/schema.prisma": 'datasource db { provider = "sqlite" }',
+                "prisma.config.ts": f"datasource: {{ url: {url} }}",
+            }
+            self.assertEqual(SiteDatabases(Project(Tree(files))).variable_of_file(), "MY_DB")
