@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from ood.common.background import Background
+from ood.common.waiting import Waiters
 from ood.model.notify import Event, NotifyTarget
 from ood.notify.core.coalesce import Coalescer, Notification
 from ood.notify.core.message import wants
@@ -44,7 +45,7 @@ class TargetQueue:
         self._hurry = False
         self._pause: Deferred[None] | None = None
         self._logged: float | None = None
-        self._idle: list[Deferred[None]] = []
+        self._idle = Waiters()
 
     def take(self, event: Event) -> None:
         """Queue an event; return at once."""
@@ -74,9 +75,7 @@ class TargetQueue:
                 await self._deliver(self._queue.popleft())
         finally:
             self._busy = False
-            for waiter in self._idle:
-                waiter.callback(None)
-            self._idle.clear()
+            self._idle.release()
 
     async def _deliver(self, batch: Notification) -> None:
         for pause in (*RETRY_SECONDS, None):
@@ -113,12 +112,7 @@ class TargetQueue:
         self._look()
         if self._pause is not None:
             self._pause.callback(None)
-        done: Deferred[None] = Deferred()
-        if self._busy:
-            self._idle.append(done)
-        else:
-            done.callback(None)
-        return done
+        return self._idle.wait() if self._busy else succeed(None)
 
     def close(self) -> None:
         """Stop sending; the channel doesn't cancel a message that is being sent."""

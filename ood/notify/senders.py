@@ -103,10 +103,7 @@ def web_post() -> Post:
 
     from ood.net.httpsclient import request_url  # noqa: PLC0415
 
-    def post(url: str, body: bytes) -> Deferred[int]:
-        return Deferred.fromCoroutine(sent(url, body))
-
-    async def sent(url: str, body: bytes) -> int:
+    async def post(url: str, body: bytes) -> int:
         response = await treq.post(
             request_url(url),
             data=body,
@@ -119,4 +116,4 @@ def web_post() -> Post:
         code: int = response.code
         return code
 
-    return post
+    return lambda url, body: Deferred.fromCoroutine(post(url, body))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, DeferredList
+from twisted.internet.defer import Deferred, DeferredList, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
@@ -66,14 +66,11 @@ class Notifier(Service):
 
     def test(self) -> Deferred[list[Notified]]:
         """Send a test message to every target now; fires with the results."""
-        return Deferred.fromCoroutine(self._test())
-
-    async def _test(self) -> list[Notified]:
         time = wall_time().isoformat(timespec="milliseconds")
         text = "This is a test of ood's notifications."
         batch = Notification(Event(id=0, time=time, kind="test", app="", text=text))
         work = [Deferred.fromCoroutine(self._try(one, batch)) for one in self._channels]
-        return [result for _, result in await DeferredList(work)]
+        return gatherResults(work)
 
     async def _try(self, target: NotifyTarget, batch: Notification) -> Notified:
         try:

@@ -101,9 +101,10 @@ class ChannelTests(SynchronousTestCase):
         for number in range(60 + QUEUE_MAX):
             self.channel.take(event(number, app=str(number)))
             self.clock.advance(60)
-        self.assertEqual(len(self.channel._queue), QUEUE_MAX)
-        self.channel.close()
-        self.answer()
+        while not self.tries[-1][1].called:
+            self.answer()
+        sent = [int(batch.event.app) for batch, _ in self.tries]
+        self.assertEqual(sent, [0, *range(60, 60 + QUEUE_MAX)])
 
     def test_not_wanted(self) -> None:
         """Events that the target does not want are nothing to it."""
