@@ -11,7 +11,7 @@ from unittest import SkipTest
 from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.access import _port
+from ood.cli.access import api_port
 from ood.common.home import Home
 from ood.common.paths import default_home
 from ood.errors import StartupError
@@ -71,7 +71,7 @@ class Opening(SynchronousTestCase):
         full = self.home.run / ".api.json.new"
         full.mkdir()  # stands for a disk that takes nothing
         self.assertFalse(self.home.announce(2018))
-        self.assertEqual(_port(self.path), 2018)
+        self.assertEqual(api_port(self.path), 2018)
         full.rmdir()
         self.assertTrue(self.home.announce(2018))
         self.assertEqual(json.loads((self.home.run / "api.json").read_text())["port"], 2018)

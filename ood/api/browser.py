@@ -13,7 +13,6 @@ from ood.api.operation import Role
 from ood.api.problems import ForbiddenError, NoTokenError, WebRequest
 from ood.api.sessions import TOKEN_HOLDER, Sessions, Who
 from ood.api.types import KEY_HEADER, KEY_QUERY, PAGE_HEADER, PAGE_NAME, PREFIX
-from ood.errors import OodError
 
 EVENTS_PATH = f"{PREFIX}/events".encode()
 """Read with EventSource, which can't send additional headers, so its key is in the query."""
@@ -31,7 +30,6 @@ def cookie_name(request: WebRequest) -> str:
 
 
 def cookie_of(request: WebRequest) -> str | None:
-    """Return the session in a request's cookie."""
     value: bytes | None = request.getCookie(cookie_name(request).encode())
     return None if value is None else value.decode("utf-8", "replace")
 
@@ -60,7 +58,9 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
         )
     who = sessions.fits(cookie, key)
     if who is None:
-        raise _ended()
+        raise NoTokenError(
+            "the session has ended, or belongs to an earlier run of ood", "log in: ood web"
+        )
     request.who = who
     if request.method not in SAFE_METHODS:
         check_role(request, Role.ADMIN)
@@ -101,9 +101,3 @@ def _check_source(request: WebRequest) -> None:
         raise ForbiddenError(
             "the request does not say which page it comes from", "use a browser that sends Origin"
         )
-
-
-def _ended() -> OodError:
-    return NoTokenError(
-        "the session has ended, or belongs to an earlier run of ood", "log in: ood web"
-    )

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import cache
 
 import msgspec
 from twisted.internet.defer import DeferredLock
@@ -67,23 +68,8 @@ class EventFilter:
 
 
 def message(kind: str, data: object, id_: str = "") -> bytes:
-    """Encode a server-sent event."""
     head = f"id: {id_}\n" if id_ else ""
     return f"{head}event: {kind}\ndata: ".encode() + _encode(data) + b"\n\n"
-
-
-@dataclass
-class _Changes:
-    """Changes of one tick, encoded once for all clients, and once for each watched app."""
-
-    change: Plain
-    _encoded: dict[str | None, bytes] = field(default_factory=dict)
-
-    def of(self, app: str | None) -> bytes:
-        if app not in self._encoded:
-            part = self.change if app is None else only(self.change, app)
-            self._encoded[app] = message(STATUS_EVENT, part) if part else b""
-        return self._encoded[app]
 
 
 class EventStreams:
@@ -176,8 +162,6 @@ class EventStreams:
         self._snapshot = None
         self._ticking.stop()
 
-    # -- events
-
     def _id(self, number: int) -> str:
         return f"{self._run}.{number}"
 
@@ -212,8 +196,6 @@ class EventStreams:
             if wanted.wants(event.kind, event.app):
                 stream.send(encoded)
 
-    # -- state
-
     async def _states(self) -> list[Plain]:
         return await in_slices(
             self._clock, (msgspec.to_builtins(one) for one in self._controller.statuses())
@@ -245,12 +227,14 @@ class EventStreams:
                 self._snapshot = None
             state = self._snapshot
             change = None if state is None else state.update(await self._look(), self._beside())
-        if change is not None:
-            self._send(_Changes(change))
+        if change is None:
+            return
 
-    def _send(self, changes: _Changes) -> None:
-        readers = [(one, wanted.app) for one, wanted in self._streams.items() if wanted.status]
-        for stream, app in readers:
-            encoded = changes.of(app)
-            if encoded:
-                stream.send(encoded)
+        @cache  # once for all clients, and once for each watched app
+        def encoded(app: str | None) -> bytes:
+            part = change if app is None else only(change, app)
+            return message(STATUS_EVENT, part) if part else b""
+
+        for stream, wanted in tuple(self._streams.items()):
+            if wanted.status and encoded(wanted.app):
+                stream.send(encoded(wanted.app))

@@ -121,7 +121,6 @@ class Follower:
         self._paused = True
 
     def resumeProducing(self) -> None:
-        """Write the buffered objects."""
         self._paused = False
         while not self._paused and (self._backlog or self._missed):
             if not self._backlog:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.interfaces import IReactorTime
@@ -31,30 +32,20 @@ Collect = Callable[[], Awaitable[Sequence[Measured]]]
 
 def families(metrics: Iterable[Measured]) -> list[MetricFamily]:
     """Group ``metrics`` to Prometheus' families, one for each name."""
-    from prometheus_client.core import (  # noqa: PLC0415 - see the module's docstring
-        CounterMetricFamily,
-        GaugeMetricFamily,
-        HistogramMetricFamily,
-    )
+    from prometheus_client import core  # noqa: PLC0415 - see the module's docstring
 
-    found: dict[str, CounterMetricFamily | GaugeMetricFamily] = {}
-    histograms: dict[str, HistogramMetricFamily] = {}
+    found: dict[str, Any] = {}
     for metric in metrics:
+        kind: Any
         if isinstance(metric, Histogram):
-            name = metric.name
-            if name not in histograms:
-                labels = list(metric.labels)
-                histograms[name] = HistogramMetricFamily(name, metric.doc, labels=labels)
-            values = list(metric.labels.values())
-            histograms[name].add_metric(values, _cumulative(metric), metric.total)
-            continue
-        family = found.get(metric.name)
-        if family is None:
-            kind = CounterMetricFamily if metric.total else GaugeMetricFamily
-            family = kind(metric.name, metric.doc, labels=list(metric.labels))
-            found[metric.name] = family
-        family.add_metric(list(metric.labels.values()), metric.value)
-    return [*found.values(), *histograms.values()]
+            kind, values = core.HistogramMetricFamily, [_cumulative(metric), metric.total]
+        else:
+            kind = core.CounterMetricFamily if metric.total else core.GaugeMetricFamily
+            values = [metric.value]
+        if metric.name not in found:
+            found[metric.name] = kind(metric.name, metric.doc, labels=list(metric.labels))
+        found[metric.name].add_metric(list(metric.labels.values()), *values)
+    return list(found.values())
 
 
 def _cumulative(metric: Histogram) -> list[tuple[str, int]]:
@@ -87,15 +78,10 @@ def _text(metrics: Sequence[Measured], *, with_head: bool) -> bytes:
 
     :param with_head: whether to include the two lines that describe them.
     """
-    from prometheus_client import CollectorRegistry, generate_latest  # noqa: PLC0415
+    from prometheus_client import generate_latest  # noqa: PLC0415
 
-    class Collected:
-        def collect(self) -> list[MetricFamily]:
-            return families(metrics)
-
-    registry = CollectorRegistry()
-    registry.register(Collected())
-    text = generate_latest(registry)
+    collector: Any = SimpleNamespace(collect=lambda: families(metrics))
+    text = generate_latest(collector)
     return text if with_head else text.split(b"\n", 2)[2]
 
 
@@ -107,11 +93,9 @@ class MetricsResource(LeafResource):
         self._clock = clock
 
     def add(self, collect: Collect) -> None:
-        """Add another source of metrics."""
         self._collects.append(collect)
 
     def render(self, request: WebRequest) -> Any:
-        """Collect the metrics, then respond."""
         if request.method not in {b"GET", b"HEAD"}:
             return refuse(request, MethodError("/metrics is only read", ("GET", "HEAD")))
         return respond(request, self._answer(request), report_bug)

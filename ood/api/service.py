@@ -50,7 +50,6 @@ class _Connection(ProtocolWrapper):
     _http: Any = None
 
     def handshakeCompleted(self) -> None:
-        """Record that TLS is established."""
         self.proven = True
 
     def dataReceived(self, data: bytes) -> None:

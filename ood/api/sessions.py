@@ -29,11 +29,7 @@ SESSIONS_MAX = 64
 
 @dataclass(frozen=True)
 class LogIn:
-    """The secrets for a browser.
-
-    :ivar cookie: for its cookie.
-    :ivar key: for the page.
-    """
+    """The two secrets for a browser."""
 
     cookie: str
     key: str
@@ -77,7 +73,7 @@ class Sessions:
     """
 
     def __init__(self, clock: IReactorTime, token: str) -> None:
-        self._clock = clock
+        self._now = clock.seconds
         self._token = token
         self._codes: dict[bytes, float] = {}
         self._sessions: dict[bytes, _Session] = {}
@@ -121,7 +117,6 @@ class Sessions:
         return session is not None
 
     def end(self, cookie: str) -> None:
-        """Log out."""
         self._sessions.pop(_digest(cookie), None)
 
     def end_all_of(self, name: str) -> None:
@@ -142,6 +137,3 @@ class Sessions:
         oldest = self._now() - IDLE_SECONDS
         for digest in [one for one, held in self._sessions.items() if held.used <= oldest]:
             del self._sessions[digest]
-
-    def _now(self) -> float:
-        return self._clock.seconds()

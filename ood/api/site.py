@@ -16,8 +16,7 @@ from twisted.web.server import Site
 
 from ood.api.adminpage import AdminPage
 from ood.api.eventstream import EventStreams
-from ood.api.guard import Guard, Mount
-from ood.api.limits import LimitedRequest
+from ood.api.guard import Guard, LimitedRequest, Mount
 from ood.api.openapi import openapi_document
 from ood.api.operation import Role
 from ood.api.operations import OPERATIONS

@@ -20,33 +20,22 @@ def _fields(before: Plain, now: Plain) -> Plain:
     return {
         name: value
         for name, value in now.items()
-        if name != CLOCK_FIELD and before.get(name, _NOTHING) != value
+        if name != CLOCK_FIELD and (name not in before or before[name] != value)
     }
-
-
-_NOTHING = object()
 
 
 def _identity(workers: list[Plain]) -> list[tuple[str, int, int | None]]:
     return [(worker.get("machine", ""), worker["instance"], worker["pid"]) for worker in workers]
 
 
-def _workers(before: list[Plain], now: list[Plain]) -> Any:
-    """Return the change of an app's workers, empty if there is none."""
-    if _identity(before) != _identity(now):
-        return now or []
-    pairs = enumerate(zip(before, now, strict=True))
-    changes = {str(position): _fields(old, new) for position, (old, new) in pairs}
-    return {position: change for position, change in changes.items() if change}
-
-
 def _change(before: Plain, now: Plain) -> Plain:
     """Return the change of an app, empty if there is none."""
     change = _fields({**before, "workers": None}, {**now, "workers": None})
-    workers = _workers(before["workers"], now["workers"])
-    if workers or _identity(before["workers"]) != _identity(now["workers"]):
-        change["workers"] = workers
-    return change
+    if _identity(before["workers"]) != _identity(now["workers"]):
+        return {**change, "workers": now["workers"] or []}
+    changes = enumerate(map(_fields, before["workers"], now["workers"]))
+    workers = {str(position): fields for position, fields in changes if fields}
+    return {**change, "workers": workers} if workers else change
 
 
 class SharedState:

@@ -6,7 +6,6 @@ Imported only if ``apiTls`` is set: otherwise OpenSSL would take a quarter of th
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -40,7 +39,6 @@ class ClientsWithCertificates:
         self._load_clients()
 
     def getContext(self) -> SSL.Context:
-        """Return the context that all connections share."""
         return self._context
 
     def hosts(self) -> frozenset[str]:
@@ -94,12 +92,7 @@ class ClientsWithCertificates:
         for one in found:
             store.add_cert(one)
         self._context.set_client_ca_list([one.get_subject() for one in found])
-        self._context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, _as_found)
-
-
-def _as_found(_connection: Any, _certificate: Any, _error: int, _depth: int, good: int) -> bool:
-    """Accept OpenSSL's own result."""
-    return bool(good)
+        self._context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT)
 
 
 def _content(key: str, path: str) -> bytes:

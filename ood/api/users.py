@@ -76,12 +76,6 @@ class Users:
     def _user(self, name: str) -> User:
         return User(name=name, read_only=self._entries[name].read_only)
 
-    def find(self, name: str) -> User:
-        """:raises NotFoundError: there is no such user."""
-        if name not in self._entries:
-            raise NotFoundError(f"there is no user {name}", "see: ood user list")
-        return self._user(name)
-
     async def put(self, name: str, password: str | None, read_only: bool | None) -> User:
         """Add a user, or change one; None leaves a value unchanged.
 
@@ -104,7 +98,8 @@ class Users:
 
     def remove(self, name: str) -> None:
         """:raises NotFoundError: there is no such user."""
-        self.find(name)
+        if name not in self._entries:
+            raise NotFoundError(f"there is no user {name}", "see: ood user list")
         self._keep({key: entry for key, entry in self._entries.items() if key != name})
 
     def _keep(self, entries: Mapping[str, _Entry]) -> None:

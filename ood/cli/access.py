@@ -76,7 +76,7 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
     :raises OodError: it doesn't run, or this user may not use it.
     """
     token, owner = _read_token(home)
-    port = _port(home)
+    port = api_port(home)
     listener = listening_user(port, sockets)
     if listener is None:
         raise not_running(home)
@@ -123,7 +123,7 @@ def listening_user(port: int, sockets: Path) -> int | None:
 
 
 def user_in(lines: Iterable[str], port: int) -> int | None:
-    """Return the same out of the kernel's list."""
+    """Find the owner of the listening socket in the kernel's list."""
     local = f"0100007F:{port:04X}"
     for line in islice(lines, 1, None):
         fields = line.split()
@@ -186,7 +186,7 @@ def _user(number: int) -> str:
         return f"user {number}"
 
 
-def _port(home: Path) -> int:
+def api_port(home: Path) -> int:
     """Return the API's port: of the running service, or as configured."""
     announced = _object(home / ADDRESS_FILE, linked=True).get("port")
     settings = _object(home / DOCUMENT_FILE).get("settings")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
@@ -15,7 +14,7 @@ from ood.api.types import certificate_path
 from ood.cli.asking import confirm, somebody_there
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import NotFoundError, OodError
+from ood.errors import OodError
 
 cert = group(
     "cert",
@@ -60,20 +59,6 @@ def _show(session: CommandContext, one: Value) -> None:
     ):
         if text:
             session.output.advise(f"  {label:<8} {text}")
-
-
-def ask_password(locked: str, again: bool) -> str:
-    """Ask for the password of a file.
-
-    :param again: the previous one was wrong.
-    :raises NotFoundError: there is no terminal.
-    """
-    if sys.stdin is None or not sys.stdin.isatty():
-        hint = "specify a file that contains it: --password-file FILE"
-        raise NotFoundError(f"{locked} is protected by a password", hint)
-    from getpass import getpass
-
-    return getpass(f"{'Wrong password. ' if again else ''}Password for {locked}: ")
 
 
 async def ask_for_terms(session: CommandContext) -> None:
@@ -156,7 +141,7 @@ def add_command(
     if invocation.host is None and password_file is None:
         from ood.cli.unlock import unlocked
 
-        paths[0], paths[1], made = unlocked(paths[0], paths[1], ask_password)
+        paths[0], paths[1], made = unlocked(paths[0], paths[1])
         for path in made:
             invocation.output.remark(f"Saved without its password: {path}")
     named = zip(("cert", "key", "chain", "passwordFile"), paths, strict=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from treq.client import HTTPClient
@@ -18,8 +18,7 @@ from twisted.internet.interfaces import (
     IReactorTime,
     IStreamClientEndpoint,
 )
-from twisted.internet.protocol import Protocol as TwistedProtocol
-from twisted.internet.protocol import connectionDone
+from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 from twisted.web.client import URI, Agent, ResponseDone, ResponseFailed
@@ -32,6 +31,9 @@ from ood.cli.access import ApiAccess, ApiError, NoAccessError, is_taken, not_run
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
 
+if TYPE_CHECKING:
+    from ood.cli.remote import SshTunnel
+
 CONNECT_SECONDS = 5.0
 """Timeout of connections to the service on this machine."""
 NEW_VERSION = "new_version"
@@ -43,33 +45,20 @@ class NotTextError(OodError):
 
     code = "not_text"
 
-    def __init__(self, text: str) -> None:
-        super().__init__(f"not UTF-8: {text}", "names, values and paths must be UTF-8 text")
-
 
 def _encoded(body: object) -> bytes:
     try:
         return json.dumps(body, ensure_ascii=False).encode()
     except UnicodeEncodeError as error:
-        raise NotTextError(ascii(error.object)) from None
-
-
-class Tunnel(Protocol):
-    """The way to the API of another machine."""
-
-    @property
-    def socket(self) -> Path:
-        """The unix socket that is forwarded to its port there."""
-
-    def check(self) -> None:
-        """:raises OodError: ood doesn't listen there now. Blocks."""
+        hint = "names, values and paths must be UTF-8 text"
+        raise NotTextError(f"not UTF-8: {error.object!a}", hint) from None
 
 
 @implementer(IStreamClientEndpoint)
 class _TunnelEndpoint:
     """Connects through a tunnel if it still leads to ood, since the token is sent at once."""
 
-    def __init__(self, reactor: Any, tunnel: Tunnel) -> None:
+    def __init__(self, reactor: Any, tunnel: SshTunnel) -> None:
         untyped: Any = UNIXClientEndpoint
         self._inner = untyped(reactor, str(tunnel.socket), timeout=CONNECT_SECONDS)
         self._tunnel = tunnel
@@ -83,7 +72,7 @@ class _TunnelEndpoint:
 class _Way:
     """Connects to the API's address without a resolver, or through a tunnel."""
 
-    def __init__(self, reactor: Any, home: Path, tunnel: Tunnel | None) -> None:
+    def __init__(self, reactor: Any, home: Path, tunnel: SshTunnel | None) -> None:
         self._reactor = reactor
         self._home = home
         self._tunnel = tunnel
@@ -97,7 +86,7 @@ class _Way:
         return TCP4ClientEndpoint(self._reactor, LOOPBACK, uri.port, timeout=CONNECT_SECONDS)
 
 
-def connect(reactor: Any, access: ApiAccess, tunnel: Tunnel | None = None) -> ApiClient:
+def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) -> ApiClient:
     """:param reactor: an IReactorTCP, IReactorUNIX and IReactorTime.
     :param tunnel: the way to another machine.
     """
@@ -106,7 +95,7 @@ def connect(reactor: Any, access: ApiAccess, tunnel: Tunnel | None = None) -> Ap
     return ApiClient(HTTPClient(agent), access, MonotonicClock(reactor))
 
 
-class _Lines(TwistedProtocol):
+class _Lines(Protocol):
     """Splits a response into lines.
 
     :param line: called with each line, without its end.
@@ -150,16 +139,10 @@ class ApiClient:
 
     def __init__(self, http: Any, access: ApiAccess, clock: IReactorTime) -> None:
         self._http = http
-        self._access = access
+        self._token = access.token
+        self.home = access.home
+        self.port = access.port
         self.clock = clock
-
-    @property
-    def home(self) -> Path:
-        return self._access.home
-
-    @property
-    def port(self) -> int:
-        return self._access.port
 
     async def ask(
         self,
@@ -176,12 +159,6 @@ class ApiClient:
         response = await self._send(method, prefix + path, body, timeout=timeout)
         content = await self._guarded(response.content())
         return self._read(response.code, content)
-
-    async def follow(
-        self, path: str, query: Mapping[str, str], line: Callable[[dict[str, Any]], None]
-    ) -> None:
-        """Call ``line`` with each object of an endless response, until either side ends it."""
-        await self.stream("GET", f"{path}?{urlencode(query)}", None, line)
 
     async def stream(
         self, method: str, path: str, body: object, line: Callable[[dict[str, Any]], None]
@@ -218,11 +195,11 @@ class ApiClient:
         await self._guarded(lines.ended)
 
     async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
-        headers = {"Authorization": f"Bearer {self._access.token}"}
+        headers = {"Authorization": f"Bearer {self._token}"}
         if body is not None:
             headers["Content-Type"] = JSON_TYPE
             options["data"] = _encoded(body)
-        url = f"http://{LOOPBACK}:{self._access.port}{path}"
+        url = f"http://{LOOPBACK}:{self.port}{path}"
         return await self._guarded(self._http.request(method, url, headers=headers, **options))
 
     async def _guarded(self, sent: Deferred[Any]) -> Any:
@@ -230,7 +207,7 @@ class ApiClient:
         try:
             return await sent
         except ConnectError:
-            raise not_running(self._access.home) from None
+            raise not_running(self.home) from None
         except (ConnectionClosed, ResponseFailed) as error:
             reasons = [reason.value for reason in getattr(error, "reasons", ())]
             if any(isinstance(reason, CancelledError) for reason in reasons):
@@ -249,13 +226,13 @@ class ApiClient:
             value = json.loads(content or b"null") if status == 401 else json.loads(content)  # noqa: TID251 - the API's answer
         except ValueError:
             raise NoAccessError(
-                f"what listens on port {self._access.port} is not ood", "check apiPort"
+                f"what listens on port {self.port} is not ood", "check apiPort"
             ) from None
         if status < 400:
             return value
         if status == 401:
             raise NoAccessError(
-                f"the ood on port {self._access.port} doesn't belong to {self._access.home}",
+                f"the ood on port {self.port} doesn't belong to {self.home}",
                 "specify its home with --home",
             )
         error = value.get("error") if isinstance(value, dict) else None

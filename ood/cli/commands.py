@@ -137,7 +137,6 @@ def all_commands() -> OodGroup:
 
 
 def _topics() -> dict[str, str]:
-    """Return the manual's topics for help."""
     from ood.cli.manual import TOPICS
 
     return {"Topics, as in: ood help https": ", ".join(TOPICS)}

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from itertools import pairwise
+from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
@@ -12,22 +14,29 @@ import click
 
 from ood.api.types import app_path
 from ood.cli.access import NotRunningError
-from ood.cli.envfile import env_changes
+from ood.cli.envfile import variables_in
 from ood.cli.help import OodCommand
 from ood.cli.names import APP, KEY, KeyAndValue
 from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.text import restart_line, spell
-from ood.errors import NotFoundError, StoreError
+from ood.common.atomic import replace_file
+from ood.common.userfiles import as_user_of
+from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.units import doubt, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
 """Beginning of ``KEY=VALUE``; a redirect's path may contain such a sign, too."""
 
+EARLIER = "~"
+"""Suffix of a file that ``--export`` replaces."""
+
+
+FILE_MODE = 0o644
+
 
 def _keys() -> dict[str, dict[str, str]]:
-    """Return the keys with their descriptions for help."""
     from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 
     return {
@@ -40,7 +49,7 @@ class ConfigCommand(OodCommand):
     """Also accepts ``--set KEY=VALUE``, like many other programs."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Split such a word."""
+        """Split ``KEY=VALUE`` into two arguments."""
         parted: list[str] = []
         for before, word in pairwise(["", *args]):
             joined = before in ("-s", "--set") and KEY_IS_VALUE.match(word)
@@ -117,7 +126,8 @@ def config_command(
         raise click.UsageError(
             "--env-file requires --app, and can't be combined with --export and --reload"
         )
-    secret = {} if env_file is None else env_changes(env_file)
+    variables = {} if env_file is None else variables_in(env_file)
+    secret = {f"env.{name}": value for name, value in variables.items()}
     wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
     if reload:
         if wanted or not (get is app is export is None):
@@ -131,9 +141,7 @@ def config_command(
             raise click.UsageError(
                 "--export requires --app, and can't be combined with other options"
             )
-        from ood.cli.export import export as write
-
-        invocation.run(lambda session: write(session, app, export))
+        invocation.run(lambda session: export_config(session, app, export))
         return
     if wanted and get is not None:
         raise click.UsageError("--get can't be combined with --set and --unset")
@@ -154,18 +162,17 @@ async def get_config(session: CommandContext, app: str | None, key: str) -> None
         value = _lookup(values, key)
         session.output.result(value, spell(value))
     else:
-        _show_values(session.output, values, values, _defaults(app))
+        _show_values(session.output, values, values, _defaults(app=bool(app)))
 
 
-def _defaults(app: str | None) -> Mapping[str, Any]:
+def _defaults(*, app: bool) -> Mapping[str, Any]:
     """Return the defaults of an app's keys, or of the settings."""
-    import msgspec
-
     from ood.model.document import App, Settings
+    from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+    from ood.model.schema.key import every_key
 
-    unset = App() if app else Settings()
-    fields = msgspec.structs.fields(unset)
-    return {one.encode_name: msgspec.to_builtins(getattr(unset, one.name)) for one in fields}
+    defaults = every_key(App(), APP_KEYS) if app else every_key(Settings(), SETTINGS_KEYS)
+    return {key: list(one) if isinstance(one, tuple) else one for key, one in defaults.items()}
 
 
 def set_settings(invocation: Invocation, changes: Mapping[str, str | None]) -> None:
@@ -267,7 +274,7 @@ def _show_waiting(session: CommandContext, changes: Iterable[str]) -> None:
 def _show_values(
     output: Output,
     values: Mapping[str, Any],
-    keys: Sequence[str] | Any,
+    keys: Collection[str],
     defaults: Mapping[str, Any] = MappingProxyType({}),
 ) -> None:
     """Show keys with their values; defaults are dimmed."""
@@ -292,11 +299,7 @@ def _unit(key: str) -> str:
 
 def _show_doubts(output: Output, changes: Mapping[str, str | None]) -> None:
     """Warn of numbers without a unit that are certainly a mistake."""
-    import msgspec
-
-    from ood.model.document import App
-
-    defaults = {field.encode_name: field.default for field in msgspec.structs.fields(App)}
+    defaults = _defaults(app=True)
     for key, text in changes.items():
         said = doubt(text or "", _unit(key), defaults.get(key))
         if said:
@@ -327,3 +330,45 @@ def show_trouble(session: CommandContext, status: Mapping[str, Any]) -> None:
     """Say why an app doesn't answer everywhere it should."""
     for text in status["trouble"]:
         session.output.sentence(f"{status['name']}: {text}")
+
+
+async def export_config(session: CommandContext, app: str, file: str) -> None:
+    """Write an app's settings to ``file``, without secrets and those of the machine."""
+    from ood.model.sitefile import exported
+
+    configuration = await session.client.ask("GET", app_path(app, "config"))
+    defaults = _defaults(app=True)
+    chosen = {key: value for key, value in configuration.items() if value != defaults.get(key)}
+    values, left = exported(app, chosen)
+    text = json.dumps(values, indent=2, ensure_ascii=False) + "\n"
+    if file == "-":
+        session.output.out.write(text)
+        return
+    changed = _write(Path(file), text.encode())
+    if session.output.json:
+        session.output.value({"file": file, "changed": changed, "left": left})
+        return
+    session.output.sentence(
+        f"{file} contains the settings of {app}: {', '.join(values) or 'none yet'}."
+    )
+    if left:
+        session.output.sentence(f"Left out because they may be secret: {', '.join(left)}.")
+
+
+def _write(path: Path, content: bytes) -> bool:
+    """Write a file; return whether it replaced a different one, which is renamed.
+
+    :raises UnavailableError: it can't be written.
+    """
+    try:
+        with as_user_of(path.parent):
+            before = path.read_bytes() if path.exists() else None
+            if before == content:
+                return False
+            if before is not None:
+                path.replace(path.with_name(path.name + EARLIER))
+            replace_file(path, content, mode=FILE_MODE)
+    except OSError as error:
+        reason = f"can't write {path}: {error.strerror}"
+        raise UnavailableError(reason, "specify another file: --export FILE") from None
+    return True

@@ -56,7 +56,6 @@ subcommand = partial(command, parent=database)
 
 
 def _engines(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
-    """Complete the name of an engine."""
     return [name for name in TITLES if name.startswith(incomplete)]
 
 

@@ -20,11 +20,6 @@ _VARIABLE = re.compile(
 _REFERENCE = re.compile(r"\\\$|\$\{([A-Za-z_]\w*)(?::?-([^}]*))?\}|\$([A-Za-z_]\w*)")
 
 
-def env_changes(path: str) -> dict[str, str]:
-    """Read a file as changes of an app's configuration; see :func:`variables_in`."""
-    return {f"env.{name}": value for name, value in variables_in(path).items()}
-
-
 def variables_in(path: str) -> dict[str, str]:
     """Return the variables that a file sets.
 

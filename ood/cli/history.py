@@ -55,7 +55,7 @@ class Filter:
         return any(asked) or self.worker is not None
 
     def query(self, lines: int) -> dict[str, str]:
-        """Return the parameters of a cluster's API for the last ``lines``."""
+        """Return the API's parameters for the last ``lines``."""
         grep = self.pattern
         asked = {
             "since": self.since,
@@ -155,9 +155,3 @@ def _recent(file: LogFile, moment: str) -> list[Path]:
     """Return the files that were rotated after ``moment``, by their names."""
     plain = moment.translate(str.maketrans("", "", "-:"))
     return [path for path in file.rotated() if path.name >= plain]
-
-
-def last(entries: list[tuple[str, Line]], count: int) -> list[tuple[str, Line]]:
-    """Return the last lines of several apps in order of time."""
-    entries.sort(key=lambda entry: str(entry[1]["time"]))
-    return entries[-count:] if count else []

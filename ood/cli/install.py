@@ -114,7 +114,6 @@ class Machine:
 
     @property
     def unit(self) -> Path:
-        """The service's unit file."""
         return self.units / UNIT_NAME
 
     def packaged_unit(self, installation: Installation) -> Path | None:
@@ -124,7 +123,6 @@ class Machine:
         return path if own else None
 
     def has_systemd(self) -> bool:
-        """Whether systemd manages this machine's services."""
         return self.marker.is_dir() and shutil.which("systemctl") is not None
 
     def systemctl(self, *arguments: str) -> None:

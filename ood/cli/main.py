@@ -28,9 +28,8 @@ ood = all_commands()
 
 
 def main() -> None:
-    """Run the command that the process was started with."""
     use_utf8()
-    _hide_logins()
+    hide_logins()
     home = os.environ.get("OOD_HOME") or None
     _open_closed()
     _write_everything()
@@ -43,7 +42,7 @@ def main() -> None:
     sys.exit(status)
 
 
-def _hide_logins() -> None:
+def hide_logins() -> None:
     """Keep tokens in URLs out of the list of processes, which every user can read."""
     shown = [without_logins(one) for one in sys.argv]
     if shown != sys.argv:

@@ -67,7 +67,6 @@ class Output:
             self.out.write(line + "\n")
 
     def value(self, value: Any, *, indent: int | None = 2) -> None:
-        """Write a value as JSON."""
         self.out.write(json.dumps(value, indent=indent) + "\n")
 
     def result(self, value: Any, *lines: str) -> None:
@@ -114,9 +113,10 @@ class Output:
         :param right: right-aligned columns.
         """
         if self.terminal:
-            from ood.cli.terminal import write_table
+            from ood.cli.terminal import console_of, make_table
 
-            write_table(self.out, headers, rows, right, colours=self.colours)
+            console = console_of(self.out, colours=self.colours)
+            console.print(make_table(headers, rows, right, console.width))
         else:
             for line in plain_table(headers, rows, right):
                 self.say(line)

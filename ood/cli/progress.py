@@ -38,7 +38,6 @@ class Progress:
         self._shown = 0
 
     def now(self, what: str) -> None:
-        """Change the text."""
         self._what = visible(what)
 
     def __enter__(self) -> None:
@@ -113,7 +112,6 @@ class Steps:
         self.error: ApiError | None = None
 
     def take(self, event: dict[str, Any]) -> None:
-        """Handle an event of the service."""
         if "error" in event:
             self.error = ApiError(event["error"])
         elif "result" in event:

@@ -99,7 +99,6 @@ class Invocation:
 
     @property
     def home_path(self) -> Path:
-        """The service's home."""
         return resolve_home(self.home)
 
     def must_be_here(self, command: str) -> None:
@@ -120,7 +119,6 @@ class Invocation:
 
 
 def invocation_of(ctx: click.Context) -> Invocation:
-    """Return the invocation of a context's command."""
     invocation = ctx.find_object(Invocation)
     assert invocation is not None, "main passes it in"
     return invocation

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 import msgspec
 
 from ood.model import valuetypes
 from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, MACHINE_SETTINGS, SETTINGS_KEYS, Key
+from ood.model.schema.key import every_key
 from ood.model.units import format_duration_ms, format_size_bytes
 
 HEAD = """\
@@ -85,28 +85,24 @@ BY_CIRCUMSTANCE = {
 """Defaults that depend on ood's user and environment."""
 
 
-def _default(field: msgspec.structs.FieldInfo, entry: Key) -> str:
-    """Describe a key's default."""
-    if field.encode_name in BY_CIRCUMSTANCE:
-        return BY_CIRCUMSTANCE[field.encode_name]
-    value: Any = field.default
-    if value is msgspec.NODEFAULT and field.default_factory is not msgspec.NODEFAULT:
-        value = field.default_factory()
+def _default(name: str, value: object, entry: Key) -> str:
+    if name in BY_CIRCUMSTANCE:
+        return BY_CIRCUMSTANCE[name]
     if value is None or value in ((), {}):
         return ""
-    if entry.kind is valuetypes.DURATION:
+    if entry.kind is valuetypes.DURATION and isinstance(value, int):
         return f"`{format_duration_ms(value)}`"
     return f"`{msgspec.json.encode(value).decode()}`".replace('"', "")
 
 
-def _table(keys: Mapping[str, Key], kind: type[msgspec.Struct]) -> Iterable[str]:
-    fields = {field.encode_name: field for field in msgspec.structs.fields(kind)}
+def _table(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
+    defaults = every_key(kind(), keys)
     yield ""
     yield "| Key | Meaning | Allowed | Default |"
     yield "|---|---|---|---|"
     for name, entry in keys.items():
         if not entry.internal:
-            default = _default(fields[name], entry)
+            default = _default(name, defaults[name], entry)
             yield f"| `{name}` | {entry.doc} | {entry.kind.allowed} | {default} |"
 
 

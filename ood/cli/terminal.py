@@ -1,6 +1,6 @@
 """Tables with colours for terminals.
 
-``rich`` is only imported here and for live views: that takes a sixth of a command's time.
+``rich`` is only imported on a terminal: that takes a sixth of a command's time.
 """
 
 from __future__ import annotations
@@ -61,24 +61,14 @@ WRAPPED = {"apps", "issuer", "source"}
 """Columns with several words, which may be wrapped."""
 
 
-def write_table(
-    out: TextIO,
-    headers: Sequence[str],
-    rows: Sequence[Sequence[str]],
-    right: Container[str],
-    *,
-    colours: bool,
-) -> None:
-    """Write a table that fits the terminal's width, without the least important columns if
-    necessary.
-    """
-    console = Console(file=out, highlight=False, no_color=not colours)
-    console.print(make_table(headers, rows, right, console.width))
+def console_of(out: TextIO, *, colours: bool) -> Console:
+    return Console(file=out, highlight=False, no_color=not colours)
 
 
 def make_table(
     headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str], width: int
 ) -> Table:
+    """Return a table that fits ``width``, without the least important columns if necessary."""
     widths = {
         header: max(map(len, chain([header], *(_pieces(header, row[at]) for row in rows))))
         for at, header in enumerate(headers)

@@ -80,7 +80,6 @@ def folded(text: str, columns: int, hang: int = HANG) -> list[str]:
 
 
 def restart_line(name: str) -> str:
-    """Return the advice to restart an app."""
     return f"restart it to apply changed settings: ood restart {quote(name)}"
 
 
@@ -124,7 +123,6 @@ def shortened(text: str, most: int) -> str:
 
 
 def size(count: int) -> str:
-    """Format a number of bytes."""
     value = float(count)
     for unit in ("B", "KB", "MB"):
         if value < 1024:

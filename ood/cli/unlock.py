@@ -6,6 +6,8 @@ copy.
 
 from __future__ import annotations
 
+import getpass
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -19,11 +21,8 @@ ATTEMPTS_MAX = 3
 SUFFIX = ".ood.pem"
 """Suffix of a copy, which is beside its original."""
 
-Ask = Callable[[str, bool], str]
-"""``ask(path, again)`` returns the password of a file, with ``again`` after a wrong one."""
 
-
-def unlocked(certificate: str, key: str, ask: Ask) -> tuple[str, str, tuple[str, ...]]:
+def unlocked(certificate: str, key: str) -> tuple[str, str, tuple[str, ...]]:
     """Return readable paths of certificate and key, and the created copies.
 
     :raises InvalidError: the password is wrong.
@@ -31,7 +30,7 @@ def unlocked(certificate: str, key: str, ask: Ask) -> tuple[str, str, tuple[str,
     """
     wanted = ((key, read_key), (certificate, read_certificates))
     locked = dict.fromkeys(path for path, read in wanted if _is_locked(path, read))
-    copies = {path: _copy(path, ask) for path in locked}
+    copies = {path: _copy(path) for path in locked}
     return copies.get(certificate, certificate), copies.get(key, key), tuple(copies.values())
 
 
@@ -46,9 +45,9 @@ def _is_locked(path: str, read: Callable[[bytes], object]) -> bool:
     return False
 
 
-def _copy(path: str, ask: Ask) -> str:
+def _copy(path: str) -> str:
     """Write an unencrypted copy of a file; return its path."""
-    content, copy = _opened(path, _content(path), ask), path + SUFFIX
+    content, copy = _opened(path, _content(path)), path + SUFFIX
     try:
         with userfiles.entry(path, follow=False, keys=True) as (directory, name):
             replace_file(Path(f"/proc/self/fd/{directory}/{name}{SUFFIX}"), content)
@@ -63,10 +62,22 @@ def _content(path: str) -> bytes:
         return file.read()
 
 
-def _opened(path: str, content: bytes, ask: Ask) -> bytes:
+def _opened(path: str, content: bytes) -> bytes:
     for attempt in range(ATTEMPTS_MAX):
         try:
-            return without_password(content, ask(path, attempt > 0).encode())
+            return without_password(content, _ask_password(path, again=attempt > 0).encode())
         except PasswordError:
             continue
     raise InvalidError([Fault("password", f"it is wrong for {path}")])
+
+
+def _ask_password(locked: str, *, again: bool) -> str:
+    """Ask for the password of a file.
+
+    :param again: the previous one was wrong.
+    :raises NotFoundError: there is no terminal.
+    """
+    if sys.stdin is None or not sys.stdin.isatty():
+        hint = "specify a file that contains it: --password-file FILE"
+        raise NotFoundError(f"{locked} is protected by a password", hint)
+    return getpass.getpass(f"{'Wrong password. ' if again else ''}Password for {locked}: ")

@@ -34,12 +34,6 @@ def names_by_key(kind: type[msgspec.Struct]) -> Mapping[str, str]:
     return MappingProxyType(dict(names))
 
 
-@cache
-def required_keys(kind: type[msgspec.Struct]) -> tuple[str, ...]:
-    """Return the keys of fields without a default."""
-    return tuple(field.encode_name for field in msgspec.structs.fields(kind) if field.required)
-
-
 SCHEMA_VERSION = 1
 """Version of the document's format; newer ones are refused."""
 
@@ -287,7 +281,6 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         return min(int(least or highest), highest), highest
 
     def worker_count(self) -> int:
-        """Return the largest number of workers."""
         return self.worker_range()[1]
 
     @property
@@ -397,7 +390,6 @@ def free_port(document: Document, is_free: Callable[[int], bool] = lambda _: Tru
 
 
 def urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
-    """Return the URLs of an app."""
     app = document.apps[name]
     if not app.is_site:
         return ()

@@ -19,7 +19,6 @@ INSTANCE = "{instance}"
 
 
 def fill(text: str, known: Mapping[str, str]) -> str:
-    """Replace known placeholders."""
     for name, value in known.items():
         text = text.replace(name, value)
     return text

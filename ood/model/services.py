@@ -105,7 +105,6 @@ class Server(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def id(self) -> str:
-        """Return the id of this server within its service."""
         return f"app-{self.app}" if self.app else f"{host_id(self.host)}-{self.port}"
 
     def document(self) -> dict[str, object]:
@@ -158,7 +157,6 @@ class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return 6 if ":" in self.host else 4
 
     def server(self, server_id: str) -> Server | None:
-        """Return the server with this id, or None."""
         return next((server for server in self.servers if server.id == server_id), None)
 
     def resolved(self, port_of: Callable[[str], int | None]) -> Service:

@@ -84,7 +84,10 @@ def together_faults(
         faults += _balanced(document.services, ports)
         public = frozenset(document.settings.ports(root=root))
         faults += loop_faults(document.apps, public, machine)
-    return [*faults, *_circles(document.apps), *rule_faults(document.apps)]
+    faults += _circles(document.apps)
+    for name, app in document.apps.items():
+        faults += _route_faults(name, app, document.apps) + _single_faults(name, app)
+    return faults
 
 
 def _opened(apps: Mapping[str, App], ports: dict[int, str]) -> Iterator[Fault]:
@@ -146,38 +149,21 @@ def _circles(apps: Mapping[str, App]) -> list[Fault]:
     return faults
 
 
-def rule_faults(apps: Mapping[str, App]) -> list[Fault]:
-    """Return all errors of the apps' rules, each with its whole key."""
-    faults: list[Fault] = []
-    for name, app in apps.items():
-        faults += _route_faults(name, app, apps)
-        faults += _single_faults(name, app)
-    return faults
-
-
 def _route_faults(name: str, app: App, apps: Mapping[str, App]) -> list[Fault]:
     faults = []
     for path, route in app.routes.items():
-        key = f"apps.{name}.routes.{path}"
         if route.app not in apps:
-            faults.append(
-                Fault(key, f"there is no app {route.app}", f"apps: {_others(name, apps)}")
-            )
+            problem = f"there is no app {route.app}"
         elif route.app == name:
-            faults.append(
-                Fault(key, f"routes to {name} itself", f"other apps: {_others(name, apps)}")
-            )
+            problem = f"routes to {name} itself"
         elif not apps[route.app].is_site:
             problem = f"{route.app} can't receive requests: it has the type {apps[route.app].type}"
-            faults.append(Fault(key, problem, f"apps: {_others(name, apps)}"))
+        else:
+            continue
+        others = sorted(other for other, one in apps.items() if one.is_site and other != name)
+        allowed = f"{'other ' if route.app == name else ''}apps: {', '.join(others) or 'none'}"
+        faults.append(Fault(f"apps.{name}.routes.{path}", problem, allowed))
     return faults
-
-
-def _others(name: str, apps: Mapping[str, App]) -> str:
-    return (
-        ", ".join(sorted(other for other, app in apps.items() if app.is_site and other != name))
-        or "none"
-    )
 
 
 def _single_faults(name: str, app: App) -> list[Fault]:

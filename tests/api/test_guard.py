@@ -8,8 +8,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.web.resource import Resource
 
-from ood.api.guard import Mount
-from ood.api.limits import BODY_BYTES_MAX, BODY_DISCARDED_BYTES_MAX
+from ood.api.guard import BODY_BYTES_MAX, BODY_DISCARDED_BYTES_MAX, Mount
 from ood.api.operation import Role
 from ood.api.operations import OPERATIONS
 from ood.api.site import Api, ApiSite

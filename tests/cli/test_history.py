@@ -8,6 +8,7 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 from shutil import rmtree
+from typing import Any
 
 import click
 from hypothesis import given
@@ -17,6 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.status.logs import parse_moment
 from ood.common.clock import stamp, wall_time
+from ood.model.status import LogLine
 from tests.cli.support import CliCase
 
 NOON = datetime(2026, 3, 4, 12, 0, 5, tzinfo=timezone(timedelta(hours=2)))
@@ -227,9 +229,18 @@ class AllAppsTests(FilesCase):
 class FollowTests(FilesCase):
     """New lines with filters."""
 
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(self.controller, "follow", self.follow)
+
+    def follow(self, app: str, callback: Any, stream: str | None = None) -> Any:
+        self.write_now = callback
+        return lambda: None
+
     def meanwhile(self, done: Deferred[None]) -> None:
         for number in (201, 202, 203):
-            self.later("shop.example", f"line {number}")
+            now = stamp(wall_time())
+            self.write_now(LogLine(time=now, instance=0, stream="out", text=f"line {number}"))
             self.stub.flush()
         self.api.stop()
         for _ in range(10):
@@ -243,12 +254,3 @@ class FollowTests(FilesCase):
         result = self.ood("log", "shop.example", "-f", "--grep", "[12]$", "-n", "2")
         texts = [line.rpartition("out ")[2] for line in result.out.splitlines()]
         self.assertEqual(texts, ["line 51", "line 52", "line 201", "line 202"])
-
-    def later(self, app: str, text: str) -> None:
-        """A worker writes a line now."""
-        from ood.model.status import LogLine
-
-        line = LogLine(time=stamp(wall_time()), instance=0, stream="out", text=text)
-        for name, callback in tuple(self.controller._followers):
-            if name == app:
-                callback(line)

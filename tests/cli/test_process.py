@@ -35,7 +35,7 @@ class ProcessTests(ProcessCase):
 
     async def test_logins(self) -> None:
         """Other users don't see a token in the list of processes."""
-        code = "from ood.cli.main import _hide_logins; _hide_logins(); "
+        code = "from ood.cli.main import hide_logins; hide_logins(); "
         code += "print(open('/proc/self/cmdline').read())"
         words = ("-c", code, "https://t0ken@git.example/shop")
         out, err, _ = await getProcessOutputAndValue(sys.executable, words, os.environ)

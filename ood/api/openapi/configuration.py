@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-import msgspec
-
 from ood.api.jsonschema import CHANGED, Schema, nullable, object_of
 from ood.model import appvalues
 from ood.model.document import App, Settings
 from ood.model.names import APP_NAME_ALLOWED
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
+from ood.model.schema.key import every_key
 
 TEXT_LIKE = ("string", "number")
 """Types that are accepted as strings in arguments and environment variables, as in ``PORT:
@@ -22,9 +21,9 @@ def configurations() -> Schema:
     return {
         "App": _configuration(APP_KEYS, App),
         "NewApp": _new_app(),
-        "AppChanges": _changes(APP_KEYS, App),
+        "AppChanges": _changes(APP_KEYS),
         "Settings": _configuration(SETTINGS_KEYS, Settings),
-        "SettingsChanges": _changes(SETTINGS_KEYS, Settings),
+        "SettingsChanges": _changes(SETTINGS_KEYS),
     }
 
 
@@ -48,34 +47,14 @@ def _public(table: Mapping[str, Key]) -> dict[str, Key]:
     return {name: entry for name, entry in table.items() if not entry.internal}
 
 
-def _configuration(table: Mapping[str, Key], kind: type[msgspec.Struct]) -> Schema:
+def _configuration(table: Mapping[str, Key], kind: type[App | Settings]) -> Schema:
     """Return the schema of a configuration in a response."""
-    unset = {field.encode_name for field in msgspec.structs.fields(kind) if field.default is None}
-    defaults = msgspec.to_builtins(_defaults(kind))
-    properties = {
-        name: _described(
-            nullable(dict(entry.kind.json_schema))
-            if name in unset
-            else dict(entry.kind.json_schema),
-            entry,
-        )
-        for name, entry in table.items()
-    }
-    for name in defaults.keys() & properties.keys():
-        properties[name]["default"] = defaults[name]
+    properties = {}
+    for name, default in every_key(kind(), table).items():
+        schema = dict(table[name].kind.json_schema)
+        schema = nullable(schema) if default is None else {**schema, "default": default}
+        properties[name] = _described(schema, table[name])
     return object_of({**properties, "changed": CHANGED}, list(properties))
-
-
-def _defaults(kind: type[msgspec.Struct]) -> Schema:
-    fields = msgspec.structs.fields(kind)
-    values = {
-        field.encode_name: field.default
-        if field.default_factory is msgspec.NODEFAULT
-        else field.default_factory()
-        for field in fields
-        if not field.required
-    }
-    return {name: value for name, value in values.items() if value is not None}
 
 
 def _entries(table: Mapping[str, Key]) -> Schema:
@@ -90,12 +69,10 @@ def _entries(table: Mapping[str, Key]) -> Schema:
     return patterns
 
 
-def _changes(table: Mapping[str, Key], kind: type[msgspec.Struct]) -> Schema:
+def _changes(table: Mapping[str, Key]) -> Schema:
     """Return the schema of changes to a configuration; null restores a default."""
-    required = {field.encode_name for field in msgspec.structs.fields(kind) if field.required}
     properties = {
-        name: _described(_as_text(entry) if name in required else nullable(_as_text(entry)), entry)
-        for name, entry in _public(table).items()
+        name: _described(nullable(_as_text(entry)), entry) for name, entry in _public(table).items()
     }
     patterns = _entries(table)
     more: Schema = {"patternProperties": patterns} if patterns else {}

@@ -101,9 +101,6 @@ class Unit:
 class MachineFacts:
     """All facts about a machine.
 
-    :ivar home: the home's path.
-    :ivar root: whether this user is root.
-    :ivar user: this user's name.
     :ivar version: the installed version of ood.
     :ivar document: the configuration; None if it couldn't be read.
     :ivar document_fault: why it couldn't.
@@ -119,10 +116,7 @@ class MachineFacts:
     :ivar node: the path of node, and its version.
     :ivar npm: the path of npm; empty if there is none.
     :ivar ports: the service's ports, by their setting.
-    :ivar listeners: listening processes by port.
     :ivar first_free_port: the lowest port that needs no privileges.
-    :ivar apps: facts by app.
-    :ivar addresses: this machine's addresses.
     :ivar names: the addresses of each public name; a string says why there are none.
     :ivar rooms: free space by its use.
     :ivar open_files: limit of open files of the service, or of this shell.
@@ -132,7 +126,6 @@ class MachineFacts:
     :ivar ip_vs: whether it supports IPVS.
     :ivar synchronised: whether the clock is synchronized; None if unknown.
     :ivar unit: the service's unit; None if systemd doesn't run.
-    :ivar now: the wall-clock time.
     """
 
     home: str = "/var/lib/ood"

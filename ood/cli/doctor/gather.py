@@ -228,10 +228,13 @@ def _listener(pid: int | None) -> ListeningPort:
 def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts:
     """Return whether an app could be started, and its dependencies."""
     if app.type == PROXY:
-        return _of_servers(name, app)
+        return _upstream_facts(name, app)
     here = placed(str(home / APPS_DIRECTORY), name, app)
     if app.type == STATIC:
-        return _of_files(name, here.cwd)
+        if os.path.isdir(here.cwd):
+            return AppFacts()
+        fix = f"set the right one: ood config -a {quote(name)} -s cwd DIR"
+        return AppFacts(f"cwd: {here.cwd} is not a directory", fix)
     packages = package(here.cwd).get("dependencies")
     known = frozenset(packages) if isinstance(packages, dict) else frozenset()
     try:
@@ -242,32 +245,16 @@ def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts
     return AppFacts(packages=known)
 
 
-def _of_servers(name: str, app: App) -> AppFacts:
-    """Return facts about an app of type proxy."""
+def _upstream_facts(name: str, app: App) -> AppFacts:
     for upstream in app.upstreams:
         tls = upstream.tls()
         for key, path in tls.named_files().items() if tls else ():
-            problem = _unreadable(path)
-            if problem:
+            try:
+                open(path, "rb").close()
+            except OSError as error:
                 fix = f"create it, or correct the path in: ood config -a {quote(name)} -g upstreams"
-                return AppFacts(f"{key} {path}: {problem}", fix)
+                return AppFacts(f"{key} {path}: {error.strerror or error}", fix)
     return AppFacts()
-
-
-def _unreadable(path: str) -> str:
-    try:
-        with open(path, "rb"):
-            return ""
-    except OSError as error:
-        return error.strerror or str(error)
-
-
-def _of_files(name: str, directory: str) -> AppFacts:
-    """Return facts about a static site."""
-    if os.path.isdir(directory):
-        return AppFacts()
-    fix = f"set the right one: ood config -a {quote(name)} -s cwd DIR"
-    return AppFacts(f"cwd: {directory} is not a directory", fix)
 
 
 def public_names(apps: Mapping[str, App]) -> list[str]:
@@ -331,7 +318,7 @@ def _open_files(pid: int) -> int:
 
 
 def owned(home: Path, names: Iterable[str]) -> dict[str, Owned]:
-    """Return owner and mode of existing files in the home."""
+    """Return the owner and mode of existing files in the home."""
     found = {}
     for name in names:
         try:

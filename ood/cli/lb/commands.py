@@ -338,5 +338,5 @@ async def _show_servers(session: CommandContext, path: str, name: str = "") -> N
     answer = await _ask(session, "GET", f"{below}{STATISTICS}")
     if session.output.json:
         session.output.value(answer)
-        return
-    show_server_table(session.output, [answer] if name else answer)
+    else:
+        show_server_table(session.output, [answer] if name else answer)

@@ -36,7 +36,6 @@ class Statement:
 
     @property
     def name(self) -> str:
-        """Return its first word."""
         return self.words[0]
 
     @property

@@ -21,8 +21,6 @@ ADDRESS_AND_PORT = re.compile(r"([^:]+|\[.+\]):(\d+)")
 
 
 def options(*decorators: Callable[[F], F]) -> Callable[[F], F]:
-    """Combine ``decorators``."""
-
     def decorate(function: F) -> F:
         for decorator in reversed(decorators):
             function = decorator(function)

@@ -90,6 +90,5 @@ class _Pipe:
         return process
 
     def end(self) -> None:
-        """End running processes."""
         for process in self._running:
             process.kill()

@@ -15,7 +15,7 @@ import click
 from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.asking import ROOT
-from ood.cli.pm2.convert import Imported, distinct_name, translate
+from ood.cli.pm2.convert import Imported, translate
 from ood.cli.pm2.files import beside, entries_of, gather, is_dump, load
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
@@ -27,17 +27,7 @@ from ood.model.apptypes import JOB, NODE, PROGRAMS, SITES, WORKER
 
 
 async def _add(session: CommandContext, one: Imported) -> None:
-    """Add an app, stopped: PM2 may still run it."""
-    one.changed = await _add_started(session, one)
-    if one.changed and one.values.get("type") == JOB:  # it would start its schedule at once
-        await session.client.ask("POST", app_path(one.name, "stop"))
-
-
-async def _add_started(session: CommandContext, one: Imported) -> bool:
-    """Add an app; if its old Node isn't available, use the present one.
-
-    Return whether it is new.
-    """
+    """Add an app, stopped: PM2 may still run it. If its Node is unavailable, it gets another."""
     try:
         added = await session.client.ask("POST", "/apps", {"name": one.name, **one.values})
     except ApiError as error:
@@ -46,14 +36,19 @@ async def _add_started(session: CommandContext, one: Imported) -> bool:
             raise
         one.notes.append(f"interpreter: Node {one.values.pop('node')} is not available")
         added = await session.client.ask("POST", "/apps", {"name": one.name, **one.values})
-    return bool(added.get("changed", True))
+    one.changed = bool(added.get("changed", True))
+    if one.changed and one.values.get("type") == JOB:  # it would start its schedule at once
+        await session.client.ask("POST", app_path(one.name, "stop"))
 
 
 def _tell_apart(found: Sequence[Imported]) -> None:
     """Number apps whose names have become equal."""
     taken: set[str] = set()
     for one in found:
-        name = distinct_name(one.name, taken)
+        name, number = one.name, 1
+        while name in taken:
+            number += 1
+            name = f"{one.name}-{number}"
         if name != one.name:
             one.notes.append(f"name: {one.name} is already in use; changed to {name}")
             one.name = name
@@ -103,7 +98,8 @@ def _report(
     dry_run: bool = False,
 ) -> None:
     if invocation.output.json:
-        invocation.output.value([_plain(one, refused.get(one.name)) for one in found])
+        errors = {name: str(error) for name, error in refused.items()}
+        invocation.output.value([{**vars(one), "error": errors.get(one.name)} for one in found])
         return
     say, advise = invocation.output.say, invocation.output.advise
     for one in found:
@@ -119,16 +115,6 @@ def _report(
     elif not refused:
         for line in _next_steps(found):
             advise(line)
-
-
-def _plain(one: Imported, error: OodError | None) -> dict[str, Any]:
-    return {
-        "name": one.name,
-        "values": one.values,
-        "notes": one.notes,
-        "changed": one.changed,
-        "error": None if error is None else str(error),
-    }
 
 
 @command(

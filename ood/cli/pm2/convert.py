@@ -9,7 +9,7 @@ import re
 
 # ruff: noqa: RUF001 - this is about letters that look like Latin ones
 import unicodedata
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from shlex import quote
@@ -19,7 +19,6 @@ from ood.cli.pm2.scripts import Find, interpreter_of, package_script, spelled_ou
 from ood.model.apptypes import JOB, STATIC
 from ood.model.passwords import SALT_BYTES, make_hash
 from ood.model.placeholders import INSTANCE
-from ood.model.schema import APP_KEYS
 from ood.model.schema.apptypes import MEANINGLESS
 
 RENAMED: Mapping[str, str] = {
@@ -44,7 +43,6 @@ RENAMED: Mapping[str, str] = {
     "uid": "user",
     "username": "user",
     "gid": "group",
-    "source_map_support": "sourceMapSupport",
 }
 """ood's names for PM2's keys."""
 
@@ -242,7 +240,7 @@ def _settle_values(result: Imported) -> None:
 def _carry(result: Imported, key: str, value: Any, choice: str | None, *, is_dump: bool) -> None:
     """Convert a key, or report why it is lost."""
     target = RENAMED.get(key)
-    if target is not None and target in APP_KEYS:
+    if target is not None:
         if value not in ("", []) and not (key in _OFF and value in (0, "0")):
             result.values[target] = value
     elif key in {"instances", "interpreter", "exec_interpreter"} or NEEDLESS.get(key) == "":
@@ -264,7 +262,6 @@ def _carry(result: Imported, key: str, value: Any, choice: str | None, *, is_dum
 def _settle_watch(result: Imported) -> None:
     """Drop patterns that are regular expressions: ood uses globs."""
     patterns = result.values.pop("ignoreWatch", [])
-    patterns = [patterns] if isinstance(patterns, str) else patterns
     if not isinstance(patterns, list):
         patterns = [patterns]
     globs = [one for one in patterns if isinstance(one, str) and one and "\\" not in one]
@@ -286,10 +283,7 @@ def _settle_paths(values: dict[str, Any], base: Path) -> None:
     script = values.get("script")
     if script is not None:
         path = Path(os.path.normpath((cwd if given else base) / Path(script).expanduser()))
-        if path.is_relative_to(cwd):
-            values["script"] = str(path.relative_to(cwd))
-        else:
-            values["script"] = str(path)
+        values["script"] = str(path.relative_to(cwd) if path.is_relative_to(cwd) else path)
     values["cwd"] = str(cwd)
 
 
@@ -347,15 +341,6 @@ def fitting_name(text: str) -> str:
     plain = "".join(bare).translate(_LETTERS)
     plain = re.sub(r"[^a-z0-9_.-]+", "-", plain)
     return re.sub(r"\.[-.]*", ".", plain).strip("-.")[:LENGTH_MAX].rstrip("-.") or "app"
-
-
-def distinct_name(name: str, taken: Collection[str]) -> str:
-    """Return ``name``, with a number if it is taken."""
-    number, found = 1, name
-    while found in taken:
-        number += 1
-        found = f"{name}-{number}"
-    return found
 
 
 SERVE_PREFIX = "PM2_SERVE_"

@@ -46,7 +46,8 @@ TROUBLES = frozenset({"failed", "late"})
 
 def status_table(output: Output, apps: Sequence[Status]) -> None:
     """Show all apps, then their problems."""
-    output.table(COLUMNS, app_rows(apps, repeat=not output.terminal), NUMBERS)
+    rows = [row for app in apps for row in app_rows(app, repeat=not output.terminal)]
+    output.table(COLUMNS, rows, NUMBERS)
     for app in apps:
         if app["type"] == "job" and app["running"]:
             output.sentence(f"{app['name']}: {job_sentence(app)}")
@@ -61,8 +62,7 @@ def app_report(output: Output, app: Status) -> None:
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)
     if app["workers"]:
         output.say()
-        columns, rows = worker_rows(app)
-        output.table(columns, rows, NUMBERS)
+        output.table(*worker_rows(app), NUMBERS)
     if app["upstreams"]:
         output.say()
         output.table(UPSTREAM_COLUMNS, upstream_rows(app), NUMBERS)
@@ -85,7 +85,6 @@ def chosen(apps: Sequence[Status], names: Sequence[str]) -> list[Status]:
 
 
 def _statuses() -> dict[str, dict[str, str]]:
-    """Return the exit statuses for help."""
     return {
         "Exit status": {
             "0": "every started app is online with all its workers or upstream servers",

@@ -40,7 +40,6 @@ NO_CERTIFICATE = {
 
 
 def facts(app: Status) -> list[tuple[str, str]]:
-    """Return an app's properties with labels."""
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),

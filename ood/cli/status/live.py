@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.api.types import STATUS_EVENT, app_path
@@ -71,16 +70,13 @@ class LiveApps:
         self, session: CommandContext, names: Sequence[str], changed: Callable[[], None]
     ) -> None:
         self._client = session.client
+        self.clock = session.client.clock
         self._names = names
         self._app = names[0] if len(names) == 1 else None
         self._changed = changed
         self._apps: dict[str, Plain] = {}
         self.trouble = ""
         self.cluster: Plain = {}
-
-    @property
-    def clock(self) -> IReactorTime:
-        return self._client.clock
 
     def now(self) -> list[Plain]:
         """Return the apps by name, with their last known state."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -57,13 +57,6 @@ class LogOptions:
         """Number of last lines to show."""
         return LOG_LINES_DEFAULT if self.lines is None else self.lines
 
-    def query(self, lines: int) -> dict[str, str]:
-        """Return the API's parameters."""
-        query = {"lines": str(lines)}
-        if self.which.stream:
-            query["stream"] = self.which.stream
-        return query
-
 
 async def log(session: CommandContext, wanted: LogOptions) -> None:
     """Show the last lines, and new ones if following."""
@@ -107,39 +100,37 @@ async def _history(
     :param files: whether this machine's files are complete.
     """
     which = wanted.which
-    shown = 0
     every = which.narrow and which.since and wanted.lines is None
+    entries: Iterable[tuple[str, Line]]
     if every and files:
-        for app, line in history.since(session.client.home, apps, which):
-            _show(session.output, app, line, wanted)
-            shown += 1
-        return shown
-    count = LOG_LINES_MAX if every else wanted.count
-    found: list[tuple[str, Line]] = []
-    for app in apps:
-        found += [(app, line) for line in await _newest(session, wanted, app, count, files=files)]
-    for app, line in history.last(found, count):
+        entries = history.since(session.client.home, apps, which)
+    else:
+        count = LOG_LINES_MAX if every else wanted.count
+        found = [
+            (app, line)
+            for app in apps
+            for line in await _newest(session, which, app, count, files=files)
+        ]
+        entries = sorted(found, key=lambda entry: entry[1]["time"])[-count:] if count else ()
+    shown = 0
+    for app, line in entries:
         _show(session.output, app, line, wanted)
         shown += 1
     return shown
 
 
 async def _newest(
-    session: CommandContext, wanted: LogOptions, app: str, count: int, *, files: bool
+    session: CommandContext, which: Filter, app: str, count: int, *, files: bool
 ) -> list[Line]:
     """Return the last lines of an app from the API, or from its files if the API can't filter
     them.
     """
-    which = wanted.which
-    if not which.narrow:
-        query, path = wanted.query(count), app_path(app, "log")
-    elif files:
+    if which.narrow and files:
         return history.newest(session.client.home, app, which, count)
-    elif count:
-        query, path = which.query(count), app_path(app, "log", "search")
-    else:
+    if which.narrow and not count:
         return []
-    answer = await session.client.ask("GET", f"{path}?{urlencode(query)}")
+    path = app_path(app, "log/search" if which.narrow else "log")
+    answer = await session.client.ask("GET", f"{path}?{urlencode(which.query(count))}")
     return [line for line in answer["lines"] if which.matches(line)]
 
 
@@ -147,7 +138,7 @@ async def _follow(
     session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, which: Filter
 ) -> None:
     """Show new lines of the apps, until the service ends."""
-    query = {**wanted.query(lines), "follow": "true"}
+    query = {**Filter(stream=which.stream).query(lines), "follow": "true"}
 
     async def one(app: str) -> None:
         def arrived(line: Line) -> None:
@@ -155,7 +146,9 @@ async def _follow(
                 _show(session.output, app, line, wanted)
                 session.output.flush()
 
-        await session.client.follow(app_path(app, "log"), query, arrived)
+        await session.client.stream(
+            "GET", f"{app_path(app, 'log')}?{urlencode(query)}", None, arrived
+        )
 
     try:
         await gatherResults([Deferred.fromCoroutine(one(app)) for app in apps], consumeErrors=True)

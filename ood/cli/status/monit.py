@@ -15,6 +15,7 @@ from rich.text import Text
 from twisted.internet.defer import Deferred
 
 from ood.api.types import LOG_STREAMS, app_path
+from ood.cli.history import Filter
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.cli.status.describe import is_as_wanted, shared_remarks
@@ -102,7 +103,6 @@ class View:
             self.log = []
 
     def draw(self, width: int, height: int) -> RenderableType:
-        """Render the screen."""
         log_height = max(height // LOG_PART, 3)
         said = self._said()[: max(height // 6, 1)]
         rows = self._rows()
@@ -226,7 +226,7 @@ class _Monit:
 
     async def _read_log(self) -> None:
         name, stream = self.view.selected, self.view.stream
-        query = {"lines": "100", **({"stream": stream} if stream else {})}
+        query = Filter(stream=stream).query(100)
         answer = {"lines": self.view.log}
         with suppress(OodError):  # requesting the state reports the error
             answer = await self._client.ask("GET", f"{app_path(name, 'log')}?{urlencode(query)}")

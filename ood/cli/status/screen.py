@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from rich.console import Console, RenderableType
+from rich.console import RenderableType
 from rich.live import Live
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime, IReadDescriptor
@@ -19,6 +19,7 @@ from zope.interface import implementer
 
 from ood.cli.output import Output
 from ood.cli.status.live import LiveApps
+from ood.cli.terminal import console_of
 from ood.errors import OodError
 
 READ_BYTES = 1024
@@ -28,10 +29,6 @@ NAMED = {
     b"\x1b[B": "down",
     b"\x1b[C": "right",
     b"\x1b[D": "left",
-    b"\x1bOA": "up",
-    b"\x1bOB": "down",
-    b"\x1bOC": "right",
-    b"\x1bOD": "left",
     b"k": "up",
     b"j": "down",
     b"l": "right",
@@ -61,7 +58,9 @@ def meanings(data: bytes) -> list[str]:
     found = []
     while data:
         length = 3 if data[:2] in {b"\x1b[", b"\x1bO"} else 1
-        meaning = NAMED.get(data[:length])
+        meaning = NAMED.get(
+            data[:length].replace(b"\x1bO", b"\x1b[")
+        )  # the same in application mode
         if meaning:
             found.append(meaning)
         data = data[length:]
@@ -125,7 +124,7 @@ class Screen:
         pressed: Callable[[str], None] = lambda _: None,
         second: Callable[[], None] = lambda: None,
     ) -> None:
-        self._console = Console(file=output.out, highlight=False, no_color=not output.colours)
+        self._console = console_of(output.out, colours=output.colours)
         self._clock = clock
         self._draw = draw
         self._pressed = pressed
@@ -134,7 +133,6 @@ class Screen:
         self._done: Deferred[None] = Deferred()
 
     def refresh(self) -> None:
-        """Draw now."""
         if self._live is not None:
             width, height = self._console.size
             self._live.update(self._draw(width, height), refresh=True)

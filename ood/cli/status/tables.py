@@ -49,16 +49,11 @@ NUMBERS = {*WORKER_COLUMNS, *UPSTREAM_COLUMNS} - {"machine", "state", "via", "up
 """Right-aligned columns."""
 
 
-def app_rows(apps: Iterable[Status], *, repeat: bool) -> list[list[str]]:
-    """Return the rows of all apps.
+def app_rows(app: Status, *, repeat: bool) -> Iterable[list[str]]:
+    """Yield a row for each worker; without workers, one for the app.
 
     :param repeat: repeat the app's name in each row, for programs.
     """
-    return [row for app in apps for row in _rows(app, repeat=repeat)]
-
-
-def _rows(app: Status, *, repeat: bool) -> Iterable[list[str]]:
-    """Yield a row for each worker; without workers, one for the app."""
     common = {"name": app["name"], "version": app["version"], "user": app["user"]}
     for number, upstream in enumerate(app["upstreams"]):
         name = "" if number and not repeat else app["name"]
@@ -101,13 +96,12 @@ def cells(worker: Status) -> dict[str, str]:
 
 def upstream_rows(app: Status) -> list[list[str]]:
     """Return a row for each server of an app of type proxy."""
-    return [_upstream(one) for one in app["upstreams"]]
-
-
-def _upstream(upstream: Status) -> list[str]:
-    weight = "backup" if upstream["backup"] else str(upstream["weight"])
-    counts = [str(upstream[name]) for name in ("busy", "requests", "failures")]
-    return [upstream["address"], upstream["state"], weight, *counts]
+    rows = []
+    for one in app["upstreams"]:
+        weight = "backup" if one["backup"] else str(one["weight"])
+        counts = [str(one[name]) for name in ("busy", "requests", "failures")]
+        rows.append([one["address"], one["state"], weight, *counts])
+    return rows
 
 
 SUMS = ("cpu", "memory", "requests/s")

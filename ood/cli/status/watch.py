@@ -72,7 +72,7 @@ def draw(apps: LiveApps, width: int, height: int) -> RenderableType:
     elif apps.cluster:
         headers, rows, right = apps_over_machines(found, apps.cluster["machines"], width)
     else:
-        headers, rows = list(COLUMNS), app_rows(found, repeat=False)
+        headers, rows = list(COLUMNS), [row for app in found for row in app_rows(app, repeat=False)]
     room = max(height - len(head) - min(len(said), height // 3) - 4, 1)
     hidden = len(rows) - room
     if hidden > 0:

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.document import SCHEMA_VERSION, App, Document, Settings, names_by_key, required_keys
+from ood.model.document import SCHEMA_VERSION, App, Document, Settings, names_by_key
 from ood.model.names import APP_NAME_ALLOWED, parse_app_name
 from ood.model.schema.app import APP_KEYS
 from ood.model.schema.apptypes import type_faults
@@ -35,11 +35,6 @@ def _struct(
         return None
     before = len(faults)
     values = parse_values(table, plain, prefix, faults)
-    faults += [
-        Fault(prefix + key, "is missing", table[key].kind.allowed)
-        for key in required_keys(kind)
-        if key not in plain
-    ]
     if len(faults) > before:
         return None
     names = names_by_key(kind)

@@ -230,12 +230,10 @@ def read_service(raw: object, leeway: Leeway = NONE) -> Service:
 
 
 def read_server(raw: object, service: Service, leeway: Leeway = NONE) -> Server:
-    """Return the server of a JSON object, for ``service``."""
     return _read(lambda faults: _server(raw, "", service, faults, leeway))
 
 
 def read_servers(raw: object, service: Service, leeway: Leeway = NONE) -> tuple[Server, ...]:
-    """Return the servers of a JSON array, for ``service``."""
     return _read(lambda faults: _servers(raw, "", service, faults, leeway))
 
 
