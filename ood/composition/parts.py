@@ -36,6 +36,7 @@ from ood.composition.ondemand import UnverifiedHandshakes, find_cluster
 from ood.control.builds import Builds
 from ood.control.controller import Controller
 from ood.control.firststart import FirstStart
+from ood.control.homepage import ask_page
 from ood.control.machines import Apps, AppSource
 from ood.control.origins import on_release
 from ood.control.parts import Parts as ControlParts
@@ -64,7 +65,6 @@ from ood.procmon.releases.store import ReleaseStore
 from ood.procmon.system.heritage import Heritage
 from ood.procmon.system.preflight import NodeRuntime
 from ood.procmon.system.runner import Runner
-from ood.procmon.workers.startup import ask_first_page
 from ood.proxy.messages import Begin
 from ood.renewal import Renewal
 from ood.succession import Inheritance
@@ -373,7 +373,7 @@ class Parts:
                     self.clock,
                     self.events,
                     self.logs,
-                    partial(ask_first_page, self.reactor, self.clock),
+                    partial(ask_page, self.reactor, self.clock),
                 ),
                 builds=self.builds,
                 databases=self.databases,

@@ -12,6 +12,7 @@ from shlex import quote
 from typing import Any
 
 import msgspec
+from msgspec import structs
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -74,9 +75,11 @@ class Controller:
 
     @deferred
     async def start(self, name: str) -> AppStatus:
-        return await self._with_parts(name, "start", self._start)
+        warnings: list[str] = []
+        status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
+        return structs.replace(status, trouble=(*status.trouble, *warnings))
 
-    async def _start(self, name: str) -> None:
+    async def _start(self, name: str, warnings: list[str] | None = None) -> None:
         again = self._app(name).running  # an explicit start is a reason to retry failed workers
         online = again and self._apps.find(name).status().state == "online"
         await self.settle_node(name)
@@ -84,7 +87,10 @@ class Controller:
         await self.machines.settled(name, again=again, now=True)
         app, first_start = self._app(name), self._parts.first_start
         if not online and app.type == NODE and first_start is not None:
-            await first_start.watch(name, self._apps.find(name), app.min_uptime / 1000)
+            running = self._apps.find(name)
+            page = await first_start.watch(name, running, app.min_uptime / 1000)
+            if warnings is not None and not app.proxied_because():  # rules may answer for it
+                warnings += await first_start.missing_scripts(name, running, page)
 
     @deferred
     async def stop(self, name: str) -> AppStatus:

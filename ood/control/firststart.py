@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from ood.control.homepage import Page
 from ood.errors import WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
@@ -22,6 +23,7 @@ WATCHED_SECONDS_MAX = 10.0
 """The maximum, however long minUptime is."""
 SERVER_ERROR = 500
 """The first status of server errors."""
+NOT_FOUND = 404
 NOT_READY = 503
 """Status of an app that listens while it is still getting ready, as with a new database."""
 READY_SECONDS_MAX = 120.0
@@ -33,8 +35,8 @@ LINES_READ = 100
 LINES_SHOWN = 10
 """Lines of the app's log in an error, which usually contain a stack trace."""
 
-AskPage = Callable[[IApp, str], Awaitable[int]]
-"""``ask(app, host)`` fires with the status of the first page; 0 after a timeout."""
+AskPage = Callable[[IApp, str, str], Awaitable[Page]]
+"""``ask(app, host, path)``."""
 
 
 class FirstStart:
@@ -50,8 +52,8 @@ class FirstStart:
         self._logs = logs
         self._ask_page = ask_page
 
-    async def watch(self, name: str, app: IApp, min_uptime: float) -> None:
-        """Return when the app has kept running for a while, and is ready.
+    async def watch(self, name: str, app: IApp, min_uptime: float) -> Page:
+        """Return the app's home page when it has kept running for a while, and is ready.
 
         :raises WorkerError: it died soon after its start, or its first page is an error.
         """
@@ -74,8 +76,8 @@ class FirstStart:
 
         timer = self._clock.callLater(seconds, came, "time")
         unsubscribe = self._events.subscribe(heard)
-        statuses: list[int] = []
-        page = Deferred.fromCoroutine(self._status(name, app)).addCallback(statuses.append)
+        pages = [Page(0)]
+        page = Deferred.fromCoroutine(self._home_page(name, app)).addCallback(pages.append)
         _ = page.addCallback(lambda _: came("page"))
         try:
             stays = await decided
@@ -86,17 +88,31 @@ class FirstStart:
                 timer.cancel()
         if not stays:
             self._raise_death(name, app)
-        if statuses and statuses[0] >= SERVER_ERROR:
-            await self._raise_page(name, statuses[0])
+        if pages[-1].status >= SERVER_ERROR:
+            await self._raise_page(name, pages[-1].status)
+        return pages[-1]
 
-    async def _status(self, name: str, app: IApp) -> int:
-        """Return the status of the first page, once the app is ready."""
+    async def missing_scripts(self, name: str, app: IApp, page: Page) -> list[str]:
+        """Return a warning if a page loads scripts that the app lacks: it may stay blank."""
+        missing = [
+            path
+            for path in page.scripts()
+            if (await self._ask_page(app, name, path)).status == NOT_FOUND
+        ]
+        if not missing:
+            return []
+        return [
+            f"its home page loads {', '.join(missing)}, which the app doesn't have (404). If the "
+            "page is blank, a front end wasn't built: see the app's README, and ood help projects"
+        ]
+
+    async def _home_page(self, name: str, app: IApp) -> Page:
         latest = self._clock.seconds() + READY_SECONDS_MAX
-        status = await self._ask_page(app, name)
-        while status == NOT_READY and self._clock.seconds() < latest:
+        page = await self._ask_page(app, name, "/")
+        while page.status == NOT_READY and self._clock.seconds() < latest:
             await deferLater(self._clock, ASK_AGAIN_SECONDS)
-            status = await self._ask_page(app, name)
-        return status
+            page = await self._ask_page(app, name, "/")
+        return page
 
     def _raise_death(self, name: str, app: IApp) -> None:
         last = next(iter(app.deaths().deaths), None)

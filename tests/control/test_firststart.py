@@ -10,6 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.firststart import ASK_AGAIN_SECONDS, READY_SECONDS_MAX, FirstStart
+from ood.control.homepage import Page
 from ood.errors import WorkerError
 from ood.events import EventBus
 from ood.model.death import DeathList, DeathReport
@@ -28,7 +29,7 @@ class FirstStartTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.events = EventBus()
-        self.page: Deferred[int] = Deferred(lambda page: page.callback(0))
+        self.page: Deferred[Page] = Deferred(lambda page: page.callback(Page(0)))
         self.words = ["TypeError: no template"]
         logs: Any = SimpleNamespace(tail=lambda *_: succeed([*map(_line, self.words)]))
         death = DeathReport(
@@ -40,7 +41,7 @@ class FirstStartTests(SynchronousTestCase):
     def answer(self, status: int) -> None:
         """Answer the question that the app was asked, and await the next one."""
         page, self.page = self.page, Deferred()
-        page.callback(status)
+        page.callback(Page(status))
 
     def watch(self, min_uptime: float = 1.0) -> Deferred[None]:
         return Deferred.fromCoroutine(self.first.watch(NAME, self.app, min_uptime))
@@ -48,7 +49,7 @@ class FirstStartTests(SynchronousTestCase):
     def test_works(self) -> None:
         """It is right as soon as it has answered, and stayed for a moment."""
         watched = self.watch()
-        self.page.callback(404)
+        self.page.callback(Page(404))
         self.assertNoResult(watched)
         self.clock.advance(1)
         self.successResultOf(watched)
@@ -86,7 +87,7 @@ class FirstStartTests(SynchronousTestCase):
     def test_error_page(self) -> None:
         """An error on the first page is told in the app's own words."""
         watched = self.watch()
-        self.page.callback(500)
+        self.page.callback(Page(500))
         self.clock.advance(1)
         error = self.failureResultOf(watched, WorkerError).value
         self.assertIn("GET / returned 500", error.message)
@@ -96,8 +97,23 @@ class FirstStartTests(SynchronousTestCase):
         """If the log tells the cause, that is said, with what to do."""
         self.words[0] = "Error: connect ECONNREFUSED 127.0.0.1:5432"
         watched = self.watch()
-        self.page.callback(500)
+        self.page.callback(Page(500))
         self.clock.advance(1)
         error = self.failureResultOf(watched, WorkerError).value
         self.assertIn("refuses connections: 127.0.0.1:5432", error.message)
         self.assertIn(f"ood database add {NAME} postgres", error.hint)
+
+
+class ScriptTests(SynchronousTestCase):
+    def test_scripts(self) -> None:
+        """Only the site's own count, as a browser resolves them."""
+        for html, wanted in (
+            (
+                '<script src="app/a.js?v=1"></script><SCRIPT defer src=/b.js>',
+                ["/app/a.js", "/b.js"],
+            ),
+            ("<base href='/ui/'><script type=module src='./a.js'>", ["/ui/a.js"]),
+            ('<script src="//cdn.example/a.js"><script src="https://cdn.example/a.js">', []),
+            ('<!-- <script src="old.js"> --><script data-src="lazy.js"><script src="\x1b[">', []),
+        ):
+            self.assertEqual(Page(200, html).scripts(), wanted, html)

@@ -28,6 +28,19 @@ class SilentAppsTests(SynchronousTestCase):
         self.check_job()
         self.check_alone()
 
+    def test_blank_page(self) -> None:
+        """A page whose front end wasn't built is online, with a warning that names the script."""
+        page = '<div id=app></div><script src="here.js"></script><script src="app.js"></script>'
+        (self.service.directory / "server.js").write_text(
+            "require('http').createServer((request, response) => {"
+            "response.statusCode = request.url === '/app.js' ? 404 : 200;"
+            "response.setHeader('Content-Type', 'text/html');"
+            f"response.end('{page}')}}).listen(process.env.PORT)"
+        )
+        self.service.ood("init", "blank", "--cwd", str(self.service.directory))
+        self.assertIn("loads /app.js, which", self.service.ood("start", "blank"))
+        self.assertEqual(self.service.json("status", "blank")["trouble"], [])
+
     def check_worker(self) -> None:
         """A queue worker stays, and finishes what it has when its successor is to come."""
         service = self.service

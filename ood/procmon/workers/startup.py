@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred, TimeoutError
-from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.common.clock import Condition
 from ood.health import HEALTHY, NoAnswerError, ask_status
-from ood.interfaces import BackendConnection, IApp
 from ood.model.document import App
 from ood.net.connect import accepts
 from ood.procmon.baseapp import BaseApp
@@ -28,8 +26,6 @@ PROOF_SECONDS_MAX = 10.0
 """Maximum time until a worker that doesn't listen counts as online, whatever minUptime is."""
 ASK_AGAIN_SECONDS = 0.25
 """Interval between health checks of a worker that isn't healthy yet."""
-PAGE_SECONDS_MAX = 5.0
-"""Timeout for the first page; a slower one may still be correct."""
 
 
 class Startup:
@@ -124,7 +120,9 @@ class Startup:
                 if upstream is None:
                     problem = "got no connection"
                 else:
-                    status = await _ask(reactor, upstream, path, host).addTimeout(left, clock)
+                    sock, piped = upstream.sock, upstream.pipe
+                    question = ask_status(reactor, sock, path, host, connecting=not piped)
+                    status = await question.answer.addTimeout(left, clock)
                     if status in HEALTHY:
                         return ""
                     problem = f"returned {status}" if status else "got a response that is not HTTP"
@@ -134,21 +132,3 @@ class Startup:
                 break
             await deferLater(clock, min(ASK_AGAIN_SECONDS, max(deadline - clock.seconds(), 0)))
         return f"is not healthy: GET {path} {problem} for {seconds:g} s"
-
-
-def _ask(
-    reactor: IReactorFDSet, upstream: BackendConnection, path: str, host: str
-) -> Deferred[int]:
-    """Request ``path`` from a worker; fire with the response's status, 0 if it isn't HTTP."""
-    return ask_status(reactor, upstream.sock, path, host, connecting=not upstream.pipe).answer
-
-
-async def ask_first_page(reactor: IReactorFDSet, clock: IReactorTime, app: IApp, host: str) -> int:
-    """Return the status of ``GET /`` for an app's first visitor; 0 without a response."""
-    upstream = app.connect()
-    if upstream is None or upstream.handshake is not None:
-        return 0
-    try:
-        return await _ask(reactor, upstream, "/", host).addTimeout(PAGE_SECONDS_MAX, clock)
-    except (NoAnswerError, TimeoutError):
-        return 0

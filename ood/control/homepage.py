@@ -1,0 +1,71 @@
+"""Requests an app's home page as its first visitor would, and the scripts that it loads."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+from urllib.parse import urljoin
+
+from twisted.internet.defer import TimeoutError
+from twisted.internet.interfaces import IReactorFDSet, IReactorTime
+
+from ood.health import NoAnswerError, Question, health_request, read_status
+from ood.interfaces import IApp
+
+PAGE_SECONDS_MAX = 5.0
+"""Timeout for a page; a slower one may still be correct."""
+PAGE_BYTES_MAX = 1 << 16
+"""Size of a page to read: those that only load scripts have a few kilobytes."""
+SCRIPTS_MAX = 4
+"""Scripts of a page to request, while the user waits."""
+
+_HTML = re.compile(rb"\ncontent-type:[ \t]*text/html", re.IGNORECASE)
+_COMMENT = re.compile(r"<!--(?:.*?-->|.*)", re.DOTALL)
+_PATH = r"""["']?((?!//)[\w./@~+-]{1,200})(?=[?"'\s>])"""
+"""An attribute's value that is a path of the same site."""
+_BASE = re.compile(rf"<base\s[^>]{{0,200}}?\bhref={_PATH}", re.IGNORECASE)
+_SCRIPT = re.compile(rf"<script(?:\s[^>]{{0,200}}?)?\ssrc={_PATH}", re.IGNORECASE)
+
+
+class Page(NamedTuple):
+    """:ivar status: 0 without a response.
+    :ivar html: the beginning of a successful response, if it is HTML.
+    """
+
+    status: int
+    html: str = ""
+
+    def scripts(self) -> list[str]:
+        """Return the paths of the first scripts that a home page loads from its own site."""
+        html = _COMMENT.sub("", self.html)
+        base = urljoin("/", next(iter(_BASE.findall(html)), ""))
+        paths = (urljoin(base, one) for one in _SCRIPT.findall(html))
+        return [one for one in dict.fromkeys(paths) if one.startswith("/")][:SCRIPTS_MAX]
+
+
+async def ask_page(
+    reactor: IReactorFDSet, clock: IReactorTime, app: IApp, host: str, path: str
+) -> Page:
+    """Request ``path`` from one of an app's workers."""
+    upstream = app.connect()
+    if upstream is None or upstream.handshake is not None:
+        return Page(0)
+    page = Page(0)
+
+    def read(data: bytes) -> Page | None:
+        nonlocal page
+        status = read_status(data)
+        if status is None:
+            return None
+        head, ended, body = data.partition(b"\r\n\r\n")
+        is_html = status == 200 and _HTML.search(head) is not None
+        page = Page(status, body.decode("latin-1") if is_html else "")
+        wants_more = b"</html>" not in body if is_html else status == 200 and not ended
+        return None if wants_more and len(data) < PAGE_BYTES_MAX else page
+
+    request = health_request(path, host, piped=upstream.pipe)
+    question = Question(reactor, upstream.sock, request, read, connecting=not upstream.pipe)
+    try:
+        return await question.answer.addTimeout(PAGE_SECONDS_MAX, clock)
+    except (NoAnswerError, TimeoutError):
+        return page
