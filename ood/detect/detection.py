@@ -64,7 +64,13 @@ def with_migration(files: Files, found: Result) -> Result:
     # One worker at a time: tools refuse to wait for each other.
     line = f"flock {COMMAND_FILE} {command} && exec {replace(server, env={}).command()}"
     shell = replace(
-        server, script=COMMAND_FILE, interpreter="sh", args=(), node_args=(), command_line=line
+        server,
+        script=COMMAND_FILE,
+        interpreter="sh",
+        args=(),
+        node_args=(),
+        command_line=line,
+        makes_database=True,
     )
     return replace(found, serving=shell, prune=False)
 

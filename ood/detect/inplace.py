@@ -12,6 +12,8 @@ from ood.detect.core.listening import opens_no_port
 from ood.detect.core.plan import Server
 from ood.detect.core.project import ENDINGS, PACKAGE, BrokenPackageError, Files, Project
 from ood.detect.core.saving import Saving, saving_of
+from ood.detect.core.serving import detector_of, server_framework
+from ood.detect.detectors import detectors
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE
 
@@ -71,6 +73,15 @@ def is_worker(files: Files, values: Mapping[str, Any], directory: str = "") -> b
     """
     node = values.get("interpreter", "node") == "node"
     return node and opens_no_port(Project(files, directory), str(values.get("script", "")))
+
+
+def is_server(files: Files) -> bool:
+    """Whether an app depends on a framework that answers requests."""
+    project = Project(files)
+    try:
+        return bool(server_framework(project) or detector_of(project, detectors()))
+    except BrokenPackageError:
+        return False
 
 
 def saving(files: Files, values: Mapping[str, Any], directory: str = "") -> Saving | None:

@@ -23,7 +23,7 @@ from ood.net.returned import returned_socket
 from ood.procmon.appsize import AppSize
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
-from ood.procmon.core.advice import AS_WORKER, ELSEWHERE, SILENT
+from ood.procmon.core.advice import AS_WORKER, ELSEWHERE, MORE_TIME, SILENT
 from ood.procmon.core.causes import NO_PORT
 from ood.procmon.crashes.history import CrashHistory, cause_of
 from ood.procmon.crashes.record import (
@@ -247,6 +247,8 @@ class BaseApp(ABC):
             cause = cause_of(self.name, death)
             if cause.kind != NO_PORT:
                 message += f": {cause.news}"
+            elif ELSEWHERE not in death.reason and death.evidence.site.serves:
+                hint = f"{hint}; if it only starts slowly: {MORE_TIME.format(app=self.name)}"
             elif ELSEWHERE not in death.reason:
                 hint = f"{hint}; if it doesn't need a port: {AS_WORKER.format(app=self.name)}"
         return WorkerError(message, hint, death.evidence.log)

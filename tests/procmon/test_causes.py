@@ -254,6 +254,8 @@ class CauseTests(SynchronousTestCase):
         )
         self.assertEqual(explain(waits).kind, "refused")
         self.assertTrue(explain(waits).text.endswith("refuses connections: ::1:27017"))
+        self.assertIn("worker", explain(silent).advice)
+        self.assertNotIn("worker", explain(replace(silent, site=SiteFacts(serves=True))).advice)
         log = ("[nodemon] app crashed - waiting for file changes before starting...",)
         watched = explain(replace(silent, err=tuple(UNCAUGHT.splitlines()), log=log))
         self.assertEqual(watched.news, "TypeError: no price at /srv/shop/server.js:3:11")

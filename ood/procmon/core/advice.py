@@ -26,6 +26,7 @@ REPEAT = "; then repeat the deployment"
 THERE = "cd {cwd} && "
 AS_WORKER = f"ood config -a {{app}} -s type worker{RESTART}"
 """Converts a server to a worker, which doesn't listen."""
+MORE_TIME = f"ood config -a {{app}} -s listenTimeout 2m{RESTART}"
 REBUILD = " && ood deploy {app}"
 """Replaces ``RESTART`` for another Node, because native modules have to be reinstalled."""
 
@@ -80,10 +81,12 @@ def silent(site: SiteFacts) -> str:
     """Distinguish a worker from a server that is slow, or listens elsewhere."""
     if site.silent:
         return f"its code doesn't open any, so make it a worker: {AS_WORKER}"
+    slow = f"if it only starts slowly, give it more time: {MORE_TIME}"
+    if site.serves:
+        return f"it is a server, so its last lines may tell what it waits for; {slow}"
     return (
         f"if it doesn't need a port, make it a worker ({AS_WORKER}); otherwise it must "
-        "listen on process.env.PORT; if it only starts slowly, give it more time: ood "
-        f"config -a {{app}} -s listenTimeout 2m{RESTART}"
+        f"listen on process.env.PORT; {slow}"
     )
 
 

@@ -19,6 +19,7 @@ class SiteFacts:
     :ivar barred: nearest existing parent of a path that the app can't access.
     :ivar absent: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
+    :ivar serves: whether it depends on a framework for servers.
     :ivar handed: whether ood listens for it and hands over connections.
     :ivar unset: environment variables that its code reads, but that aren't set.
     :ivar port_variable: one of these that has its port; only determined while it runs.
@@ -47,6 +48,7 @@ class SiteFacts:
     other_node: str = ""
     newer_node: str = "lts"
     released: bool = False
+    serves: bool = False
 
 
 UNKNOWN_SITE = SiteFacts()

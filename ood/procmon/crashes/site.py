@@ -14,7 +14,7 @@ from ood.common.clock import wall_time
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.variables import needed_variables
 from ood.detect.directory import Directory
-from ood.detect.inplace import is_worker
+from ood.detect.inplace import is_server, is_worker
 from ood.errors import OodError
 from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts
@@ -63,6 +63,7 @@ def site_facts(
         barred=_barred("\n".join(said), app),
         absent=_absent("\n".join(said), app),
         silent=running and is_worker(files, to_plain(app)),
+        serves=running and is_server(files),
         unset=() if running else unset,
         port_variable=next((one for one in unset if running and _OWN_PORT.fullmatch(one)), ""),
         memory_mb=total_bytes() >> 20,
