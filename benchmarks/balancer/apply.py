@@ -87,7 +87,7 @@ def inside(count, servers):
         ):
             seconds.append(run())
             tables.add(subprocess.run(["ipvsadm", "-Sn"], capture_output=True, check=True).stdout)
-            engine.flush()
+            subprocess.run(["ipvsadm", "--clear"], check=True)
     assert len(tables) == 1, "both make the same table"
     mine, other = statistics.median(ours), statistics.median(theirs)
     print(f"{count} services x {servers} servers in user-mode Linux, median of {ROUNDS}:")

@@ -19,6 +19,7 @@ import msgspec
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.internet.task import deferLater
 
+from ood.backups.core.plan import Snapshot, parse_snapshot
 from ood.backups.errors import (
     BackupError,
     LockedError,
@@ -91,6 +92,10 @@ class Restic:
             file.seek(0)
             return msgspec.json.decode(file.read() or b"null")  # noqa: TID251 - restic's answer
 
+    async def snapshots(self) -> list[Snapshot]:
+        """Return all of ood's snapshots."""
+        return [one for one in map(parse_snapshot, await self.ask("snapshots") or ()) if one]
+
     async def save(
         self,
         directory: Path,
@@ -113,12 +118,12 @@ class Restic:
             said(line)
 
         try:
-            await self._patiently(command, READ, str(directory), hear)
+            await self._run_locked(command, READ, str(directory), hear)
         except BackupError:
             # Restic keeps incomplete snapshots; the first error is the relevant one.
             with suppress(OodError):
                 for snapshot in stored:
-                    await self._patiently(["forget", snapshot], READ)
+                    await self._run_locked(["forget", snapshot], READ)
             raise
 
     async def restore(self, snapshot: str, directory: Path) -> None:
@@ -130,15 +135,15 @@ class Restic:
 
     async def forget(self, *policy: str) -> None:
         """Remove snapshots that a policy doesn't keep, and their data."""
-        await self._patiently(["forget", "--group-by", "host,paths", *policy], READ)
+        await self._run_locked(["forget", "--group-by", "host,paths", *policy], READ)
 
     async def tidy(self) -> None:
         """Remove the remains of an interrupted backup, without needing much space."""
-        await self._patiently(["prune", "--max-repack-size", "0"], READ)
+        await self._run_locked(["prune", "--max-repack-size", "0"], READ)
 
     # -- locks
 
-    async def _patiently(
+    async def _run_locked(
         self,
         arguments: Sequence[str],
         rights: str,
@@ -150,7 +155,7 @@ class Restic:
             try:
                 await self._run(arguments, rights, seconds=WORK_SECONDS, cwd=cwd, said=said)
             except LockedError:
-                if not await self._unlocked():
+                if not await self._remove_stale_locks():
                     await deferLater(self._clock, LOCKED_SECONDS)
             else:
                 return
@@ -159,7 +164,7 @@ class Restic:
             "the next backup tries again",
         )
 
-    async def _unlocked(self) -> bool:
+    async def _remove_stale_locks(self) -> bool:
         """Remove stale locks.
 
         Restic's own check would send a signal to any process that has reused the killed one's id.

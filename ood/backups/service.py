@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from threading import Event
 from typing import TypeVar
@@ -13,13 +14,12 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
-from ood.backups import making, restoring
+from ood.backups import backup, restore
+from ood.backups.context import BackupContext, Configure, Progress
 from ood.backups.core import plan
-from ood.backups.nights import Nights
-from ood.backups.places import Places
+from ood.backups.repositories import Repositories
 from ood.backups.restic import INSTALL, is_installed
-from ood.backups.sites import removed
-from ood.backups.work import Configure, Progress, Workplace, snapshots
+from ood.backups.schedule import Schedule
 from ood.common.background import Background, InThread, TaskService
 from ood.common.clock import stamp, wall_time
 from ood.common.recordfile import RecordFile
@@ -29,7 +29,6 @@ from ood.interfaces.backups import IBackups, Told
 from ood.interfaces.data import ISiteData
 from ood.model.backups import OFF, BackupSet, BackupStatus, Restored, RestoreOrder, is_elsewhere
 from ood.model.document import App, Document
-from ood.model.release import Step
 
 T = TypeVar("T")
 
@@ -61,56 +60,54 @@ class Backups(TaskService):
         wall: Callable[[], datetime] = wall_time,
     ) -> None:
         super().__init__()
-        places = Places(reactor, clock, home)
-        self._work = Workplace(
-            clock=clock,
+        repositories = Repositories(reactor, clock, home)
+        self._context = BackupContext(
             home=home,
             machine=os.uname().nodename,
-            places=places,
+            repositories=repositories,
             store=store,
             data=data,
-            record=RecordFile(places.directory / "record.json", plan.BackupRecord),
+            record=RecordFile(repositories.directory / "record.json", plan.BackupRecord),
             configure=configure,
             in_thread=in_thread,
-            ending=Event(),
+            stopping=Event(),
             users_changed=users_changed,
             runs_here=runs_here,
             wall=wall,
         )
         self._clock = clock
-        self._nights = Nights(
+        self._schedule = Schedule(
             clock,
-            places.directory / "schedule.json",
-            self._work.record,
+            repositories.directory / "schedule.json",
+            self._context.record,
             events,
             seed=seed,
             possible=is_installed,
-            make=lambda: self._alone(making.make, _nobody),
-            check=lambda: self._alone(making.check, _nobody),
+            make=lambda: self._exclusively(backup.make, lambda _: None),
+            check=lambda: self._exclusively(backup.check, lambda _: None),
             wall=wall,
         )
-        self._turn = DeferredLock()
+        self._lock = DeferredLock()
         self._background = Background()
         self._listing = DeferredLock()  # read-only users can request lists, too
         self._progress: Progress | None = None
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self.converge(self._work.store.document)
-        self._nights.resume()
-        if self._work.places.work.exists():
+        self.converge(self._context.store.document)
+        self._schedule.resume()
+        if self._context.repositories.scratch.exists():
             self._background.run("removing temporary copies", self._tidy())
 
     async def _tidy(self) -> None:
         """Remove what an interrupted operation has left."""
-        work = self._work
-        async with self._turn:
-            await removed(work.places.work, work.in_thread, work.ending)
+        async with self._lock:
+            await self._context.remove(self._context.repositories.scratch)
 
     async def _stop(self) -> None:
-        self._work.ending.set()
+        self._context.stopping.set()
         await self._background.stop()
-        await self._nights.stop()
+        await self._schedule.stop()
         await super().stopService()
 
     def stopService(self) -> Deferred[None]:
@@ -119,18 +116,18 @@ class Backups(TaskService):
 
     def converge(self, document: Document) -> None:
         if self.running:
-            self._nights.converge(wanted=document.settings.backup_to != OFF)
+            self._schedule.converge(wanted=document.settings.backup_to != OFF)
 
     # -- for the API
 
     def status(self) -> BackupStatus:
-        record, place, installed = self._work.record.record, self._work.place, is_installed()
+        record, place, installed = self._context.record.record, self._context.place, is_installed()
         error, hint = record.error or record.fault, record.hint
         if not installed:
             error, hint = "restic, which keeps backups, is not installed", INSTALL
-        following = self._nights.next if installed else None
+        following = self._schedule.next if installed else None
         return BackupStatus(
-            state=plan.state_of(record, place, self._work.wall(), installed=installed),
+            state=plan.state_of(record, place, self._context.wall(), installed=installed),
             place=place,
             same_machine=place != OFF and not is_elsewhere(place),
             wanted=record.wanted,
@@ -144,60 +141,55 @@ class Backups(TaskService):
         )
 
     def use(self, place: str, key: str) -> Deferred[BackupStatus]:
-        return self.tracked(lambda: self._use(place or self._work.place, key))
+        return self.tracked(lambda: self._use(place or self._context.place, key))
 
     async def _use(self, place: str, key: str) -> BackupStatus:
         if place != OFF:
-            await self._work.places.ready(place, key, before=self._work.place)
-            self._work.record.change(place=place)
-        if place != self._work.place:
-            await self._work.configure(None, {"backupTo": place})
-        self._work.record.change(wanted=place != OFF, since=self._work.wall(), error="", hint="")
+            await self._context.repositories.open_or_create(place, key, before=self._context.place)
+            self._context.record.change(place=place)
+        if place != self._context.place:
+            await self._context.configure(None, {"backupTo": place})
+        self._context.record.change(
+            wanted=place != OFF, since=self._context.wall(), error="", hint=""
+        )
         return self.status()
 
     def make(self, told: Told) -> Deferred[BackupStatus]:
-        self._work.record.change(wanted=True)
-        return self.tracked(lambda: self._done(making.make, told))
+        self._context.record.change(wanted=True)
+        return self.tracked(lambda: self._done(backup.make, told))
 
     def check(self, told: Told) -> Deferred[BackupStatus]:
-        return self.tracked(lambda: self._done(making.check, told))
+        return self.tracked(lambda: self._done(backup.check, told))
 
     async def _done(
-        self, work: Callable[[Workplace, Progress], Awaitable[None]], told: Told
+        self, work: Callable[[BackupContext, Progress], Awaitable[None]], told: Told
     ) -> BackupStatus:
-        await self._alone(work, told)
+        await self._exclusively(work, told)
         return self.status()
 
     def saved(self, place: str, key: str) -> Deferred[list[BackupSet]]:
-        async def work() -> list[BackupSet]:
-            await self._listing.acquire()
-            try:
-                restic = await self._work.places.opened(place or self._work.place, key)
-                return plan.sets_of(await snapshots(restic))
-            finally:
-                self._listing.release()
+        return self.tracked(lambda: self._list(place, key))
 
-        return self.tracked(work)
+    async def _list(self, place: str, key: str) -> list[BackupSet]:
+        async with self._listing:
+            restic = await self._context.repositories.open(place or self._context.place, key)
+            return plan.sets_of(await restic.snapshots())
 
     def restore(self, order: RestoreOrder, told: Told) -> Deferred[Restored]:
-        async def work(place: Workplace, progress: Progress) -> Restored:
-            return await restoring.restore(place, order, progress)
+        return self.tracked(lambda: self._exclusively(partial(restore.restore, order), told))
 
-        return self.tracked(lambda: self._alone(work, told))
-
-    async def _alone(self, work: Callable[[Workplace, Progress], Awaitable[T]], told: Told) -> T:
+    async def _exclusively(
+        self, work: Callable[[BackupContext, Progress], Awaitable[T]], told: Told
+    ) -> T:
         """Run one operation after the other."""
-        await self._turn.acquire()
+        await self._lock.acquire()
         self._progress = Progress(self._clock, told)
         try:
-            return await work(self._work, self._progress)
+            return await work(self._context, self._progress)
         finally:
             self._progress = None
-            self._turn.release()
-            self._nights.worked()
-
-
-def _nobody(_: Step) -> None: ...
+            self._lock.release()
+            self._schedule.report_recovery()
 
 
 def _stamp(moment: datetime | None) -> str | None:

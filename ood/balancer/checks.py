@@ -1,38 +1,53 @@
-"""Health checks of servers."""
+"""Health checks of servers: their schedule, and the probes."""
 
 from __future__ import annotations
 
+import errno
+import os
+import socket
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, TimeoutError
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.balancer.core.state import Health
 from ood.common.background import Background
-from ood.model.services import Check, Server, Service
+from ood.common.handshake import Handshake
+from ood.health import NoAnswerError, Question, ask_status
+from ood.interfaces import RunCommand
+from ood.model.services import Check, Server, Service, wire_bytes
+from ood.net.connect import connecting_socket
 
 Prober = Callable[[Service, Server], Awaitable[str | None]]
 """Probes a server. Returns None if it is alive, otherwise the reason why it isn't."""
 
-Watched = tuple[str, str]
+ServerId = tuple[str, str]
 """Ids of a service and of a server in it."""
 
+OnHealth = Callable[[str, str, bool, str], None]
+"""``on_health(service, server, up, reason)`` is called when a server comes up or goes down."""
+ANSWER_BYTES_MAX = 65_536
+"""Expected text comes early; reading from a server that goes on sending must end."""
+SILENCE_SECONDS = 1.0
+"""A closed UDP port is reported by the server's machine sooner than this."""
 
+Handshakes = Callable[[str], Handshake]
+"""Returns the handshake for a server's name: TLS without verifying the certificate, as with other
+balancers.
+"""
+
+
+@dataclass
 class _Watch:
-    def __init__(self, service: Service, server: Server, check: Check) -> None:
-        self.service = service
-        self.server = server
-        self.check = check
-        self.health = Health()
-        self.stopped = False
-
-
-Told = Callable[[str, str, bool, str], None]
-"""``told(service, server, up, reason)`` is called when a server comes up or goes down."""
-
-
-def nobody(_service: str, _server: str, _up: bool, _reason: str) -> None: ...
+    service: Service
+    server: Server
+    check: Check
+    health: Health = Health()  # noqa: RUF009 - it is frozen
+    stopped: bool = False
 
 
 class HealthChecker:
@@ -40,12 +55,14 @@ class HealthChecker:
 
     log = Logger()
 
-    def __init__(self, clock: IReactorTime, prober: Prober, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, clock: IReactorTime, prober: Prober, on_health: OnHealth, changed: Callable[[], None]
+    ) -> None:
         self._clock = clock
         self._prober = prober
         self._changed = changed
-        self.told: Told = nobody
-        self._watches: dict[Watched, _Watch] = {}
+        self._on_health = on_health
+        self._watches: dict[ServerId, _Watch] = {}
         self._background = Background()
 
     def watch(self, services: Iterable[Service]) -> None:
@@ -74,12 +91,12 @@ class HealthChecker:
             self._background.run(f"check of {server.id} for {service.id}", self._run(watch, delay))
 
     async def _run(self, watch: _Watch, delay: float) -> None:
-        await self._sleep(delay)
+        await deferLater(self._clock, delay)
         while not watch.stopped:
             failure = await self._probe(watch)
             if not watch.stopped:
                 self._note(watch, failure)
-                await self._sleep(watch.check.interval)
+                await deferLater(self._clock, watch.check.interval)
 
     async def _probe(self, watch: _Watch) -> str | None:
         try:
@@ -103,15 +120,10 @@ class HealthChecker:
             state="up again" if watch.health.up else "down",
             reason=f": {failure}" if failure else "",
         )
-        self.told(watch.service.id, watch.server.id, watch.health.up, failure or "")
+        self._on_health(watch.service.id, watch.server.id, watch.health.up, failure or "")
         self._changed()
 
-    async def _sleep(self, seconds: float) -> None:
-        waiting: Deferred[None] = Deferred(lambda _: call.cancel())
-        call = self._clock.callLater(seconds, waiting.callback, None)
-        await waiting
-
-    def down(self) -> frozenset[Watched]:
+    def down(self) -> frozenset[ServerId]:
         return frozenset(name for name, watch in self._watches.items() if not watch.health.up)
 
     def health(self, service_id: str, server_id: str) -> Health | None:
@@ -124,3 +136,86 @@ class HealthChecker:
             watch.stopped = True
         self._watches.clear()
         return self._background.stop()
+
+
+async def probe(
+    reactor: Any,
+    clock: IReactorTime,
+    service: Service,
+    server: Server,
+    *,
+    handshakes: Handshakes,
+    run: RunCommand,
+) -> str | None:
+    """Probe a server by its service's check; return why it counts as dead, or None."""
+    check = service.check
+    assert check is not None
+    if check.type == "script":
+        about = {
+            "OOD_SERVICE": service.id,
+            "OOD_SERVER_HOST": server.host,
+            "OOD_SERVER_PORT": str(server.port),
+            "OOD_SERVER_WEIGHT": str(server.weight),
+        }
+        return await run(check.script, about, b"", check.timeout) or None
+    silent = check.type == "udp" and not check.send  # then only a refusal is significant
+    seconds = min(check.timeout, SILENCE_SECONDS) if silent else check.timeout
+    try:
+        return await _ask(reactor, check, server, handshakes).addTimeout(seconds, clock) or None
+    except TimeoutError:
+        if silent:
+            return None
+        expected = f" with {check.expect}" if check.expect else ""
+        return f"no answer{expected} within {check.timeout:g} s"
+    except NoAnswerError as error:
+        return str(error) if error.error is None else _reason(error.error)
+    except OSError as error:
+        return _reason(error)
+
+
+def _reason(error: OSError) -> str:
+    if error.errno == errno.ECONNREFUSED:
+        return "the connection was refused"
+    return error.strerror or os.strerror(error.errno or 0)
+
+
+def _ask(reactor: Any, check: Check, server: Server, handshakes: Handshakes) -> Deferred[str]:
+    """Send the check's request; fire with what is wrong with the answer, or an empty string."""
+    port = check.port or server.port
+    family = socket.AF_INET6 if ":" in server.host else socket.AF_INET
+    if check.type not in {"http", "https"}:
+        kind = socket.SOCK_DGRAM if check.type == "udp" else socket.SOCK_STREAM
+        sock = connecting_socket(family, (server.host, port), kind)
+        asked, connecting = wire_bytes(check.send), check.type != "udp"
+        return Question(reactor, sock, asked, _expecting(check), connecting=connecting).answer
+    handshake = None
+    if check.type == "https":
+        handshake = handshakes(check.host.partition(":")[0] or server.host)
+    host = check.host or (
+        f"[{server.host}]:{port}" if family == socket.AF_INET6 else f"{server.host}:{port}"
+    )
+    sock = connecting_socket(family, (server.host, port))
+    status = ask_status(reactor, sock, check.path, host, handshake=handshake).answer
+    return status.addCallback(_judged, *check.status)
+
+
+def _judged(status: int, lowest: int, highest: int) -> str:
+    if not status:
+        return "the answer is not HTTP"
+    return "" if lowest <= status <= highest else f"status {status}, expected {lowest} to {highest}"
+
+
+def _expecting(check: Check) -> Callable[[bytes], str | None]:
+    """Return a function that looks for the expected text; over TCP it may arrive in pieces."""
+    expected = wire_bytes(check.expect)
+    datagrams = check.type == "udp"
+    connection_suffices = not datagrams and not check.send
+
+    def read(data: bytes) -> str | None:
+        if expected in data and (data or connection_suffices):
+            return ""
+        if (datagrams and data) or len(data) > ANSWER_BYTES_MAX:
+            return f"its answer does not contain {check.expect}"
+        return None
+
+    return read

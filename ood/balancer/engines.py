@@ -8,23 +8,26 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
-from typing import cast
+from typing import Any
 
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred, gatherResults, succeed
-from twisted.internet.interfaces import IReactorFDSet, IReactorTime
+from twisted.internet.interfaces import IReactorTime
 
-from ood.balancer.checks import Prober, Told
+from ood.balancer.checks import OnHealth, Prober
 from ood.balancer.interfaces import IEngine, IEngineMaker, StepFailure
-from ood.balancer.ownership import FileOwnership, MemoryOwnership, Ownership
 from ood.balancer.report import DrainingServer, service_statistics
-from ood.balancer.service import BalancerService
+from ood.balancer.service import BalancerService, Ownership
 from ood.common.registry import plugins
 from ood.errors import Fault, InvalidError, UnavailableError
 from ood.model.services import Service
 
 Serves = Callable[[Service], bool]
+
+AUTO = ("ipvs", "userspace")
+"""Engines that ``auto`` tries, in order."""
 
 
 class SplitBalancer(MultiService):
@@ -36,39 +39,30 @@ class SplitBalancer(MultiService):
 
     def __init__(self, first: BalancerService, relay: BalancerService | None = None) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
-        self._first = first
-        self._relay = relay
+        self._parts = [first] if relay is None else [first, relay]
         self.serves: Serves = lambda _: True
         self._services: tuple[Service, ...] = ()
         self._here: tuple[Service, ...] = ()
-        for number, part in enumerate(self._parts()):
-            part.setName(f"balancer-{number}")  # type: ignore[no-untyped-call]
+        for part in self._parts:
             part.setServiceParent(self)  # type: ignore[no-untyped-call]
-
-    def _parts(self) -> list[BalancerService]:
-        return [self._first] if self._relay is None else [self._first, self._relay]
 
     def _shares(
         self, services: Sequence[Service]
     ) -> list[tuple[BalancerService, tuple[Service, ...]]]:
-        if self._relay is None:
-            return [(self._first, tuple(services))]
+        if len(self._parts) == 1:
+            return [(self._parts[0], tuple(services))]
         shares: tuple[list[Service], list[Service]] = ([], [])
         for service in services:
-            shares[bool(self._first.engine.refusals([service]))].append(service)
-        return [(self._first, tuple(shares[0])), (self._relay, tuple(shares[1]))]
-
-    def tell_health(self, told: Told) -> None:
-        for part in self._parts():
-            part.tell_health(told)
+            shares[bool(self._parts[0].engine.refusals([service]))].append(service)
+        return list(zip(self._parts, map(tuple, shares), strict=True))
 
     @property
     def engines(self) -> tuple[str, ...]:
-        return tuple(part.engine.name for part in self._parts())
+        return tuple(part.engine.name for part in self._parts)
 
     @property
     def failures(self) -> tuple[StepFailure, ...]:
-        return tuple(failure for part in self._parts() for failure in part.failures)
+        return tuple(failure for part in self._parts for failure in part.failures)
 
     def check(self, services: Sequence[Service]) -> None:
         """Raise :class:`InvalidError` with everything that the engines can't do."""
@@ -83,7 +77,9 @@ class SplitBalancer(MultiService):
         self._services = services
         self._here = tuple(filter(self.serves, services))
         applied = [part.configure(share) for part, share in self._shares(self._here)]
-        return gatherResults(applied, consumeErrors=True).addCallback(_joined)
+        return gatherResults(applied, consumeErrors=True).addCallback(
+            lambda found: tuple(chain(*found))
+        )
 
     def look_again(self) -> Deferred[tuple[StepFailure, ...]]:
         """Apply the configuration again if :attr:`serves` has changed its answers."""
@@ -92,34 +88,27 @@ class SplitBalancer(MultiService):
         return self.configure(self._services)
 
     def draining(self) -> Deferred[list[DrainingServer]]:
-        asked = [part.draining() for part in self._parts()]
-        return gatherResults(asked, consumeErrors=True).addCallback(_all)
+        async def collect() -> list[DrainingServer]:
+            return [server for part in self._parts for server in await part.draining()]
+
+        return Deferred.fromCoroutine(collect())
 
     def statistics(self) -> Deferred[dict[str, dict[str, object]]]:
-        elsewhere = tuple(one for one in self._services if one not in self._here)
-        nothing = service_statistics(elsewhere, {}, lambda _service, _server: None)
-        asked = [succeed(nothing), *(part.statistics() for part in self._parts())]
-        return gatherResults(asked, consumeErrors=True).addCallback(_merged)
+        async def collect() -> dict[str, dict[str, object]]:
+            elsewhere = tuple(one for one in self._services if one not in self._here)
+            found = service_statistics(elsewhere, {}, lambda _service, _server: None)
+            for part in self._parts:
+                found |= await part.statistics()
+            return found
+
+        return Deferred.fromCoroutine(collect())
 
 
-def _all(results: list[list[DrainingServer]]) -> list[DrainingServer]:
-    return [server for part in results for server in part]
+def choose_engine(setting: str, reactor: Any, clock: IReactorTime) -> tuple[IEngine, IEngineMaker]:
+    """Return the engine that the setting asks for, and its maker.
 
-
-def _joined(results: list[tuple[StepFailure, ...]]) -> tuple[StepFailure, ...]:
-    return tuple(failure for failures in results for failure in failures)
-
-
-def _merged(results: list[dict[str, dict[str, object]]]) -> dict[str, dict[str, object]]:
-    return {name: numbers for part in results for name, numbers in part.items()}
-
-
-AUTO = ("ipvs", "userspace")
-"""Engines that ``auto`` tries, in order."""
-
-
-def choose_maker(setting: str) -> Sequence[IEngineMaker]:
-    """Return the makers of engines to try, in order, for a value of ``balancerEngine``.
+    ``auto`` takes the kernel's IPVS where it can be configured, and relays in this process
+    otherwise.
 
     :raises InvalidError: there is no such engine.
     """
@@ -128,32 +117,22 @@ def choose_maker(setting: str) -> Sequence[IEngineMaker]:
     if any(name not in makers for name in names):
         allowed = ", ".join(("auto", *sorted(makers)))
         raise InvalidError([Fault("balancerEngine", f"{setting!r} is unknown", allowed)])
-    return [makers[name] for name in names]
-
-
-def choose_engine(
-    setting: str, reactor: object, clock: IReactorTime
-) -> tuple[IEngine, IEngineMaker]:
-    """Return the engine that the setting asks for, and its maker.
-
-    ``auto`` takes the kernel's IPVS where it can be configured, and relays in this process
-    otherwise.
-    """
-    makers = choose_maker(setting)
-    for maker in makers[:-1]:
+    *preferred, last = (makers[name] for name in names)
+    for maker in preferred:
         with suppress(UnavailableError):
-            return maker.make(cast(IReactorFDSet, reactor), clock), maker
-    return makers[-1].make(cast(IReactorFDSet, reactor), clock), makers[-1]
+            return maker.make(reactor, clock), maker
+    return last.make(reactor, clock), last
 
 
 def make_balancer(
     setting: str,
-    reactor: object,
+    reactor: Any,
     clock: IReactorTime,
     record: Path,
     port_of: Callable[[str], int | None],
     *,
     prober: Prober,
+    on_health: OnHealth = lambda *_: None,
 ) -> SplitBalancer:
     """Return the balancer that the setting asks for.
 
@@ -165,8 +144,10 @@ def make_balancer(
 
     def make(setting: str) -> BalancerService:
         engine, maker = choose_engine(setting, reactor, clock)
-        ownership: Ownership = FileOwnership(record) if maker.lasting else MemoryOwnership()
-        return BalancerService(engine, clock, ownership, prober, port_of)
+        ownership = Ownership(record) if maker.lasting else None
+        return BalancerService(
+            engine, clock, prober, ownership=ownership, port_of=port_of, on_health=on_health
+        )
 
     first = make(setting)
     if setting != "auto" or first.engine.name == "userspace":

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -115,7 +116,7 @@ class KernelEngine:
             record = ipvs.read_service(answer.payload)
             actual[record.key] = self._with_servers(record)
             if count % SERVICES_PER_TURN == 0:
-                await self._turn()
+                await deferLater(self._clock, 0)
         self._persistent = frozenset(key for key, one in actual.items() if one.settings.timeout)
         return actual
 
@@ -144,7 +145,7 @@ class KernelEngine:
         failures: list[StepFailure] = []
         for begin in range(0, len(steps), STEPS_PER_TURN):
             if begin:
-                await self._turn()
+                await deferLater(self._clock, 0)
             part = steps[begin : begin + STEPS_PER_TURN]
             outcomes = self._channel.change(_commands(part))
             failures += [
@@ -163,44 +164,16 @@ class KernelEngine:
                 "Clients that persistence binds stay with servers of weight 0: {error}", error=error
             )
 
-    async def _turn(self) -> None:
-        waiting: Deferred[None] = Deferred()
-        self._clock.callLater(0, waiting.callback, None)
-        await waiting
-
     def check_permission(self) -> None:
         """Raise :class:`IpvsUnavailableError` if this process may not configure IPVS."""
         try:
-            self.info()
+            self._channel.ask(ipvs.GET_INFO)
         except OSError as error:
             self._channel.close()
             raise IpvsUnavailableError(
                 f"IPVS can't be configured: {error.strerror}",
                 "run as root or with CAP_NET_ADMIN, or set balancerEngine to userspace",
             ) from error
-
-    def timeouts(self) -> ipvs.Timeouts:
-        return ipvs.read_timeouts(self._channel.ask(ipvs.GET_CONFIG)[0].payload)
-
-    def set_timeouts(self, timeouts: ipvs.Timeouts) -> None:
-        """Set the timeouts of idle connections; 0 leaves a value unchanged."""
-        self._simple(ipvs.SET_CONFIG, ipvs.timeout_fields(timeouts))
-
-    def info(self) -> ipvs.Info:
-        return ipvs.read_info(self._channel.ask(ipvs.GET_INFO)[0].payload)
-
-    def zero(self, service: VirtualKey | None = None) -> None:
-        """Reset the statistics of one service, or of all."""
-        self._simple(ipvs.ZERO, ipvs.service_id(service) if service else b"")
-
-    def flush(self) -> None:
-        """Remove all services, including those of other programs."""
-        self._simple(ipvs.FLUSH, b"")
-
-    def _simple(self, command: int, payload: bytes) -> None:
-        (outcome,) = self._channel.change([(command, payload)])
-        if outcome:
-            raise OSError(outcome, reason(outcome))
 
     def close(self) -> Deferred[None]:
         """Close the socket; the kernel's table remains."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from twisted.internet.defer import Deferred
@@ -22,22 +22,22 @@ class Layer4:
     """Stores and applies changes, or does neither.
 
     :param balancer: applies them.
-    :param kept: returns the stored services.
+    :param stored: returns the stored services.
     :param commit: stores services.
     """
 
     def __init__(
         self,
         balancer: IBalancer,
-        kept: Callable[[], tuple[Service, ...]],
-        commit: Callable[[tuple[Service, ...]], Deferred[None]],
+        stored: Callable[[], tuple[Service, ...]],
+        commit: Callable[[tuple[Service, ...]], Awaitable[None]],
     ) -> None:
         self._balancer = balancer
-        self._kept = kept
+        self._stored = stored
         self._commit = commit
 
     def services(self) -> tuple[Service, ...]:
-        return self._kept()
+        return self._stored()
 
     def completed(self, service: Service) -> Service:
         """Return ``service`` with a forwarding method for each server that takes any.
@@ -60,10 +60,10 @@ class Layer4:
         return Deferred.fromCoroutine(self._replace(services))
 
     async def _replace(self, services: tuple[Service, ...]) -> None:
-        before = self._kept()
-        standing = set(before)
+        before = self._stored()
+        existing = set(before)
         # Earlier problems must not prevent changes of other services.
-        self._balancer.check([service for service in services if service not in standing])
+        self._balancer.check([service for service in services if service not in existing])
         known = {failure.step for failure in self._balancer.failures}
         await self._commit(services)
         failures = await self._balancer.configure(services)

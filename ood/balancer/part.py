@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 from twisted.application.service import MultiService
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -128,7 +128,7 @@ class BalancerPart(MultiService):
         if not isinstance(failure.value, CancelledError):
             self.log.warn("L4 services are not applied yet: {why}", why=failure.value)
 
-    def _tell_health(self, service: str, server: str, up: bool, reason: str) -> None:
+    def _publish_health(self, service: str, server: str, up: bool, reason: str) -> None:
         state = "is up again" if up else f"is down: {reason}"
         text = f"{server} of {service} {state}"
         self._events.publish("health", text, service=service, server=server, up=up, reason=reason)
@@ -139,25 +139,22 @@ class BalancerPart(MultiService):
 
     def _load(self) -> SplitBalancer:
         if self._balancer is None:
+            from ood.balancer.checks import probe  # noqa: PLC0415
             from ood.balancer.engines import make_balancer  # noqa: PLC0415 - see the module's docstring
-            from ood.balancer.probes import probe  # noqa: PLC0415
 
+            prober = partial(
+                probe, self._reactor, self._clock, handshakes=self._handshakes, run=self._run
+            )
             balancer = make_balancer(
                 self._setting,
                 self._reactor,
                 self._clock,
                 self._record,
                 self._port_of,
-                prober=partial(
-                    probe,
-                    self._reactor,
-                    self._clock,
-                    handshakes=self._handshakes,
-                    run=self._run,
-                ),
+                prober=prober,
+                on_health=self._publish_health,
             )
             balancer.serves = self._serves
-            balancer.tell_health(self._tell_health)
             balancer.setServiceParent(self)  # type: ignore[no-untyped-call]
             self._balancer = balancer
             self.log.info("L4 balancer: {engines}", engines=" and ".join(balancer.engines))
@@ -171,10 +168,10 @@ class BalancerPart(MultiService):
 
         def make() -> IResource:
             from ood.balancer.layer4 import Layer4  # noqa: PLC0415 - see the module's docstring
-            from ood.balancer.routes import layer4_resource  # noqa: PLC0415
+            from ood.balancer.routes import Layer4Routes  # noqa: PLC0415
 
             layer4 = Layer4(self._load(), lambda: self._store.document.services, self._commit)
-            return layer4_resource(layer4, token, listeners, may_see_all)
+            return Layer4Routes(layer4, token, listeners, may_see_all)
 
         return LazyResource(make)
 
@@ -186,10 +183,7 @@ class BalancerPart(MultiService):
 
         return service_metrics(await self._balancer.statistics())
 
-    def _commit(self, services: tuple[Service, ...]) -> Deferred[None]:
-        return Deferred.fromCoroutine(self._keep(services))
-
-    async def _keep(self, services: tuple[Service, ...]) -> None:
+    async def _commit(self, services: tuple[Service, ...]) -> None:
         def change(document: Document) -> Document:
             # runs when it is this change's turn: the next thing subscribers hear of is ours
             self._committing = True

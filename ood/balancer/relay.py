@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from struct import Struct
@@ -13,17 +13,16 @@ from struct import Struct
 from twisted.internet.interfaces import IReactorTime
 
 from ood.balancer.core.pool import Pool
+from ood.balancer.core.schedulers import Flow, Target
 from ood.balancer.core.state import (
     ActualServer,
     ActualService,
-    Counts,
     ServerKey,
     ServerSettings,
     TrafficCounts,
     VirtualKey,
     VirtualSettings,
 )
-from ood.balancer.core.targets import Flow, Target
 from ood.balancer.poller import EdgePoller
 from ood.errors import OodError
 
@@ -113,11 +112,7 @@ class Relay:
         self.meter = Meter()
         self._meters: dict[ServerKey, Meter] = {}
         self._settings: dict[ServerKey, ServerSettings] = {}
-        self._family = FAMILIES[key.family]
-        self._addresses: dict[Target, tuple[str, int]] = {}
-
-    def edit(self, settings: VirtualSettings) -> None:
-        self.pool.edit(settings)
+        self.family = FAMILIES[key.family]
 
     def add_server(self, key: ServerKey, settings: ServerSettings) -> None:
         self.pool.add(key, settings)
@@ -140,11 +135,11 @@ class Relay:
     def flow(self, host: str, port: int, now: float) -> Flow:
         """Return the flow of a client to this service."""
         host = host.partition("%")[0]  # a link-local client's address names an interface
-        return Flow(socket.inet_pton(self._family, host), port, self.key.address, now)
+        return Flow(socket.inet_pton(self.family, host), port, self.key.address, now)
 
     def actual(self) -> ActualService:
         servers = {
-            key: ActualServer(settings, Counts(*self.pool.counts(key)), self._meters[key].traffic())
+            key: ActualServer(settings, self.pool.counts(key), self._meters[key].traffic())
             for key, settings in self._settings.items()
         }
         return ActualService(self.pool.settings, servers, self.meter.traffic())
@@ -198,39 +193,23 @@ SMOOTHING = 4
 """A new sample moves the estimate by a quarter of the difference."""
 
 
+@dataclass(slots=True, eq=False)
 class Meter:
     """Totals, and rates that :meth:`sample` estimates.
 
     A relay doesn't see packets: ``packets`` counts datagrams of UDP, and reads of TCP.
     """
 
-    __slots__ = (
-        "_before",
-        "_rates",
-        "bytes_in",
-        "bytes_out",
-        "connections",
-        "packets_in",
-        "packets_out",
-    )
-
-    def __init__(self) -> None:
-        self.connections = 0
-        self.packets_in = 0
-        self.packets_out = 0
-        self.bytes_in = 0
-        self.bytes_out = 0
-        self._before = self._totals()
-        self._rates = [0.0] * 5
+    connections: int = 0
+    packets_in: int = 0
+    packets_out: int = 0
+    bytes_in: int = 0
+    bytes_out: int = 0
+    _before: tuple[int, ...] = (0,) * 5
+    _rates: Sequence[float] = (0.0,) * 5
 
     def _totals(self) -> tuple[int, int, int, int, int]:
-        return (
-            self.connections,
-            self.packets_in,
-            self.packets_out,
-            self.bytes_in,
-            self.bytes_out,
-        )
+        return (self.connections, self.packets_in, self.packets_out, self.bytes_in, self.bytes_out)
 
     def sample(self) -> None:
         """Estimate the rates; to be called every :data:`SAMPLE_SECONDS`."""

@@ -12,8 +12,8 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from ood.balancer.core.pool import Connection
+from ood.balancer.core.schedulers import Target
 from ood.balancer.core.state import VirtualKey, VirtualSettings
-from ood.balancer.core.targets import Target
 from ood.balancer.direction import Direction, PipeStock
 from ood.balancer.poller import ENDED, FAILED, READABLE, REREAD, WRITABLE
 from ood.balancer.relay import (
@@ -120,7 +120,7 @@ class RelayedConnection:
         version = self._relay.pool.settings.proxy_protocol
         if version and not self._introduce(version):
             return
-        self._relay.connected(self)
+        self._relay.connecting.discard(self)
         if self._early & READABLE:
             self._event(self._early, self._forth, self._back)
         if events & READABLE:
@@ -197,7 +197,8 @@ class RelayedConnection:
         context.poller.release(self._client)
         context.release_server(self._server)
         self._hold.release()
-        self._relay.ended(self)
+        self._relay.tunnels.discard(self)
+        self._relay.connecting.discard(self)
 
     def account(self) -> None:
         """Count the data since the last call; release pipes of idle directions."""
@@ -221,8 +222,9 @@ class TcpRelay(Relay):
         super().__init__(key, settings, context)
         self.pipes = PipeStock()
         self.now = context.clock.seconds()
-        self._tunnels: set[RelayedConnection] = set()
-        self._connecting: set[RelayedConnection] = set()
+        self.tunnels: set[RelayedConnection] = set()
+        self.connecting: set[RelayedConnection] = set()
+        self._addresses: dict[Target, Endpoint] = {}
         self._paused: IDelayedCall | None = None
         self._waiting: tuple[socket.socket, Endpoint] | None = None
         """A client who got the last descriptor, so that none was left for its server."""
@@ -279,8 +281,8 @@ class TcpRelay(Relay):
         client.setblocking(False)
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         tunnel = RelayedConnection(self, client, address, chosen)
-        self._tunnels.add(tunnel)
-        self._connecting.add(tunnel)
+        self.tunnels.add(tunnel)
+        self.connecting.add(tunnel)
         self.meter.connections += 1
         tunnel.begin()
 
@@ -322,29 +324,21 @@ class TcpRelay(Relay):
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return server
 
-    def connected(self, tunnel: RelayedConnection) -> None:
-        """Called when a server has accepted the connection."""
-        self._connecting.discard(tunnel)
-
-    def ended(self, tunnel: RelayedConnection) -> None:
-        self._tunnels.discard(tunnel)
-        self._connecting.discard(tunnel)
-
     def sweep(self, now: float) -> None:
         """End idle connections, and those whose server doesn't answer."""
         self.now = now
         timeouts = self.context.timeouts
-        for tunnel in list(self._connecting):
+        for tunnel in list(self.connecting):
             if now - tunnel.used > timeouts.connect_seconds:
                 tunnel.refused()
-        for tunnel in list(self._tunnels):
+        for tunnel in list(self.tunnels):
             tunnel.account()
             if now - tunnel.used > timeouts.tcp_seconds:
                 tunnel.abort()
         super().sweep(now)
 
     def end(self, chosen: Callable[[Target], bool]) -> None:
-        for tunnel in [tunnel for tunnel in self._tunnels if chosen(tunnel.target)]:
+        for tunnel in [tunnel for tunnel in self.tunnels if chosen(tunnel.target)]:
             tunnel.abort()
         self._addresses = {
             target: address for target, address in self._addresses.items() if not chosen(target)

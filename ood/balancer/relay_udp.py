@@ -12,8 +12,8 @@ from collections.abc import Callable
 from twisted.logger import Logger
 
 from ood.balancer.core.pool import Connection
+from ood.balancer.core.schedulers import Target
 from ood.balancer.core.state import VirtualKey, VirtualSettings
-from ood.balancer.core.targets import Target
 from ood.balancer.poller import READABLE
 from ood.balancer.relay import Meter, Relay, RelayContext, bound_socket, host_of, local_address
 
@@ -110,10 +110,6 @@ class UdpRelay(Relay):
         self._flows: dict[FlowKey, UdpFlow] = {}
         self._sock = bound_socket(key, socket.SOCK_DGRAM)
         context.poller.listen(self._sock, self._receive)
-
-    @property
-    def family(self) -> socket.AddressFamily:
-        return self._family
 
     def _receive(self, _events: int) -> None:
         now = self.context.clock.seconds()

@@ -12,9 +12,9 @@ from ood.balancer.core.plan import (
     AddService,
     EditServer,
     EditService,
-    Place,
     RemoveServer,
     RemoveService,
+    ServerRef,
     Step,
 )
 from ood.balancer.core.state import (
@@ -22,7 +22,6 @@ from ood.balancer.core.state import (
     Actual,
     ActualServer,
     Health,
-    ServerKey,
     TrafficCounts,
     VirtualKey,
     server_key,
@@ -35,7 +34,7 @@ from ood.model.services import Server, Service
 _PROTOCOL_NAMES = {number: name for name, number in PROTOCOLS.items()}
 
 
-def place(address: bytes, port: int) -> str:
+def _host_and_port(address: bytes, port: int) -> str:
     host = str(ip_address(address))
     return f"[{host}]:{port}" if len(address) == 16 else f"{host}:{port}"
 
@@ -44,7 +43,7 @@ def describe_service(key: VirtualKey) -> str:
     if key.mark:
         return f"firewall mark {key.mark}"
     protocol = _PROTOCOL_NAMES.get(key.protocol, str(key.protocol))
-    return f"{protocol} {place(key.address, key.port)}"
+    return f"{protocol} {_host_and_port(key.address, key.port)}"
 
 
 def describe(step: Step) -> str:
@@ -57,15 +56,13 @@ def describe(step: Step) -> str:
         case RemoveService():
             return f"remove {service}"
         case AddServer(_, server, server_settings):
-            return f"add {_server(server)} (weight {server_settings.weight}) to {service}"
+            return f"add {_host_and_port(*server)} (weight {server_settings.weight}) to {service}"
         case EditServer(_, server, server_settings):
-            return f"change {_server(server)} (weight {server_settings.weight}) of {service}"
+            return (
+                f"change {_host_and_port(*server)} (weight {server_settings.weight}) of {service}"
+            )
         case RemoveServer(_, server):
-            return f"remove {_server(server)} from {service}"
-
-
-def _server(key: ServerKey) -> str:
-    return place(key.address, key.port)
+            return f"remove {_host_and_port(*server)} from {service}"
 
 
 def service_statistics(
@@ -76,18 +73,18 @@ def service_statistics(
     """Return statistics by service id; each has its ``servers`` by id."""
     answer: dict[str, dict[str, object]] = {}
     for service in services:
-        standing = actual.get(virtual_key(service))
+        existing = actual.get(virtual_key(service))
         servers = {
             server.id: _server_statistics(
                 server,
-                standing.servers.get(server_key(server)) if standing else None,
+                existing.servers.get(server_key(server)) if existing else None,
                 health(service.id, server.id),
             )
             for server in service.servers
         }
-        traffic = standing.traffic if standing else TrafficCounts()
+        traffic = existing.traffic if existing else TrafficCounts()
         answer[service.id] = {
-            "applied": standing is not None,
+            "applied": existing is not None,
             **traffic._asdict(),
             "servers": servers,
         }
@@ -110,7 +107,7 @@ class DrainingServer(NamedTuple):
 
 
 def draining_servers(
-    draining: Mapping[Place, float], actual: Actual, now: float
+    draining: Mapping[ServerRef, float], actual: Actual, now: float
 ) -> list[DrainingServer]:
     """Return the servers that are being drained.
 
@@ -118,9 +115,9 @@ def draining_servers(
     """
     found = []
     for (key, server), deadline in draining.items():
-        standing = actual[key].servers.get(server) if key in actual else None
-        if standing is not None:
-            counts = standing.counts
+        existing = actual[key].servers.get(server) if key in actual else None
+        if existing is not None:
+            counts = existing.counts
             left = counts.inactive if key.protocol == PROTOCOLS["udp"] else counts.active
             server_id = Server(host=str(ip_address(server.address)), port=server.port).id
             seconds = max(0, math.ceil(deadline - now))
@@ -168,11 +165,11 @@ def service_metrics(statistics: Mapping[str, Mapping[str, Any]]) -> list[Metric]
 
 
 def _server_statistics(
-    server: Server, standing: ActualServer | None, health: Health | None
+    server: Server, existing: ActualServer | None, health: Health | None
 ) -> dict[str, object]:
-    numbers = standing or ActualServer(server_settings(server, quiesced=True))
+    numbers = existing or ActualServer(server_settings(server, quiesced=True))
     answer: dict[str, object] = {
-        "applied": standing is not None,
+        "applied": existing is not None,
         "weight_in_use": numbers.settings.weight,
         **numbers.counts._asdict(),
         **numbers.traffic._asdict(),

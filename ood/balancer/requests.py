@@ -88,7 +88,7 @@ def error_text(error: OodError) -> str:
 
 
 def refuse_changes(
-    standing: Service | Server, wanted: Service | Server, sent: object, instead: str
+    existing: Service | Server, wanted: Service | Server, sent: object, instead: str
 ) -> None:
     """Check that ``wanted`` doesn't differ from what exists.
 
@@ -100,18 +100,18 @@ def refuse_changes(
     :raises ConflictError: with each field that differs.
     """
     named = sent if isinstance(sent, Mapping) else {}
-    found = "; ".join(_differences(standing, wanted, named))
+    found = "; ".join(_differences(existing, wanted, named))
     if found:
         raise ConflictError(
-            f"{standing.id} exists and is different: {found}", f"change it with {instead}"
+            f"{existing.id} exists and is different: {found}", f"change it with {instead}"
         )
 
 
 def _differences(
-    standing: Service | Server, wanted: Service | Server, named: Collection[str], at: str = ""
+    existing: Service | Server, wanted: Service | Server, named: Collection[str], at: str = ""
 ) -> Iterator[str]:
-    for field in msgspec.structs.fields(type(standing)):
-        is_, asked = getattr(standing, field.name), getattr(wanted, field.name)
+    for field in msgspec.structs.fields(type(existing)):
+        is_, asked = getattr(existing, field.name), getattr(wanted, field.name)
         if is_ == asked or (asked == field.default and field.name not in named):
             continue
         if field.name == "servers":
@@ -120,12 +120,12 @@ def _differences(
             yield f"{at}{field.name} is {_shown(is_)}, not {_shown(asked)}"
 
 
-def _server_differences(standing: tuple[Server, ...], wanted: tuple[Server, ...]) -> Iterator[str]:
-    if {server.id for server in standing} != {server.id for server in wanted}:
+def _server_differences(existing: tuple[Server, ...], wanted: tuple[Server, ...]) -> Iterator[str]:
+    if {server.id for server in existing} != {server.id for server in wanted}:
         if wanted:
-            yield f"servers are {_ids(standing)}, not {_ids(wanted)}"
+            yield f"servers are {_ids(existing)}, not {_ids(wanted)}"
         return
-    by_id = {server.id: server for server in standing}
+    by_id = {server.id: server for server in existing}
     for server in wanted:
         everything = server.__struct_fields__
         yield from _differences(by_id[server.id], server, everything, f"{server.id}: ")

@@ -13,7 +13,6 @@ import msgspec
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.logger import Logger
 from twisted.python.failure import Failure
-from twisted.web.resource import IResource
 from twisted.web.server import NOT_DONE_YET, Request
 
 from ood.balancer.interfaces import ILayer4Admin
@@ -50,25 +49,13 @@ Answer = tuple[int, object]
 Handler = Callable[..., Coroutine[Deferred[Any], Any, Answer]]
 
 
-def layer4_resource(
-    layer4: ILayer4Admin,
-    token: str,
-    listeners: Callable[[], Sequence[tuple[str, int]]] = tuple,
-    may_see_all: Callable[[Any], bool] = lambda _: True,
-) -> IResource:
-    """Return the resource with the L4 routes.
-
-    :param token: the token that clients need.
+class Layer4Routes(LeafResource):
+    """:param token: the token that clients need.
     :param listeners: the addresses and ports on which ood itself listens for TCP; a service can't
         have one of them.
     :param may_see_all: tells whether a request's answer may contain what health checks send, and
         their scripts' arguments: these may be passwords.
     """
-    return Layer4Routes(layer4, token, listeners, may_see_all)
-
-
-class Layer4Routes(LeafResource):
-    """The routes over an :class:`~ood.balancer.interfaces.ILayer4Admin`."""
 
     log = Logger()
 
@@ -76,8 +63,8 @@ class Layer4Routes(LeafResource):
         self,
         layer4: ILayer4Admin,
         token: str,
-        listeners: Callable[[], Sequence[tuple[str, int]]],
-        may_see_all: Callable[[Any], bool],
+        listeners: Callable[[], Sequence[tuple[str, int]]] = tuple,
+        may_see_all: Callable[[Any], bool] = lambda _: True,
     ) -> None:
         self._may_see_all = may_see_all
         self._layer4 = layer4
@@ -88,27 +75,19 @@ class Layer4Routes(LeafResource):
         )
         self._lock = DeferredLock()
 
-        self._routes: dict[int, tuple[str, dict[str, Handler]]] = {
-            1: (
-                "services",
-                {"GET": self._list, "POST": self._add, "PUT": self._reset},
-            ),
-            2: (
-                "services",
-                {"GET": self._show, "PUT": self._put, "DELETE": self._remove},
-            ),
-            3: (
-                "servers",
-                {"GET": self._list_servers, "POST": self._add_server, "PUT": self._reset_servers},
-            ),
-            4: (
-                "servers",
-                {
-                    "GET": self._show_server,
-                    "PUT": self._put_server,
-                    "DELETE": self._remove_server,
-                },
-            ),
+        self._routes: dict[tuple[str, ...], dict[str, Handler]] = {
+            ("services",): {"GET": self._list, "POST": self._add, "PUT": self._reset},
+            ("services", "*"): {"GET": self._show, "PUT": self._put, "DELETE": self._remove},
+            ("services", "*", "servers"): {
+                "GET": self._list_servers,
+                "POST": self._add_server,
+                "PUT": self._reset_servers,
+            },
+            ("services", "*", "servers", "*"): {
+                "GET": self._show_server,
+                "PUT": self._put_server,
+                "DELETE": self._remove_server,
+            },
         }
 
     def render(self, request: Any) -> int:
@@ -133,11 +112,10 @@ class Layer4Routes(LeafResource):
         segments = [part.decode() for part in (*request.prepath, *request.postpath)]
         if len(segments) > 1 and not segments[-1]:
             segments.pop()  # a trailing slash means the same
-        word, handlers = self._routes.get(len(segments), ("", {}))
-        words = segments[::2]
-        if not handlers or words[0] != "services" or words[-1] != word or not all(segments):
+        pattern = tuple("*" if index % 2 else part for index, part in enumerate(segments))
+        if pattern not in self._routes or not all(segments):
             return None
-        return handlers, segments[1::2]
+        return self._routes[pattern], segments[1::2]
 
     async def _serve(self, request: Request) -> bytes:
         found = self._find(request)
@@ -162,7 +140,8 @@ class Layer4Routes(LeafResource):
         try:
             if request.method == b"GET":
                 return await handler(request, *ids)
-            return await self._lock.run(_start, handler, request, *ids)
+            async with self._lock:
+                return await handler(request, *ids)
         except BadJsonError as error:
             return error.http_status, {"error": error_text(error), "detail": error.detail}
         except OodError as error:
@@ -180,10 +159,10 @@ class Layer4Routes(LeafResource):
         service = read_service(sent, self._leeway)
         self._refuse_own([service])
         services = self._layer4.services()
-        standing = _find(services, service.id)
-        if standing is not None:
-            refuse_changes(standing, service, sent, "PUT /services/:id or ood lb set-service")
-            return 200, standing.document()
+        existing = _find(services, service.id)
+        if existing is not None:
+            refuse_changes(existing, service, sent, "PUT /services/:id or ood lb set-service")
+            return 200, existing.document()
         service = self._layer4.completed(service)
         await self._layer4.replace((*services, service))
         return 200, service.document()
@@ -211,7 +190,7 @@ class Layer4Routes(LeafResource):
         service = self._layer4.completed(read_service(body(request), self._leeway))
         self._refuse_own([service])
         self._service(service_id)
-        others = [standing for standing in self._layer4.services() if standing.id != service_id]
+        others = [existing for existing in self._layer4.services() if existing.id != service_id]
         if _find(others, service.id) is not None:
             raise ConflictError(
                 f"{service.id} exists", f"remove it, or PUT it instead of {service_id}"
@@ -220,12 +199,12 @@ class Layer4Routes(LeafResource):
         return 200, service.document()
 
     async def _put_in_place(self, service_id: str, service: Service) -> None:
-        standing = self._layer4.services()
-        await self._replace(tuple(service if s.id == service_id else s for s in standing))
+        existing = self._layer4.services()
+        await self._replace(tuple(service if s.id == service_id else s for s in existing))
 
     async def _remove(self, _request: Request, service_id: str) -> Answer:
-        standing = self._layer4.services()
-        await self._replace(tuple(service for service in standing if service.id != service_id))
+        existing = self._layer4.services()
+        await self._replace(tuple(service for service in existing if service.id != service_id))
         return 200, SUCCESS
 
     async def _list_servers(self, request: Request, service_id: str) -> Answer:
@@ -237,12 +216,12 @@ class Layer4Routes(LeafResource):
         service = self._service(service_id)
         sent = body(request)
         server = read_server(sent, service, self._leeway)
-        standing = service.server(server.id)
-        if standing is not None:
+        existing = service.server(server.id)
+        if existing is not None:
             refuse_changes(
-                standing, server, sent, "PUT /services/:id/servers/:id or ood lb set-server"
+                existing, server, sent, "PUT /services/:id/servers/:id or ood lb set-server"
             )
-            return 200, standing.document()
+            return 200, existing.document()
         more = self._layer4.completed(service.with_servers((*service.servers, server)))
         await self._put_in_place(service_id, more)
         return 200, more.servers[-1].document()
@@ -321,11 +300,6 @@ def _without_secrets(service: Service) -> Service:
         return service
     check = msgspec.structs.replace(service.check, script=(), send="", expect="")
     return msgspec.structs.replace(service, check=check)
-
-
-def _start(handler: Handler, *arguments: object) -> Deferred[Answer]:
-    """Start a handler under the lock, which needs a Deferred."""
-    return Deferred.fromCoroutine(handler(*arguments))
 
 
 def _attach(document: dict[str, object], statistics: dict[str, object]) -> None:

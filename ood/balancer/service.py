@@ -6,23 +6,25 @@ services in the kernel are reverted and reported.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 
+import msgspec
 from twisted.application.service import Service as TwistedService
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-from ood.balancer.checks import HealthChecker, Prober, Told, Watched
-from ood.balancer.core.plan import Place, Plan, RemoveService, Step, make_plan
+from ood.balancer.checks import HealthChecker, OnHealth, Prober
+from ood.balancer.core.plan import Plan, RemoveService, ServerRef, Step, make_plan
 from ood.balancer.core.state import Actual, Desired, VirtualKey, desired_state
 from ood.balancer.interfaces import IEngine, StepFailure
-from ood.balancer.ownership import Ownership
 from ood.balancer.report import DrainingServer, describe, draining_servers, service_statistics
+from ood.common.atomic import replace_file
 from ood.common.background import Background
-from ood.errors import InvalidError
 from ood.model.services import Service
 
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 DRIFT_SECONDS = 5.0
 """Interval between comparisons of the engine with its desired state."""
 
@@ -36,23 +38,65 @@ RETRY_SECONDS = 5.0
 """Delay before failed steps are tried again."""
 
 
+class _Record(msgspec.Struct, frozen=True):
+    boot: str
+    services: list[tuple[int, int, str, int, int, int]]
+
+
+class Ownership:
+    """Records which of the kernel's services are ood's, and for how long their servers may drain.
+
+    It is written before a service is created: a crash in between can leave a record without a
+    service, but never a service without a record. A boot empties the kernel's table and voids the
+    record, so services found later belong to others.
+    """
+
+    def __init__(self, path: Path, boot_id: Path = BOOT_ID) -> None:
+        self._path = path
+        self._boot = boot_id.read_text("ascii").strip()
+
+    def load(self) -> dict[VirtualKey, int]:
+        """Return the record if it was saved since the last boot."""
+        try:
+            record = msgspec.json.decode(self._path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own record
+        except (FileNotFoundError, msgspec.MsgspecError):
+            # Without a record ood owns nothing, and leaves the kernel's services alone.
+            return {}
+        if record.boot != self._boot:
+            return {}
+        return {
+            VirtualKey(family, protocol, bytes.fromhex(address), port, mark): drain
+            for family, protocol, address, port, mark, drain in record.services
+        }
+
+    def save(self, owned: Mapping[VirtualKey, int]) -> None:
+        services = [
+            (key.family, key.protocol, key.address.hex(), key.port, key.mark, drain)
+            for key, drain in owned.items()
+        ]
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        replace_file(self._path, msgspec.json.encode(_Record(self._boot, services)))
+
+
 class BalancerService(TwistedService):
-    """:param port_of: returns the loopback port of an app, or None when it doesn't run; call
+    """:param ownership: None for an engine whose services end with the process.
+    :param port_of: returns the loopback port of an app, or None when it doesn't run; call
         :meth:`wake` when an app starts or stops.
     :ivar failures: steps that failed in the latest pass.
     :ivar drift: number of steps so far that reverted changes of others.
     """
 
     log = Logger()
-    name = "balancer"
 
     def __init__(
         self,
         engine: IEngine,
         clock: IReactorTime,
-        ownership: Ownership,
         prober: Prober,
+        *,
+        ownership: Ownership | None = None,
         port_of: Callable[[str], int | None] = lambda _: None,
+        on_health: OnHealth = lambda *_: None,
     ) -> None:
         self.engine = engine
         self.failures: tuple[StepFailure, ...] = ()
@@ -60,34 +104,22 @@ class BalancerService(TwistedService):
         self._clock = clock
         self._ownership = ownership
         self._port_of = port_of
-        self._checker = HealthChecker(clock, prober, self.wake)
+        self._checker = HealthChecker(clock, prober, on_health, self.wake)
         self._background = Background()
         self._services: tuple[Service, ...] | None = None
         self._owned: dict[VirtualKey, int] = {}
-        self._draining: dict[Place, float] = {}
+        self._draining: dict[ServerRef, float] = {}
         self._settled: Desired | None = None
         self._waiters: list[Deferred[tuple[StepFailure, ...]]] = []
         self._timer: IDelayedCall | None = None
         self._passing = False
         self._again = False
 
-    def tell_health(self, told: Told) -> None:
-        self._checker.told = told
-
     def startService(self) -> None:
         """Load the record of ood's services; begin when there is a configuration."""
         super().startService()  # type: ignore[no-untyped-call]
-        self._owned = self._ownership.load()
+        self._owned = self._ownership.load() if self._ownership else {}
         self.wake()
-
-    def check(self, services: Sequence[Service]) -> None:
-        """Raise :class:`InvalidError` for services that the engine can't carry.
-
-        To be called before a configuration is stored.
-        """
-        faults = self.engine.refusals(services)
-        if faults:
-            raise InvalidError(faults, f"the balancer runs with the {self.engine.name} engine")
 
     def configure(self, services: tuple[Service, ...]) -> Deferred[tuple[StepFailure, ...]]:
         self._services = services
@@ -145,11 +177,11 @@ class BalancerService(TwistedService):
             delay = DRAIN_SECONDS
         else:
             delay = max(DRIFT_SECONDS, (self._clock.seconds() - began) * IDLE_FACTOR)
-        self._timer = self._clock.callLater(delay, self._wake_up)
+        self._timer = self._clock.callLater(delay, self.wake)
 
-    def _wake_up(self) -> None:
-        self._timer = None
-        self.wake()
+    def _cancel_timer(self) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
 
     def _resolved(self) -> tuple[Service, ...]:
         return tuple(service.resolved(self._port_of) for service in self._services or ())
@@ -167,7 +199,8 @@ class BalancerService(TwistedService):
         self.failures = await self.engine.execute(plan.steps) if plan.steps else ()
         self._draining = dict(plan.draining)
         self._settled = None if self.failures or self._draining else desired
-        self._report_failures()
+        for step, reason in self.failures:
+            self.log.error("{step} failed: {reason}", step=describe(step), reason=reason)
         self._disown(desired, plan.steps)
 
     def _own(self, desired: Desired, actual: Actual) -> None:
@@ -178,8 +211,8 @@ class BalancerService(TwistedService):
                 self.log.warn(
                     "{service} stood in the kernel already and is taken over", service=key
                 )
-        standing = {key: drain for key, drain in self._owned.items() if key in actual}
-        self._keep({**standing, **wanted})
+        existing = {key: drain for key, drain in self._owned.items() if key in actual}
+        self._keep({**existing, **wanted})
 
     def _disown(self, desired: Desired, steps: Sequence[Step]) -> None:
         failed = {failure.step for failure in self.failures}
@@ -193,7 +226,8 @@ class BalancerService(TwistedService):
     def _keep(self, owned: dict[VirtualKey, int]) -> None:
         if owned != self._owned:
             self._owned = owned
-            self._ownership.save(owned)
+            if self._ownership is not None:
+                self._ownership.save(owned)
 
     def _report_drift(self, desired: Desired, plan: Plan) -> None:
         if plan.steps and desired == self._settled:
@@ -205,35 +239,14 @@ class BalancerService(TwistedService):
                 steps="; ".join(describe(step) for step in plan.steps[:10]),
             )
 
-    def _report_failures(self) -> None:
-        for failure in self.failures:
-            self.log.error(
-                "{step} failed: {reason}", step=describe(failure.step), reason=failure.reason
-            )
-
-    def statistics(self) -> Deferred[dict[str, dict[str, object]]]:
-        return Deferred.fromCoroutine(self._statistics())
-
-    async def _statistics(self) -> dict[str, dict[str, object]]:
+    async def statistics(self) -> dict[str, dict[str, object]]:
         actual = await self.engine.read()
         return service_statistics(self._resolved(), actual, self._checker.health)
 
-    def draining(self) -> Deferred[list[DrainingServer]]:
-        return Deferred.fromCoroutine(self._draining_servers())
-
-    async def _draining_servers(self) -> list[DrainingServer]:
+    async def draining(self) -> list[DrainingServer]:
         if not self._draining:
             return []
         return draining_servers(self._draining, await self.engine.read(), self._clock.seconds())
-
-    def down(self) -> frozenset[Watched]:
-        """Return the ids of services and servers whose checks fail."""
-        return self._checker.down()
-
-    def _cancel_timer(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
 
     def stopService(self) -> Deferred[None]:
         """Stop comparing and probing, and close the engine."""

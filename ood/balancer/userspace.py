@@ -85,18 +85,11 @@ class UserspaceEngine:
     def execute(self, steps: Sequence[Step]) -> Deferred[tuple[StepFailure, ...]]:
         failures = []
         for step in steps:
-            reason = self._attempt(step)
-            if reason:
-                failures.append(StepFailure(step, reason))
+            try:
+                self._do(step)
+            except OodError as error:
+                failures.append(StepFailure(step, str(error)))
         return succeed(tuple(failures))
-
-    def _attempt(self, step: Step) -> str:
-        """Execute a step; return why it failed, or an empty string."""
-        try:
-            self._do(step)
-        except OodError as error:
-            return str(error)
-        return ""
 
     def _do(self, step: Step) -> None:
         match step:
@@ -107,7 +100,7 @@ class UserspaceEngine:
                     raise ConflictError(_MARK_REASON)
                 self._relays[key] = _RELAYS[key.protocol](key, settings, self._running())
             case EditService(key, settings):
-                self._relay(key).edit(settings)
+                self._relay(key).pool.edit(settings)
             case RemoveService(key):
                 if key in self._relays:
                     self._relays.pop(key).close()

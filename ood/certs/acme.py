@@ -22,7 +22,7 @@ from ood.certs.interfaces import IResponder
 from ood.certs.issuing import AcmeIssuingService
 from ood.certs.jose import AccountKey
 from ood.certs.journal import Journal
-from ood.certs.responders import DnsHookResponder, HttpResponder, Safe, TlsResponder
+from ood.certs.responders import DnsHookResponder, HttpResponder, Replicated, TlsResponder
 from ood.certs.store import IssuedCertificates
 from ood.common.registry import plugin
 from ood.model.document import Settings
@@ -118,7 +118,7 @@ class Acme:
     :param responders: those that answer through the proxy.
     :param ended: called after each attempt to get a certificate.
     :param ours: whether an IP address leads to ood.
-    :param safe: fires when the directory's changes are replicated to other machines.
+    :param replicated: fires when the directory's changes are replicated to other machines.
     :raises OodError: the settings are invalid.
     """
 
@@ -131,7 +131,7 @@ class Acme:
         journal: Journal,
         responders: tuple[IResponder, ...],
         ended: Callable[[str, bool], None],
-        safe: Safe = lambda: succeed(None),
+        replicated: Replicated = lambda: succeed(None),
         ours: Callable[[str], bool] = is_ours,
     ) -> None:
         directory, reactor, clock = context.directory, context.reactor, context.clock
@@ -140,7 +140,7 @@ class Acme:
         if settings.acme_dns_hook:
             journal_file = directory / "dnshook.json"
             command = settings.acme_dns_hook
-            self.hook = DnsHookResponder(context.run, command, journal_file, safe)
+            self.hook = DnsHookResponder(context.run, command, journal_file, replicated)
         able = {one.challenge_type: one for one in (*responders, self.hook) if one is not None}
         ca_file = Path(settings.acme_ca_file) if settings.acme_ca_file else None
         if settings.http_port == 0:
@@ -171,7 +171,7 @@ class Acme:
             preferred_chain=settings.acme_preferred_chain or "",
             diagnose=lambda name: Deferred.fromCoroutine(diagnose(name, self._resolve, ours)),
             ended=ended,
-            safe=safe,
+            replicated=replicated,
         )
 
     def _resolve(self, name: str) -> Deferred[list[str]]:

@@ -1,27 +1,36 @@
-"""Administrative operations: list, add, renew, revoke and remove certificates."""
+"""Administrative operations: list, add, renew, revoke, remove, copy and restore certificates."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.logger import Logger
 
 from ood.certs.acme import Acme
 from ood.certs.core.plan import covers
-from ood.certs.core.schedule import Standing, standing
-from ood.certs.fromfiles import CertificatePaths, FileCertificate, absolute
+from ood.certs.core.schedule import Leaf, Standing, standing
+from ood.certs.errors import CertificateError
+from ood.certs.files import write_private
+from ood.certs.fromfiles import FileCertificate, absolute
 from ood.certs.manager import CertificateManager
-from ood.certs.pem import Leaf
+from ood.certs.pem import load_objects, split_pem
 from ood.certs.report import TERMS, rfc3339
+from ood.certs.store import SUFFIX, IssuedCertificate
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate
 from ood.model.names import parse_domain
 from ood.model.status import CertificateStatus
 
+UPLOADED = "uploaded"
+"""Directory for certificates whose files are on another machine, below that of all certificates."""
+
 
 class CertificateAdmin:
+    log = Logger()
+
     def __init__(self, manager: CertificateManager) -> None:
         self._manager = manager
 
@@ -97,30 +106,27 @@ class CertificateAdmin:
                 return one
         raise NotFoundError(f"there is no certificate {name}", "see: ood cert list")
 
-    def add(
-        self, cert: str, key: str, chain: str, password_file: str
-    ) -> Deferred[CertificateStatus]:
-        return Deferred.fromCoroutine(self._add(absolute(cert, key, chain, password_file)))
-
-    async def _add(self, place: CertificatePaths) -> CertificateStatus:
-        await self._manager.safe()
+    async def add(
+        self, cert: str, key: str, chain: str = "", password_file: str = ""
+    ) -> CertificateStatus:
+        place = absolute(cert, key, chain, password_file)
+        await self._manager.replicated()
         name = self._manager.own.add(place)
         self._manager.want()
-        self._manager.tabulate()
-        await self._manager.safe()
+        self._manager.update_table()
+        await self._manager.replicated()
         self._manager.tell(name, f"the certificate of {name} is read from {place.cert}", "added")
         return self.status(name)
 
-    def renew(self, name: str) -> Deferred[CertificateStatus]:
+    async def renew(self, name: str) -> CertificateStatus:
         status = self.status(name)
-        passed_on = self._manager.pass_on("renew", status)
-        return passed_on or Deferred.fromCoroutine(self._renew(status))
+        return await (self._manager.forward("renew", status) or self._renew(status))
 
     async def _renew(self, status: CertificateStatus) -> CertificateStatus:
         if status.source == "file":
-            self._manager.look_now()
+            self._manager.check_files_now()
         elif status.source == "acme" and status.name in self._manager.plan.public:
-            await self._manager.look_again()
+            await self._manager.reload_ca()
             await self._ca().service.issue_cert(status.name)
         elif status.source == "acme":
             raise ConflictError(f"{status.name} is not renewed", "no running app needs it")
@@ -139,13 +145,11 @@ class CertificateAdmin:
             raise ConflictError("there is no CA to ask", advice)
         return self._manager.acme
 
-    def revoke(self, name: str) -> Deferred[CertificateStatus]:
+    async def revoke(self, name: str) -> CertificateStatus:
         """Get a certificate with a new key, then have the old one revoked."""
         status = self.status(name)
-        passed_on = self._manager.pass_on("revoke", status)
-        return passed_on or Deferred.fromCoroutine(self._revoke(status))
-
-    async def _revoke(self, status: CertificateStatus) -> CertificateStatus:
+        if forwarded := self._manager.forward("revoke", status):
+            return await forwarded
         held = self._manager.issued.by_name.get(status.name)
         if status.source != "acme" or held is None:
             raise ConflictError(f"{status.name} does not come from a CA that ood asks")
@@ -156,12 +160,10 @@ class CertificateAdmin:
         )
         return renewed
 
-    def remove(self, name: str) -> Deferred[None]:
+    async def remove(self, name: str) -> None:
         """Delete a certificate that no app needs."""
-        return Deferred.fromCoroutine(self._remove(self.status(name)))
-
-    async def _remove(self, status: CertificateStatus) -> None:
-        await self._manager.safe()
+        status = self.status(name)
+        await self._manager.replicated()
         if status.source == "file":
             self._manager.remove_own(status.name)
             self._manager.want()
@@ -170,7 +172,45 @@ class CertificateAdmin:
         else:
             users = ", ".join(status.apps) or "this machine"
             raise ConflictError(f"{status.name} is in use by {users}", "stop that first")
-        self._manager.tabulate()
-        await self._manager.safe()
+        self._manager.update_table()
+        await self._manager.replicated()
         text = f"the certificate of {status.name} is removed"
         self._manager.tell(status.name, text, "removed")
+
+    # -- certificates that go with copies of sites
+
+    def copies(self, names: Iterable[str]) -> Mapping[str, bytes]:
+        """Return key and chain of the certificates for hosts, each by the first host it serves."""
+        found: dict[str, bytes] = {}
+        seen = set()
+        for name in names:
+            one = self._manager.serving(name)
+            if one is not None and one.fingerprint not in seen:
+                seen.add(one.fingerprint)
+                found[f"{one.source}-{name}"] = one.key_pem + one.chain_pem
+        return found
+
+    async def restore(self, copied: Mapping[str, bytes]) -> None:
+        """Use copied certificates that are valid, for names that have no valid one."""
+        manager = self._manager
+        for source_and_name, pem in copied.items():
+            source, _, name = source_and_name.partition("-")
+            try:
+                objects = split_pem(pem)
+                new = IssuedCertificate(*load_objects(objects, source))
+                present, now = manager.serving(name), manager.now()
+                if new.certificate.not_after <= now or (present and present.not_after > now):
+                    continue
+                if source == "acme":
+                    await manager.issued.keep(name, new, objects)
+                    manager.want()
+                    manager.update_table()
+                else:
+                    file = manager.directory / UPLOADED / f"{name.replace('*', '_')}{SUFFIX}"
+                    write_private(file, pem)
+                    await self.add(str(file), str(file))
+            # A CA's certificate is ordered again, and others are reported.
+            except CertificateError as error:
+                self.log.warn(
+                    "the saved certificate of {name}: {error}", name=name, error=str(error)
+                )

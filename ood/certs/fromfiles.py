@@ -15,10 +15,10 @@ from typing import TypeVar
 import msgspec
 from twisted.logger import Logger
 
+from ood.certs.core.schedule import Leaf
 from ood.certs.errors import CertificateError, KeyMismatchError
 from ood.certs.files import make_private, read_record, write_private, write_record
-from ood.certs.pem import Leaf, load_objects, load_pair, split_pem
-from ood.certs.strength import missing_signer, weakness
+from ood.certs.pem import load_objects, load_pair, missing_signer, split_pem, weakness
 from ood.common import userfiles
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate
@@ -88,7 +88,7 @@ class FileCertificate:
         )
 
 
-def take_along(directory: Path, pems: Mapping[str, str]) -> None:
+def import_certificates(directory: Path, pems: Mapping[str, str]) -> None:
     """Store certificates whose files are on another machine as users' own.
 
     :param directory: that of :class:`FileCertificates`, which reads it at the next start.

@@ -1,15 +1,16 @@
 """Renews certificates: txacme's issuing service, for ACME v2.
 
-Differences: reissue and panic intervals are upper bounds, because lifetimes get shorter; failures
-are stored and lead to longer and longer pauses; a CA may suggest the time of renewal; an order
-that a crash interrupted is resumed.
+Unlike there, certificates with short lifetimes are renewed in proportion; failures are stored and
+lead to longer and longer pauses; a CA may suggest the time of renewal (RFC 9773); and an order that
+a crash interrupted is resumed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import datetime
+from random import SystemRandom
 
 import msgspec
 from twisted.application.service import Service
@@ -21,11 +22,9 @@ from twisted.python.failure import Failure
 
 from ood.certs.client import AcmeClient
 from ood.certs.core.schedule import (
-    PANIC_SECONDS,
-    REISSUE_SECONDS,
-    CertificateFacts,
     OrderRate,
     Standing,
+    Window,
     next_change,
     pause_after,
     standing,
@@ -36,7 +35,6 @@ from ood.certs.errors import AcmeError, CertificateError
 from ood.certs.interfaces import IResponder
 from ood.certs.journal import IssuanceRecord, Journal, PendingOrder
 from ood.certs.pem import load_pair, new_key
-from ood.certs.renewal import RenewalWindows
 from ood.certs.store import IssuedCertificate, IssuedCertificates
 from ood.common.background import Background
 from ood.errors import OodError, UnavailableError
@@ -47,6 +45,9 @@ SHORTEST_PAUSE_SECONDS = 1.0
 """Shortest interval between checks."""
 ATTEMPTS_AT_ONCE = 10
 """Concurrent orders; the others wait."""
+
+WINDOW_RETRY_SECONDS = 3600.0
+"""Pause after a failed request for a renewal window, which renewal can do without."""
 PASSING = frozenset(
     {"network", "broken", "timeout", "rateLimited", "serverInternal", "badNonce", "hook", "disk"}
 )
@@ -63,19 +64,14 @@ class AcmeIssuingService(Service):
     :param clock: for pauses.
     :param responders: in order of preference.
     :param email: contact for the CA.
-    :param check_interval: longest interval between checks.
-    :param reissue_interval: certificates are renewed when valid for less than this or a third of
-        their lifetime,
-    :param panic_interval: and overdue when valid for less than this or a sixth of it.
-    :param panic: called with the failure and the name when an overdue one can't be renewed.
-    :param generate_key: returns a new private key as PEM.
+    :param panic: ``panic(failure, name)`` is called when an overdue certificate can't be renewed.
     :param now: returns the wall-clock time.
     :param journal: stores failures and orders.
     :param profile: the CA's certificate profile.
     :param preferred_chain: issuer of the last certificate in the chain.
     :param diagnose: fires with a likely reason of a name's failure; empty if unknown.
     :param ended: ``ended(name, obtained)`` is called after each attempt to get a certificate.
-    :param safe: fires when stored data is replicated to other machines, which may take over.
+    :param replicated: fires when stored data is replicated to other machines, which may take over.
     """
 
     log = Logger()
@@ -90,16 +86,12 @@ class AcmeIssuingService(Service):
         now: Callable[[], datetime],
         journal: Journal,
         email: str = "",
-        check_interval: timedelta = timedelta(seconds=CHECK_SECONDS),
-        reissue_interval: timedelta = timedelta(seconds=REISSUE_SECONDS),
-        panic_interval: timedelta = timedelta(seconds=PANIC_SECONDS),
         panic: Callable[[Failure, str], None] | None = None,
-        generate_key: Callable[[], bytes] = new_key,
         profile: str = "",
         preferred_chain: str = "",
         diagnose: Callable[[str], Deferred[str]] = lambda _: succeed(""),
         ended: Callable[[str, bool], None] = lambda _name, _obtained: None,
-        safe: Callable[[], Deferred[None]] = lambda: succeed(None),
+        replicated: Callable[[], Deferred[None]] = lambda: succeed(None),
     ) -> None:
         client.session.email = email
         self._issued = issued
@@ -109,37 +101,26 @@ class AcmeIssuingService(Service):
         self._clock = clock
         self._responders = tuple(responders)
         self._now = now
-        self._check_seconds = check_interval.total_seconds()
-        self._reissue = reissue_interval.total_seconds()
-        self._panic_seconds = panic_interval.total_seconds()
         self._panic = panic or self._log_panic
-        self._generate_key = generate_key
         self._profile = profile
         self._preferred_chain = preferred_chain
         self._diagnose = diagnose
         self._ended = ended
-        self._safe = safe
+        self._safe = replicated
         self._background = Background()
-        self._windows = RenewalWindows(
-            client,
-            clock,
-            journal,
-            current=self._ari_id,
-            seconds=self._seconds,
-            background=self._background,
-            looked=self.check,
-        )
+        self._windows_asked: set[tuple[str, str]] = set()
         self._rate = OrderRate()
         self._wanted: tuple[str, ...] | None = None
-        self._tried: set[str] = set()
         self._issuing: dict[str, list[Deferred[None]]] = {}
-        self._waiting: list[Deferred[None]] = []
         self._timer: IDelayedCall | None = None
 
     def startService(self) -> None:
         self.running = True
         for name, issued in self._issued.by_name.items():
-            self._end_order(name, issued)
+            # A crash may have kept an order's end from being recorded; it must not be resumed.
+            progress = self.journal.progress(name, self.terms)
+            if progress is not None and progress.key.encode() == issued.certificate.key_pem:
+                self._note_success(name)
         self.check()
 
     def stopService(self) -> Deferred[None]:
@@ -147,19 +128,7 @@ class AcmeIssuingService(Service):
         self.running = False
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
-        waiting, self._waiting = self._waiting, []
-        for waiter in waiting:
-            waiter.cancel()
         return self._background.stop()
-
-    def _end_order(self, name: str, held: IssuedCertificate) -> None:
-        """Record the end of an order that a crash kept from being recorded.
-
-        Otherwise it would be resumed, for the same certificate.
-        """
-        progress = self.journal.progress(name, self.terms)
-        if progress is not None and progress.key.encode() == held.certificate.key_pem:
-            self._note_success(name)
 
     def _note_success(self, name: str) -> None:
         self.journal.note(name, IssuanceRecord(terms=self.terms))
@@ -168,19 +137,11 @@ class AcmeIssuingService(Service):
     def want(self, names: Iterable[str]) -> None:
         """Set the names to keep certificates for."""
         self._wanted = tuple(names)
-        self._tried &= set(self._wanted)
         self.check()
 
     def wanted(self) -> tuple[str, ...]:
         """Return the names whose certificates are kept: those in the store if none were set."""
         return tuple(self._issued.by_name) if self._wanted is None else self._wanted
-
-    def when_certs_valid(self) -> Deferred[None]:
-        """Fire once every wanted certificate is there, or an attempt has failed."""
-        waiter: Deferred[None] = Deferred()
-        self._waiting.append(waiter)
-        self.check()
-        return waiter
 
     def _seconds(self) -> float:
         return self._now().timestamp()
@@ -191,11 +152,9 @@ class AcmeIssuingService(Service):
 
     def _standing(self, name: str) -> Standing:
         held, entry = self._issued.by_name.get(name), self.journal.entry(name)
-        if held is None or why_unfit(_facts(held), [name], self._seconds()):
+        if held is None or why_unfit(held.leaf, [name], self._seconds()):
             return Standing.PANIC
-        found = standing(
-            held.leaf.span, self._seconds(), entry.window, self._reissue, self._panic_seconds
-        )
+        found = standing(held.leaf.span, self._seconds(), entry.window)
         if found is Standing.VALID and entry.terms not in {"", self.terms}:
             return Standing.REISSUE  # another CA or profile was chosen
         return found
@@ -218,30 +177,55 @@ class AcmeIssuingService(Service):
             ours = self.journal.entry(name).terms == self.terms and name not in self._issuing
             held = self._issued.by_name.get(name)
             if ours and held is not None and held.leaf.span.end > now:
-                self._windows.look_soon(name)
-        self._tell_waiting()
-        self._come_back(now)
+                self._check_window(name, held.leaf.ari_id)
+        self._schedule_check(now)
 
-    def _tell_waiting(self) -> None:
-        missing = (name for name in self.wanted() if self._standing(name) is Standing.PANIC)
-        if self._tried.issuperset(missing):
-            waiting, self._waiting = self._waiting, []
-            for waiter in waiting:
-                waiter.callback(None)
-
-    def _come_back(self, now: float) -> None:
-        moments = [now + self._check_seconds]
+    def _schedule_check(self, now: float) -> None:
+        moments = [now + CHECK_SECONDS]
         for name in self.wanted():
             entry, held = self.journal.entry(name), self._issued.by_name.get(name)
             if entry.next_try > now:
                 moments.append(entry.next_try)
             if held is not None:
-                moments.append(next_change(held.leaf.span, entry.window, self._reissue))
+                moments.append(next_change(held.leaf.span, entry.window))
         soonest = min((one for one in moments if one > now), default=now)
         pause = max(soonest - now, SHORTEST_PAUSE_SECONDS)
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = self._clock.callLater(pause, self.check)
+
+    def _check_window(self, name: str, ari_id: str) -> None:
+        """Request the renewal window of a certificate, if that is due."""
+        window = self.journal.entry(name).window
+        due = window is None or window.look <= self._seconds()
+        if due and (name, ari_id) not in self._windows_asked:
+            self._windows_asked.add((name, ari_id))
+            self._background.run(f"renewal information of {name}", self._fetch_window(name, ari_id))
+
+    async def _fetch_window(self, name: str, ari_id: str) -> None:
+        try:
+            found = await self._client.renewal_info(ari_id)
+            if found is None:
+                return  # a CA that has none is asked once a run
+            if found[0] >= found[1]:
+                raise AcmeError("answer", "the window ends before it begins")
+        except AcmeError as error:
+            self.log.info("no renewal information of {name}: {error}", name=name, error=error)
+            await deferLater(self._clock, WINDOW_RETRY_SECONDS)
+        else:
+            if self._ari_id(name) == ari_id:
+                self._note_window(name, *found)
+        self._windows_asked.discard((name, ari_id))
+        self.check()
+
+    def _note_window(self, name: str, start: float, end: float, pause: float) -> None:
+        """Choose a random time in the window, unless the one chosen before is still in it."""
+        entry = self.journal.entry(name)
+        before = entry.window
+        keep = before is not None and start <= before.chosen <= end
+        chosen = before.chosen if before and keep else SystemRandom().uniform(start, end)
+        window = Window(start, end, chosen, self._seconds() + pause)
+        self.journal.note(name, msgspec.structs.replace(entry, window=window))
 
     def issue_cert(self, server_name: str) -> Deferred[None]:
         """Get a certificate now; fire when it is stored.
@@ -277,7 +261,6 @@ class AcmeIssuingService(Service):
             await self._note_failure(name, unknown, result)
         finally:
             waiters = self._issuing.pop(name)
-            self._tried.add(name)
         self._ended(name, result is None)
         for waiter in waiters:
             waiter.callback(None) if result is None else waiter.errback(result)
@@ -317,9 +300,9 @@ class AcmeIssuingService(Service):
         wait = self._rate.reserve(self._clock.seconds())
         if wait > 0:
             await deferLater(self._clock, wait)
-        responders = self._able(name)
+        responders = self._responders_for(name)
         progress = self.journal.progress(name, self.terms)
-        key = progress.key.encode() if progress else self._generate_key()
+        key = progress.key.encode() if progress else new_key()
         entry = self.journal.entry(name)
 
         def began(url: str) -> Deferred[None]:
@@ -342,10 +325,8 @@ class AcmeIssuingService(Service):
     async def _keep(self, name: str, new: IssuedCertificate, objects: list[bytes]) -> None:
         """Replace the present certificate, unless the new one is worse."""
         held = self._issued.by_name.get(name)
-        before = None if held is None else _facts(held)
-        facts = _facts(new)
-        problem = why_unfit(facts, [name], self._seconds())
-        problem = problem or why_worse(before, facts, self._seconds())
+        problem = why_unfit(new.leaf, [name], self._seconds())
+        problem = problem or why_worse(held.leaf if held else None, new.leaf, self._seconds())
         if problem:
             raise CertificateError(f"the CA's certificate was not accepted: {problem}")
         await self._issued.keep(name, new, objects)
@@ -355,7 +336,7 @@ class AcmeIssuingService(Service):
         until = new.certificate.not_after
         self.log.info("certificate of {name}, until {until:%Y-%m-%d}", name=name, until=until)
 
-    def _able(self, name: str) -> list[IResponder]:
+    def _responders_for(self, name: str) -> list[IResponder]:
         """Return the responders for ``name``, starting with another one after each failure."""
         able = [
             one
@@ -368,7 +349,3 @@ class AcmeIssuingService(Service):
             )
         first = self.journal.entry(name).failures % len(able)
         return able[first:] + able[:first]
-
-
-def _facts(held: IssuedCertificate) -> CertificateFacts:
-    return CertificateFacts(held.leaf.names, held.leaf.span)

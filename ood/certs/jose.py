@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from ood.certs.errors import CertificateError
+from ood.common.signing import key_pem
 
 COORDINATE_BYTES = 32
 """Length of a coordinate on P-256."""
@@ -74,12 +75,7 @@ class AccountKey:
         return cls(key)
 
     def pem(self) -> bytes:
-        """Return the private key as PEM."""
-        return self._key.private_bytes(
-            serialization.Encoding.PEM,
-            serialization.PrivateFormat.PKCS8,
-            serialization.NoEncryption(),
-        )
+        return key_pem(self._key)
 
     def sign(self, payload: Any, **header: Any) -> bytes:
         """Return a signed request; a payload of None is POST-as-GET."""

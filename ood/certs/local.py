@@ -16,9 +16,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.logger import Logger
 
+from ood.certs.core.schedule import Leaf
 from ood.certs.errors import CertificateError
 from ood.certs.files import write_private
-from ood.certs.pem import Leaf, load_objects, load_signer, split_pem
+from ood.certs.pem import load_objects, load_signer, split_pem
 from ood.common.signing import SIGNS, key_pem, unsigned
 from ood.interfaces import Certificate
 from ood.model.hostnames import LOCAL_SUFFIXES

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
@@ -62,21 +61,21 @@ class CertificateManager:
         self.acme_trouble = ""
         self.ordering = True
         self._files: tuple[tuple[int, int], ...] = ()
-        self._failures_told: dict[str, int] = {}
-        self._swapping = DeferredLock()
+        self._failures_reported: dict[str, int] = {}
+        self._ca_lock = DeferredLock()
         self._background = Background()
-        self._looks = Periodic(context.clock, LOOK_SECONDS, self._look)
-        self._looked = now()
+        self._checks = Periodic(context.clock, LOOK_SECONDS, self._check_files)
+        self._checked = now()
         self.http = HttpResponder(self._answer_http)
-        self._unproved: dict[str, Certificate] = {}
+        self._temporary: dict[str, Certificate] = {}
         self.tls = TlsResponder(now, context.validating)
         self.responders: tuple[IResponder, ...] = (self.http, self.tls)
-        directory = context.directory
+        self.directory = directory = context.directory
         self.journal = Journal(directory)
         self.issued = IssuedCertificates(DirectoryStore(directory / "acme"))
         self.local = LocalAuthority(directory / "local", now)
         self.own = FileCertificates(directory / OWN_DIRECTORY, now, self._apps_of)
-        self.table = self._tabulated()
+        self.table = self._make_table()
 
     def _apps_of(self, names: Iterable[str]) -> tuple[str, ...]:
         return self.plan.apps_of(names)
@@ -85,7 +84,7 @@ class CertificateManager:
         """Return users' own certificates by name."""
         return self.own.certificates
 
-    def safe(self) -> Deferred[None]:
+    def replicated(self) -> Deferred[None]:
         """Fire when stored data is replicated to the other machines, if there are any."""
         return succeed(None)
 
@@ -93,7 +92,7 @@ class CertificateManager:
         """Whether an IP address leads to ood."""
         return is_ours(address)
 
-    def pass_on(
+    def forward(
         self,
         action: str,  # noqa: ARG002
         status: CertificateStatus,  # noqa: ARG002
@@ -112,16 +111,16 @@ class CertificateManager:
 
     def start(self) -> None:
         """Watch the files of users' own certificates."""
-        self._looks.start()
+        self._checks.start()
 
     async def stop(self) -> None:
         """Stop everything; return when that is done."""
-        self._looks.stop()
+        self._checks.stop()
         await self._background.stop()
         if self.acme is not None:
             await self.acme.stop()
 
-    def _look(self) -> None:
+    def _check_files(self) -> None:
         changed = self.own.look()
         for name in changed:
             own = self.own.certificates[name]
@@ -134,20 +133,20 @@ class CertificateManager:
         ended = self._ended()
         if changed or ended or self.local.renew():
             self.want()
-            self.tabulate()
+            self.update_table()
         if self._files_changed():
             self._change_ca()
 
-    def look_now(self) -> None:
+    def check_files_now(self) -> None:
         """Check the files now."""
-        self._looks.now()
+        self._checks.now()
 
     def _ended(self) -> bool:
         """Warn of own certificates that expire soon; return whether one has expired since the
         last check.
         """
-        now, before = self.now(), self._looked
-        self._looked = now
+        now, before = self.now(), self._checked
+        self._checked = now
         ended = False
         for name, own in self.from_files().items():
             end = own.certificate.not_after
@@ -169,7 +168,7 @@ class CertificateManager:
         before, self.settings = self.settings, settings
         if _acme_of(settings) != (None if before is None else _acme_of(before)):
             if before is None:
-                self._background.run("choosing the CA", self._swap())
+                self._background.run("choosing the CA", self._replace_ca())
             else:
                 self._change_ca()
         self.want()
@@ -178,8 +177,8 @@ class CertificateManager:
         """Allow new attempts for all names."""
         if self.ordering:
             self.journal.retry_all()
-        self._failures_told.clear()
-        self._background.run("changing the CA", self._swap())
+        self._failures_reported.clear()
+        self._background.run("changing the CA", self._replace_ca())
 
     def _files_changed(self) -> bool:
         """Whether files named in the settings have changed since they were read."""
@@ -191,14 +190,14 @@ class CertificateManager:
             own = self.own_names()
             self.acme.service.want(name for name in self.plan.public if not covers(own, name))
 
-    async def look_again(self) -> None:
+    async def reload_ca(self) -> None:
         """Start the CA if its settings have become valid."""
         if self.acme_trouble or self._files_changed():
-            await self._swap()
+            await self._replace_ca()
 
-    async def _swap(self) -> None:
+    async def _replace_ca(self) -> None:
         """Replace the CA's service."""
-        await self._swapping.acquire()
+        await self._ca_lock.acquire()
         try:
             old, self.acme = self.acme, None
             if old is not None:
@@ -208,40 +207,37 @@ class CertificateManager:
             self._files = () if settings is None else _files_of(settings)
             if settings is None or not settings.acme_agree_tos or not self.ordering:
                 return
-            self.acme = self._make_acme(settings)
-            await self.safe()  # no CA may know an account whose key can be lost
+            self.acme = Acme(
+                self._context,
+                settings,
+                issued=self.issued,
+                journal=self.journal,
+                responders=self.responders,
+                ended=self._acme_ended,
+                replicated=self.replicated,
+                ours=self.is_ours,
+            )
+            await self.replicated()  # no CA may know an account whose key can be lost
             self.want()
             await self.acme.start()
         except (OodError, OSError) as error:
             self.acme_trouble = str(error)
             self.log.error("no certificates from a CA: {error}", error=error)
         finally:
-            self._swapping.release()
-
-    def _make_acme(self, settings: Settings) -> Acme:
-        return Acme(
-            self._context,
-            settings,
-            issued=self.issued,
-            journal=self.journal,
-            responders=self.responders,
-            ended=self._acme_ended,
-            safe=self.safe,
-            ours=self.is_ours,
-        )
+            self._ca_lock.release()
 
     def _acme_ended(self, name: str, obtained: bool) -> None:
         """Serve a new certificate, or report a failure."""
         if obtained:
-            self._failures_told.pop(name, None)
+            self._failures_reported.pop(name, None)
             until = rfc3339(self.issued.by_name[name].certificate.not_after)
             self.tell(name, f"{name} has a certificate until {until}", "obtained")
-            self.tabulate()
+            self.update_table()
             return
         entry = self.journal.entry(name)
-        if entry.failures > self._failures_told.get(name, 0):
+        if entry.failures > self._failures_reported.get(name, 0):
             self.tell(name, f"no new certificate for {name}: {entry.problem}", "failed")
-        self._failures_told[name] = entry.failures
+        self._failures_reported[name] = entry.failures
 
     def forget(self, name: str) -> None:
         """Delete a name's certificate of a CA, and its history."""
@@ -252,24 +248,25 @@ class CertificateManager:
 
     def served(self) -> Mapping[str, Certificate]:
         """Return the certificates by name, also those for the time of a first validation."""
-        return {**self._unproved, **self.table}
+        return {**self._temporary, **self.table}
 
     def _answer_http(self) -> None:
         """Send the proxy answers to a CA; if a CDN only supports HTTPS, provide them there, too."""
-        names = {name for name in self.http.names.values() if self._tabled(name) is None}
-        if names != self._unproved.keys():
-            self._unproved = {
-                name: self._unproved.get(name) or make_challenge(name, self.now()) for name in names
+        names = {name for name in self.http.names.values() if self.serving(name) is None}
+        if names != self._temporary.keys():
+            self._temporary = {
+                name: self._temporary.get(name) or make_challenge(name, self.now())
+                for name in names
             }
             self._context.changed()
         self._context.validating()
 
-    def tabulate(self) -> None:
+    def update_table(self) -> None:
         """Update the table, and notify the proxy."""
-        self.table = self._tabulated()
+        self.table = self._make_table()
         self._context.changed()
 
-    def _tabulated(self) -> dict[str, Certificate]:
+    def _make_table(self) -> dict[str, Certificate]:
         """Return the certificates by the names they serve."""
         now = self.now()
         table: dict[str, Certificate] = {}
@@ -282,7 +279,7 @@ class CertificateManager:
         return table
 
     def find(self, server_name: str) -> Certificate | None:
-        found = self._tabled(server_name)
+        found = self.serving(server_name)
         if found is None and server_name in self.plan.local:
             try:
                 return self.local.get(server_name)
@@ -290,12 +287,12 @@ class CertificateManager:
                 self.log.error("no certificate for {name}: {e}", name=server_name, e=error)
         return found
 
-    def _tabled(self, name: str) -> Certificate | None:
+    def serving(self, name: str) -> Certificate | None:
         """Return a name's certificate of a CA or from a file."""
         return serving(self.table, name, self.now())
 
     def state_of(self, name: str) -> NameState:
-        found = self._tabled(name)
+        found = self.serving(name)
         if found is not None and found.not_after <= self.now():
             found = None
         return NameState(found, self._trouble(name))
@@ -315,20 +312,9 @@ class CertificateManager:
         return f"{entry.problem}; next try {again}"
 
 
-def _acme_of(settings: Settings) -> tuple[Any, ...]:
+def _acme_of(settings: Settings) -> list[object]:
     """Return the settings that the CA depends on."""
-    return (
-        settings.acme_agree_tos,
-        settings.acme_email,
-        settings.acme_directory,
-        settings.acme_challenges,
-        settings.acme_dns_hook,
-        settings.acme_profile,
-        settings.acme_preferred_chain,
-        settings.acme_eab_kid,
-        settings.acme_eab_key_file,
-        settings.acme_ca_file,
-    )
+    return [getattr(settings, key) for key in settings.__struct_fields__ if key.startswith("acme_")]
 
 
 def _files_of(settings: Settings) -> tuple[tuple[int, int], ...]:

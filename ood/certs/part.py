@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
@@ -28,9 +28,8 @@ from ood.model.status import AppCertificate, CertificateStatus
 if TYPE_CHECKING:
     from ood.certs.admin import CertificateAdmin
     from ood.certs.manager import CertificateManager
-    from ood.certs.sharing.sharing import Others
+    from ood.certs.sharing.manager import Peers
 
-T = TypeVar("T")
 Publish = Callable[..., Any]
 """``publish(kind, text, app, **data)``, as on the event bus."""
 
@@ -63,24 +62,24 @@ class CertificatesPart(Service):
         )
         self._root = root
         self._publish = publish
-        self._others: Others | None = None
+        self._others: Peers | None = None
         self._manager: CertificateManager | None = None
         self._plan = NOTHING
-        self._resting = False
+        self._disabled = False
         self._settings = Settings()
         self._subscribers: list[tuple[Callable[[], None], Callable[[], None]]] = []
 
-    def share(self, others: Others) -> None:
+    def share(self, others: Peers) -> None:
         """Share certificates with other machines; to be called before the start."""
         self._others = others
         self._manager = None  # its work hasn't started yet
         self._load()
 
-    def rest(self) -> None:
+    def disable(self) -> None:
         """Request no certificates, whatever the document contains: this machine serves no
         visitors.
         """
-        self._resting = True
+        self._disabled = True
         self._plan = NOTHING
 
     def startService(self) -> None:
@@ -107,7 +106,7 @@ class CertificatesPart(Service):
         apps = {name: app for name, app in document.apps.items() if app.tls == "terminate"}
         hosts = {name: app.hosts(name) for name, app in apps.items()}
         running = [name for name, app in apps.items() if app.running]
-        self._plan = plan(hosts, running) if https and not self._resting else NOTHING
+        self._plan = plan(hosts, running) if https and not self._disabled else NOTHING
         if self._manager is None:
             ordered = self._plan.public and self._settings.acme_agree_tos
             if self._plan is not NOTHING and (ordered or self._has_kept()):
@@ -139,7 +138,7 @@ class CertificatesPart(Service):
 
         return CertificateManager(self._context)
 
-    def _certificate_admin(self) -> CertificateAdmin:
+    def _admin(self) -> CertificateAdmin:
         from ood.certs.admin import CertificateAdmin  # noqa: PLC0415 - see the module's docstring
 
         return CertificateAdmin(self._load())
@@ -183,20 +182,11 @@ class CertificatesPart(Service):
     # copies of sites
 
     def copies(self, names: Iterable[str]) -> Mapping[str, bytes]:
-        """Return the certificates for hosts, with their keys, as :meth:`restore` takes them."""
-        if self._manager is None:
-            return {}
-        from ood.certs import copies  # noqa: PLC0415 - see the module's docstring
-
-        return copies.copies(self._manager, names)
+        return {} if self._manager is None else self._admin().copies(names)
 
     async def restore(self, copied: Mapping[str, bytes]) -> None:
-        """Use copied certificates for names that have none."""
         if copied:
-            from ood.certs.copies import restore  # noqa: PLC0415 - see the module's docstring
-
-            manager, admin = self._load(), self._certificate_admin()
-            await restore(manager, admin, self._context.directory, copied)
+            await self._admin().restore(copied)
 
     # for the API
 
@@ -211,25 +201,25 @@ class CertificatesPart(Service):
 
     def certificates(self) -> list[CertificateStatus]:
         """Return all certificates, and the public names without one."""
-        return self._certificate_admin().statuses()
+        return self._admin().statuses()
 
     def certificate(self, name: str) -> CertificateStatus:
-        return self._certificate_admin().status(name)
+        return self._admin().status(name)
 
     def add_certificate(
         self, cert: str, key: str, chain: str, password_file: str = ""
     ) -> Deferred[CertificateStatus]:
-        return maybeDeferred(lambda: self._certificate_admin().add(cert, key, chain, password_file))
+        return maybeDeferred(lambda: self._admin().add(cert, key, chain, password_file))
 
     def renew_certificate(self, name: str) -> Deferred[CertificateStatus]:
-        return maybeDeferred(lambda: self._certificate_admin().renew(name))
+        return maybeDeferred(lambda: self._admin().renew(name))
 
     def revoke_certificate(self, name: str) -> Deferred[CertificateStatus]:
         """Get a certificate with a new key; fires when the CA has revoked the old one."""
-        return maybeDeferred(lambda: self._certificate_admin().revoke(name))
+        return maybeDeferred(lambda: self._admin().revoke(name))
 
     def remove_certificate(self, name: str) -> Deferred[None]:
-        return maybeDeferred(lambda: self._certificate_admin().remove(name))
+        return maybeDeferred(lambda: self._admin().remove(name))
 
     def terms(self) -> Deferred[str]:
         """Return the URL of the CA's terms; empty if it has none."""
@@ -240,4 +230,4 @@ class CertificatesPart(Service):
 
     def metrics(self) -> list[Metric]:
         """Return metrics of certificates, without importing anything for it."""
-        return [] if self._manager is None else metrics(self._certificate_admin().statuses())
+        return [] if self._manager is None else metrics(self._admin().statuses())

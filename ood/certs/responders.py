@@ -91,7 +91,7 @@ REMOVE_SECONDS = 60.0
 """Timeout of ``remove``, for which the service waits when it stops."""
 
 Record = tuple[str, str]
-Safe = Callable[[], "Deferred[None]"]
+Replicated = Callable[[], "Deferred[None]"]
 
 
 @implementer(IResponder)
@@ -100,7 +100,7 @@ class DnsHookResponder:
 
     :param command: the command with its first arguments.
     :param journal: a file with the records that are set, so that a crash leaves none behind.
-    :param safe: fires when the journal is replicated to other machines.
+    :param replicated: fires when the journal is replicated to other machines.
     """
 
     log = Logger()
@@ -111,12 +111,12 @@ class DnsHookResponder:
         run: RunCommand,
         command: tuple[str, ...],
         journal: Path,
-        safe: Safe = lambda: succeed(None),
+        replicated: Replicated = lambda: succeed(None),
     ) -> None:
         self._run = run
         self._command = command
         self._journal = journal
-        self._safe = safe
+        self._safe = replicated
         self._set: list[Record] = read_record(journal, list[Record], [])
 
     def start_responding(

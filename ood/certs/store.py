@@ -12,10 +12,11 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from ood.certs.core.schedule import Leaf
 from ood.certs.errors import CertificateError
 from ood.certs.files import write_private
 from ood.certs.interfaces import ICertificateStore
-from ood.certs.pem import Leaf, load_objects, split_pem
+from ood.certs.pem import load_objects, split_pem
 from ood.interfaces import Certificate
 
 SUFFIX = ".pem"

@@ -13,7 +13,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.api.site import Api
 from ood.backups.moves.service import Moves
-from ood.backups.moves.side import MoveTools
+from ood.backups.moves.side import MoveContext
 from ood.backups.service import Backups
 from ood.balancer.part import BalancerPart
 from ood.certs.part import CertificatesPart
@@ -267,7 +267,7 @@ class Parts:
     @cached_property
     def moves(self) -> Moves:
         home = self.base.home
-        tools = MoveTools(
+        tools = MoveContext(
             clock=self.clock,
             directory=home.path / MOVES_DIRECTORY,
             copied=home.path / COPIES_DIRECTORY,

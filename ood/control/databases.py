@@ -14,8 +14,8 @@ from zope.interface import implementer
 
 from ood.common import userfiles
 from ood.control.machines import Machines, RemoteRequest
-from ood.data.core.urls import parse_url
-from ood.data.databases import Databases, Elsewhere
+from ood.data.databases import Databases, RemoteDatabase
+from ood.data.logins import parse_url
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
@@ -58,8 +58,8 @@ class DatabaseAdmin:
             *(self._shown(app, one) for app in databases.names() for one in databases.of(app)),
             *(
                 self._shown(app, one.login, one.machine)
-                for app in databases.names_elsewhere()
-                for one in databases.elsewhere(app)
+                for app in databases.remote_names()
+                for one in databases.remote(app)
             ),
         ]
 
@@ -167,9 +167,9 @@ class DatabaseAdmin:
         finally:
             os.close(dump)
 
-    def _elsewhere(self, app: str, engine: str) -> Elsewhere | None:
+    def _elsewhere(self, app: str, engine: str) -> RemoteDatabase | None:
         """Return a site's database if it is on another machine."""
-        others = self._databases.elsewhere(app)
+        others = self._databases.remote(app)
         return next((one for one in others if one.login.engine == engine), None)
 
     def _find(self, app: str, engine: str) -> Login:

@@ -1,16 +1,14 @@
-"""Runs the clients of database servers: as an unprivileged user, with secrets in an unnamed
-file.
-"""
+"""Runs the clients of database servers: unprivileged, with secrets in an unnamed file."""
 
 from __future__ import annotations
 
 import os
 import shutil
-import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
 from pwd import getpwnam, struct_passwd
-from typing import Any
+from typing import Any, BinaryIO
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ProcessExitedAlready
@@ -18,7 +16,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import ClientProgram
 
 ERROR_BYTES_MAX = 4096
@@ -54,7 +52,7 @@ class _Client(ProcessProtocol):
     def _cancel(self) -> None:
         assert self.transport is not None
         with suppress(ProcessExitedAlready):
-            self.transport.signalProcess(signal.SIGTERM.name.removeprefix("SIG"))
+            self.transport.signalProcess("TERM")
 
     def outReceived(self, data: bytes) -> None:
         self.output.append(data)
@@ -115,6 +113,47 @@ class Clients:
             raise DatabaseError(_fault(os.path.basename(program.arguments[0]), client, reason))
         return b"".join(client.output).decode("utf-8", "replace")
 
+    async def query(
+        self, program: ClientProgram, text: str, user: struct_passwd | None
+    ) -> list[str]:
+        """Run a program with ``text`` as its input; return the lines of its output."""
+        return (await self.run(program, user=user, text=text)).splitlines()
+
+    async def dump_to(
+        self, program: ClientProgram, path: Path, *, user: struct_passwd | None = None
+    ) -> None:
+        """Write a program's output into a new file that only ood's user can read.
+
+        :param user: user of the program; None means :func:`unprivileged`.
+        """
+        output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        try:
+            await self.run(program, user=user or unprivileged(), stdout=output)
+        finally:
+            os.close(output)
+
+    async def pipe(self, reader: ClientProgram, writer: ClientProgram, *, stdin: BinaryIO) -> None:
+        """Run ``reader | writer``.
+
+        :raises DatabaseError: one of them failed; if both did, it is the writer's error, which came
+            first.
+        """
+        reading, writing = os.pipe2(os.O_CLOEXEC)
+        try:
+            read = self.run(reader, user=unprivileged(), stdin=stdin.fileno(), stdout=writing)
+            write = self.run(writer, user=unprivileged(), stdin=reading)
+            begun = Deferred.fromCoroutine(read), Deferred.fromCoroutine(write)
+        finally:
+            os.close(reading)
+            os.close(writing)
+        try:
+            await begun[1]
+        except BaseException:
+            _ = begun[0].addErrback(lambda _: None)  # its remaining output isn't needed
+            begun[0].cancel()
+            raise
+        await begun[0]
+
 
 def _ending_with_ood() -> tuple[str, ...]:
     """Return a command prefix that ends the program if ood is killed, because the next ood may undo
@@ -156,3 +195,11 @@ class DatabaseError(OodError):
 
 class TakenError(ConflictError):
     """A database or user with this name exists already."""
+
+
+def open_dump(path: Path) -> BinaryIO:
+    """:raises NotFoundError: it can't be read."""
+    try:
+        return path.open("rb")
+    except OSError as error:
+        raise NotFoundError(f"can't read {path}: {error.strerror}") from None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -17,7 +17,7 @@ from zope.interface import implementer
 
 from ood.common.atomic import replace_file
 from ood.common.background import Background
-from ood.data.core.urls import url_of
+from ood.data.logins import url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, Login
 
@@ -25,7 +25,7 @@ SCRATCH = "ood-check"
 """Prefix of the names of temporary databases."""
 
 
-class _Known(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """:ivar apps: each site's databases by engine.
     :ivar unfinished: incomplete and temporary databases, which the next ood drops.
     """
@@ -35,7 +35,7 @@ class _Known(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 @dataclass(frozen=True)
-class Elsewhere:
+class RemoteDatabase:
     """A site's database on another machine of the cluster.
 
     :ivar login: login for that machine.
@@ -47,10 +47,10 @@ class Elsewhere:
     here: Login
 
 
-class OtherMachines(Protocol):
+class RemoteDatabases(Protocol):
     """The databases on other machines of the cluster."""
 
-    def of(self, app: str) -> Sequence[Elsewhere]: ...
+    def of(self, app: str) -> Sequence[RemoteDatabase]: ...
 
     def names(self) -> Iterable[str]:
         """Return the sites that have databases on other machines."""
@@ -58,7 +58,7 @@ class OtherMachines(Protocol):
     def check_free(self, app: str, engine: str) -> None:
         """:raises OodError: another machine has such a database for the site, or may have."""
 
-    async def tell(self, app: str, engine: str) -> None:
+    async def announce(self, app: str, engine: str) -> None:
         """Announce that a site's database is on this machine, or no longer is.
 
         :raises UnavailableError: there is no majority.
@@ -87,13 +87,13 @@ class Databases(Service):
         self._servers = servers
         self._find_engines = find_engines
         self._engines: dict[str, IDatabaseEngine] = {}
-        self._turn = DeferredLock()
+        self._lock = DeferredLock()
         self._background = Background()
-        self._known = _Known()
-        self.others: OtherMachines | None = None
+        self._known = _Record()
+        self.others: RemoteDatabases | None = None
         if path.exists():
             try:
-                self._known = msgspec.json.decode(path.read_bytes(), type=_Known)  # noqa: TID251 - ood's own record
+                self._known = msgspec.json.decode(path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own record
             except (OSError, msgspec.MsgspecError) as error:
                 reason = f"can't read the sites' databases {path}: {error}"
                 raise StartupError(reason, "restore the file from a backup") from None
@@ -107,7 +107,7 @@ class Databases(Service):
     def startService(self) -> None:
         """Start servers that ood runs itself, and remove remains of an earlier ood."""
         super().startService()  # type: ignore[no-untyped-call]
-        if self._known == _Known() and not self._servers.exists():
+        if self._known == _Record() and not self._servers.exists():
             return  # there are no databases, and never was a server
         logins = [login for by_engine in self._known.apps.values() for login in by_engine.values()]
         # All engines, because an earlier ood may have left a server running.
@@ -152,21 +152,21 @@ class Databases(Service):
 
     def of(self, app: str) -> Sequence[Login]:
         """Return a site's databases on this machine, in a stable order."""
-        elsewhere = {one.login.engine for one in self.elsewhere(app)}
-        return [login for login in self.left(app) if login.engine not in elsewhere]
+        remote = {one.login.engine for one in self.remote(app)}
+        return [login for login in self.stored(app) if login.engine not in remote]
 
-    def left(self, app: str) -> Sequence[Login]:
-        """Return the same, including databases that another machine has replaced since."""
+    def stored(self, app: str) -> Sequence[Login]:
+        """Like :meth:`of`, but include databases that another machine has replaced since."""
         known = self._known.apps.get(app, {})
         return [known[name] for name in sorted(known)]
 
-    def elsewhere(self, app: str) -> Sequence[Elsewhere]:
+    def remote(self, app: str) -> Sequence[RemoteDatabase]:
         """Return a site's databases on other machines."""
         return () if self.others is None else self.others.of(app)
 
     def engines(self, app: str) -> Sequence[str]:
         """Return the engines of a site's databases on all machines."""
-        logins = (*self.of(app), *(one.login for one in self.elsewhere(app)))
+        logins = (*self.of(app), *(one.login for one in self.remote(app)))
         return sorted(login.engine for login in logins)
 
     def engine(self, name: str) -> IDatabaseEngine:
@@ -179,26 +179,23 @@ class Databases(Service):
         return self._engines[name]
 
     async def provide(self, app: str, engine: str) -> Login:
-        """Return a site's database, which is created if necessary."""
-        return await self._turn.run(lambda: Deferred.fromCoroutine(self._provide(app, engine)))
+        async with self._lock:
+            if self.others is not None:
+                self.others.check_free(app, engine)
+            login = self._known.apps.get(app, {}).get(engine)
+            if login is None:
+                login = await self._create(engine, app)
+                self._finish(login, app)
+            await self._announce(app, engine)
+            return login
 
-    async def _provide(self, app: str, engine: str) -> Login:
+    async def _announce(self, app: str, engine: str) -> None:
         if self.others is not None:
-            self.others.check_free(app, engine)
-        login = self._known.apps.get(app, {}).get(engine)
-        if login is None:
-            login = await self._create(engine, app)
-            self._finish(login, app)
-        await self._tell(app, engine)
-        return login
-
-    async def _tell(self, app: str, engine: str) -> None:
-        if self.others is not None:
-            await self.others.tell(app, engine)
+            await self.others.announce(app, engine)
 
     async def scratch(self, engine: str) -> Login:
-        """Create an empty temporary database."""
-        return await self._turn.run(lambda: Deferred.fromCoroutine(self._create(engine, SCRATCH)))
+        async with self._lock:
+            return await self._create(engine, SCRATCH)
 
     async def discard(self, login: Login) -> None:
         """Remove a temporary database."""
@@ -217,7 +214,7 @@ class Databases(Service):
             title = self.engine(login.engine).title
             raise ConflictError(f"{app} has a database in {title} already")
         self._finish(login, app)
-        await self._tell(app, login.engine)
+        await self._announce(app, login.engine)
 
     async def _create(self, name: str, wanted: str) -> Login:
         engine = self.engine(name)
@@ -238,9 +235,9 @@ class Databases(Service):
         apps = known.apps
         if app:
             apps = {**apps, app: {**apps.get(app, {}), login.engine: login}}
-        self._write(_Known(apps=apps, unfinished=unfinished))
+        self._write(_Record(apps=apps, unfinished=unfinished))
 
-    def _write(self, known: _Known) -> None:
+    def _write(self, known: _Record) -> None:
         replace_file(self._path, msgspec.json.format(msgspec.json.encode(known), indent=2))
         self._known = known
 
@@ -254,13 +251,13 @@ class Databases(Service):
         """Return all sites that have a database on this machine, including deleted sites."""
         return sorted(self._known.apps)
 
-    def names_elsewhere(self) -> list[str]:
+    def remote_names(self) -> list[str]:
         """Return all sites that have a database on another machine."""
         return [] if self.others is None else sorted(self.others.names())
 
     async def remove(self, app: str, engine: str | None = None) -> None:
         """Remove a site's databases, or that of one engine; external ones are only forgotten."""
-        removed = [login for login in self.left(app) if engine in {None, login.engine}]
+        removed = [login for login in self.stored(app) if engine in {None, login.engine}]
         for login in removed:
             await self.engine(login.engine).drop(login)
             mine = {k: v for k, v in self._known.apps[app].items() if k != login.engine}
@@ -269,14 +266,11 @@ class Databases(Service):
             self._write(msgspec.structs.replace(self._known, apps=apps))
             # Without a majority, the other machines are notified later.
             with suppress(UnavailableError):
-                await self._tell(app, login.engine)
+                await self._announce(app, login.engine)
 
     def placeholders(self, app: str) -> Mapping[str, str]:
-        """Return the values of placeholders such as ``{postgres.url}`` in a site's variables."""
-        return dict(self._placeholders(app))
-
-    def _placeholders(self, app: str) -> Iterator[tuple[str, str]]:
-        for login in (*self.of(app), *(one.here for one in self.elsewhere(app))):
+        found: dict[str, str] = {}
+        for login in (*self.of(app), *(one.here for one in self.remote(app))):
             with suppress(NotFoundError):  # a plugin that was uninstalled
                 values = {
                     "url": url_of(self.engine(login.engine).schemes[0], login),
@@ -286,4 +280,5 @@ class Databases(Service):
                     "user": login.user,
                     "password": login.password,
                 }
-                yield from ((f"{{{login.engine}.{key}}}", text) for key, text in values.items())
+                found |= {f"{{{login.engine}.{key}}}": text for key, text in values.items()}
+        return found

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -11,10 +13,8 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from ood.data.clients import Clients
-from ood.data.engines.mariadb import MariadbEngine
-from ood.data.engines.mariadbserver import USER, MariadbServer, OwnMariadb, SystemMariadb
-from ood.data.engines.postgres import PostgresEngine
-from ood.data.engines.postgresserver import ADMINISTRATOR, OwnPostgres, PostgresServer, SystemServer
+from ood.data.engines.mariadb import USER, ManagedMariadb, MariadbEngine, SystemMariadb
+from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 
@@ -23,46 +23,32 @@ SYSTEMD = Path("/run/systemd/system")
 
 
 @implementer(IPlugin, IDatabaseEngineMaker)
-class PostgresMaker:
+@dataclass(eq=False)
+class Maker:
+    name: str
+    _make: Callable[[Any, IReactorTime, Path], IDatabaseEngine]
+
+    def make(self, reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
+        return self._make(reactor, clock, directory)
+
+
+def _postgres(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
     """Root uses Debian's service; in a container and for others, ood runs the same programs."""
-
-    name = "postgres"
-
-    def make(self, reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
-        """Return the engine."""
-        root = os.geteuid() == 0
-        server: PostgresServer = SystemServer()
-        if not (root and SYSTEMD.is_dir()):
-            server = OwnPostgres(reactor, clock, directory, ADMINISTRATOR if root else None)
-        return PostgresEngine(Clients(reactor), server)
+    root = os.geteuid() == 0
+    if root and SYSTEMD.is_dir():
+        return PostgresEngine(Clients(reactor), SystemPostgres())
+    server = ManagedPostgres(reactor, clock, directory, ADMINISTRATOR if root else None)
+    return PostgresEngine(Clients(reactor), server)
 
 
-@implementer(IPlugin, IDatabaseEngineMaker)
-class MariadbMaker:
-    """Runs it as PostgreSQL."""
-
-    name = "mariadb"
-
-    def make(self, reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
-        """Return the engine."""
-        root = os.geteuid() == 0
-        server: MariadbServer = SystemMariadb()
-        if not (root and SYSTEMD.is_dir()):
-            server = OwnMariadb(reactor, clock, directory, USER if root else None)
-        return MariadbEngine(Clients(reactor), server, directory, clock)
+def _mariadb(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
+    root = os.geteuid() == 0
+    if root and SYSTEMD.is_dir():
+        return MariadbEngine(Clients(reactor), SystemMariadb(), directory, clock)
+    server = ManagedMariadb(reactor, clock, directory, USER if root else None)
+    return MariadbEngine(Clients(reactor), server, directory, clock)
 
 
-@implementer(IPlugin, IDatabaseEngineMaker)
-class RedisMaker:
-    """Each site has a server of its own."""
-
-    name = "redis"
-
-    def make(self, reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
-        """Return the engine."""
-        return RedisEngine(reactor, clock, directory)
-
-
-postgres = PostgresMaker()
-mariadb = MariadbMaker()
-redis = RedisMaker()
+postgres = Maker("postgres", _postgres)
+mariadb = Maker("mariadb", _mariadb)
+redis = Maker("redis", RedisEngine)

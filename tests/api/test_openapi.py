@@ -16,7 +16,7 @@ from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operations import OPERATIONS
 from ood.api.site import Api
 from ood.balancer.report import DrainingServer
-from ood.balancer.routes import layer4_resource
+from ood.balancer.routes import Layer4Routes
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 from tests.api.support import TOKEN, ApiCase
 from tests.balancer.test_routes import Memory
@@ -94,7 +94,7 @@ class DocumentTests(ApiCase):
     def test_balancer(self) -> None:
         """Each of the balancer's routes is there, and answers as it is described."""
         memory = Memory()
-        mount = Mount(layer4_resource(memory, TOKEN), checks_token=True)
+        mount = Mount(Layer4Routes(memory, TOKEN), checks_token=True)
         self.treq = StubTreq(Api(self.controller, TOKEN, {"services": mount}).root)
         memory.leaving = [DrainingServer("tcp-10_0_0_1-80", "10_0_1_1-80", 3, 25)]
         server = {"host": "10.0.1.1", "port": 80}

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.api.guard import Mount
 from ood.api.sessions import CODE_SECONDS, CODES_MAX, IDLE_SECONDS, SESSIONS_MAX, LogIn, Sessions
 from ood.api.site import Api, ApiSite
-from ood.balancer.routes import layer4_resource
+from ood.balancer.routes import Layer4Routes
 from tests.api.support import BASE, TOKEN, Answer, ApiCase
 from tests.balancer.test_routes import Memory
 
@@ -283,7 +283,7 @@ class PageTests(BrowserCase):
 
     def test_balancer(self) -> None:
         """What asks for the token itself is shown it, on behalf of the page."""
-        resource = layer4_resource(Memory(), TOKEN)
+        resource = Layer4Routes(Memory(), TOKEN)
         mount = Mount(resource, "X-AUTH-TOKEN", checks_token=True)
         self.api = Api(self.controller, TOKEN, {"services": mount})
         self.treq = StubTreq(self.api.root)

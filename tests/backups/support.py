@@ -14,7 +14,7 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, TestCase
 from zope.interface import implementer
 
-from ood.backups.places import Places
+from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
 from ood.backups.service import Backups
 from ood.common.clock import MonotonicClock
@@ -92,7 +92,7 @@ class Machine:
         self.now = NIGHT
         self.events = EventBus()
         self.steps: list[Step] = []
-        self.places = Places(reactor, MonotonicClock(reactor), self.home)
+        self.repositories = Repositories(reactor, MonotonicClock(reactor), self.home)
         self.backups = Backups(
             reactor,
             MonotonicClock(reactor),

@@ -177,7 +177,7 @@ class BackupTests(BackupCase):
         nobody_reads = "/proc/self/clear_refs"
         subprocess.run(["mount", "--bind", nobody_reads, directory / "orders"], check=True)
         self.addCleanup(subprocess.run, ["umount", directory / "orders"], check=True)
-        restic = await here.places.opened(str(here.home / "backups" / "repository"))
+        restic = await here.repositories.open(str(here.home / "backups" / "repository"))
         saving = restic.save(directory, "here", "2026-03-04 00:30:00", ("ood",), lambda _: None)
         with self.assertRaises(BackupError) as caught:
             await saving

@@ -17,7 +17,7 @@ from zope.interface.verify import verifyObject
 
 from ood.backups.moves.arrival import SILENT_SECONDS
 from ood.backups.moves.service import Moves
-from ood.backups.moves.side import MoveTools
+from ood.backups.moves.side import MoveContext
 from ood.cli.move import transfer
 from ood.errors import ConflictError, InvalidError, OodError
 from ood.interfaces.backups import IMoves
@@ -37,7 +37,7 @@ class Mover(Machine):
 
     def __init__(self, home: Path) -> None:
         super().__init__(home)
-        tools = MoveTools(
+        tools = MoveContext(
             clock=self.clock,
             directory=home / "moves",
             copied=home / "copies",

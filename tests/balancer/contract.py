@@ -6,7 +6,6 @@ have to keep all of them.
 
 from __future__ import annotations
 
-from ood.balancer.core import ipvs
 from ood.balancer.core.plan import (
     AddServer,
     AddService,
@@ -165,29 +164,3 @@ def many_are_read_in_pieces(engine):
     steps = [AddService(SERVICE, RR), *(AddServer(SERVICE, key, PLAIN) for key in keys)]
     assert execute(engine, *steps) == []
     assert list(read(engine)[SERVICE].servers) == keys[::-1]
-
-
-@clause
-def timeouts_are_set(engine):
-    """A time-out of 0 leaves the present one."""
-    before = engine.timeouts()
-    engine.set_timeouts(ipvs.Timeouts(udp=77))
-    assert engine.timeouts() == before._replace(udp=77)
-    engine.set_timeouts(before)
-
-
-@clause
-def info_zero_and_flush(engine):
-    """The version is told; statistics can be zeroed; everything can be removed."""
-    assert engine.info().version >= (1, 2, 1)
-    execute(engine, AddService(SERVICE, RR))
-    engine.zero()
-    engine.zero(SERVICE)
-    engine.flush()
-    assert read(engine) == {}
-    try:
-        engine.zero(SERVICE)
-    except OSError as error:
-        assert str(error).endswith("there is no such service"), error
-    else:
-        raise AssertionError("zeroing what does not exist worked")

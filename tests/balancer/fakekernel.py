@@ -69,13 +69,6 @@ def encode_family(sequence: int, name: str, number: int) -> bytes:
     return request(CONTROL_FAMILY, 1, 0, sequence, payload)
 
 
-def info_fields(info: ipvs.Info) -> bytes:
-    """Encode the answer that :func:`~ood.balancer.core.ipvs.read_info` reads."""
-    major, minor, patch = info.version
-    version = attribute(1, _U32.pack(major << 16 | minor << 8 | patch))
-    return version + attribute(2, _U32.pack(info.table_size))
-
-
 def traffic_fields(kind: int, traffic: TrafficCounts) -> bytes:
     """Encode 64-bit statistics as the kernel does."""
     numbers = (
@@ -106,7 +99,6 @@ class FakeKernel:
 
     def __init__(self) -> None:
         self.services: dict[VirtualKey, _Service] = {}
-        self.timeouts = ipvs.Timeouts(900, 120, 300)
         self.closed = False
         self.datagrams = 0
         self._answers: deque[bytes] = deque()
@@ -117,9 +109,6 @@ class FakeKernel:
             ipvs.NEW_DEST: self._new_server,
             ipvs.SET_DEST: self._set_server,
             ipvs.DEL_DEST: self._delete_server,
-            ipvs.SET_CONFIG: self._set_config,
-            ipvs.ZERO: self._zero,
-            ipvs.FLUSH: lambda _: self.services.clear(),
         }
 
     def send(self, data: bytes) -> int:
@@ -129,8 +118,8 @@ class FakeKernel:
                 self._answers.append(encode_family(message.sequence, ipvs.FAMILY_NAME, FAMILY))
             elif message.flags & DUMP == DUMP:
                 self._dump(message)
-            elif message.command in {ipvs.GET_INFO, ipvs.GET_CONFIG}:
-                self._tell(message)
+            elif message.command == ipvs.GET_INFO:
+                self._answers.append(request(FAMILY, ipvs.GET_INFO, 0, message.sequence, b""))
             else:
                 self._change(message)
         return len(data)
@@ -141,6 +130,9 @@ class FakeKernel:
         answer = self._answers.popleft()
         assert len(answer) <= size, "a datagram that does not fit is cut"
         return answer
+
+    def lose_answers(self) -> None:
+        self._answers.clear()
 
     def close(self) -> None:
         """Close the socket; the table remains."""
@@ -160,15 +152,6 @@ class FakeKernel:
         except KeyError:
             error = errno.EINVAL  # an attribute is missing
         self._answers.append(acknowledgement(message.sequence, error))
-
-    def _tell(self, message: Message) -> None:
-        if message.command == ipvs.GET_INFO:
-            payload = info_fields(ipvs.Info((1, 2, 1), 4096))
-            answer = request(FAMILY, ipvs.SET_INFO, 0, message.sequence, payload)
-        else:
-            payload = ipvs.timeout_fields(self.timeouts)
-            answer = request(FAMILY, ipvs.SET_CONFIG, 0, message.sequence, payload)
-        self._answers.append(answer)
 
     def _dump(self, message: Message) -> None:
         if message.command == ipvs.GET_SERVICE:
@@ -214,10 +197,6 @@ class FakeKernel:
         key, _ = self._service(payload)
         del self.services[key]
 
-    def _zero(self, payload: bytes) -> None:
-        if payload:
-            self._service(payload)
-
     def _new_server(self, payload: bytes) -> None:
         _, service = self._service(payload)
         key, settings = _server(payload)
@@ -236,13 +215,6 @@ class FakeKernel:
         _, service = self._service(payload)
         if service.servers.pop(_server_key(payload), None) is None:
             raise KernelError(errno.ENOENT)
-
-    def _set_config(self, payload: bytes) -> None:
-        given = ipvs.read_timeouts(payload)
-        if any(value > INT_MAX for value in given):
-            raise KernelError(errno.EINVAL)
-        pairs = zip(given, self.timeouts, strict=True)
-        self.timeouts = ipvs.Timeouts(*(new or old for new, old in pairs))
 
 
 def _nested(payload: bytes, kind: int) -> dict[int, bytes]:

@@ -7,10 +7,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from ood.balancer.engines import SplitBalancer
 from ood.balancer.interfaces import ILayer4Admin
 from ood.balancer.kernel import KernelEngine
 from ood.balancer.layer4 import Layer4
-from ood.balancer.ownership import MemoryOwnership
 from ood.balancer.service import BalancerService
 from ood.balancer.userspace import refused
 from ood.errors import ConflictError, InvalidError, StoreError
@@ -38,7 +38,7 @@ class Layer4Tests(SynchronousTestCase):
         self.kernel = FakeKernel()
         clock = Clock()
         engine = KernelEngine(clock, lambda: self.kernel)
-        self.balancer = BalancerService(engine, clock, MemoryOwnership(), lambda *_: succeed(None))
+        self.balancer = SplitBalancer(BalancerService(engine, clock, lambda *_: succeed(None)))
         self.balancer.startService()
         self.addCleanup(lambda: self.successResultOf(self.balancer.stopService()))
         self.kept = ()

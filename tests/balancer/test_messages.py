@@ -19,7 +19,7 @@ from ood.balancer.core.state import (
     VirtualSettings,
 )
 from ood.model.services import SCHEDULERS
-from tests.balancer.fakekernel import acknowledgement, info_fields, traffic_fields
+from tests.balancer.fakekernel import acknowledgement, traffic_fields
 
 ports = st.integers(1, 65535)
 u32 = st.integers(0, 2**32 - 1)
@@ -119,10 +119,3 @@ class IpvsTests(SynchronousTestCase):
         )
         traffic = ipvs.read_traffic({10: narrow}, 12, 10)
         self.assertEqual(traffic, TrafficCounts(*(kind * 7 for kind in range(1, 11))))
-
-    def test_timeouts_and_info(self):
-        """Time-outs and version are read as they were written."""
-        timeouts = ipvs.Timeouts(900, 120, 300)
-        self.assertEqual(ipvs.read_timeouts(ipvs.timeout_fields(timeouts)), timeouts)
-        info = ipvs.Info((1, 2, 1), 4096)
-        self.assertEqual(ipvs.read_info(info_fields(info)), info)

@@ -13,7 +13,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.balancer.engines import SplitBalancer
 from ood.balancer.kernel import KernelEngine
-from ood.balancer.ownership import MemoryOwnership
 from ood.balancer.part import BalancerPart
 from ood.balancer.service import BalancerService
 from ood.balancer.userspace import UserspaceEngine
@@ -24,7 +23,6 @@ from ood.model.schema import check_document
 from ood.model.schema.services import read_services
 from ood.store.file import FileStore
 from tests.balancer.fakekernel import FakeKernel
-from tests.support.commands import run_command
 
 TOKEN = "s3cret"
 SERVICE = {"host": "127.0.0.1", "port": 29_000, "servers": []}
@@ -43,7 +41,7 @@ class PartTests(SynchronousTestCase):
     """The routes over a store of its own."""
 
     def setUp(self):
-        self.clock = Clock()
+        self.clock, self.fault = Clock(), ""
         directory = Path(self.mktemp())
         directory.mkdir()
         self.store = FileStore(directory, lambda work: succeed(work()))
@@ -56,13 +54,16 @@ class PartTests(SynchronousTestCase):
             directory / "balancer.json",
             events=self.events,
             handshakes=None,
-            run=run_command,
+            run=self.run_script,
         )
         self.store.subscribe(self.part.converge)
         self.part.startService()
         self.addCleanup(self.part.stopService)
         resource = self.part.resource(TOKEN, lambda: [("", 80)], lambda _: True)
         self.treq = StubTreq(resource)
+
+    async def run_script(self, *_):
+        return self.fault
 
     def send(self, method, path, body=None):
         sending = self.treq.request(
@@ -82,12 +83,16 @@ class PartTests(SynchronousTestCase):
 
     def test_health_is_told(self):
         """A server that became unwell is an event, and so is its coming back."""
-        self.send("PUT", "/services", [])
+        check = {"type": "script", "script": ["/bin/true"], "interval": 1, "retries": 0, "rise": 1}
+        servers = [{"host": "127.0.0.1", "port": 29_001}]
+        self.send("PUT", "/services", [{**SERVICE, "check": check, "servers": servers}])
         told = []
         self.events.subscribe(told.append)
-        self.part._load()._first._checker.told("tcp-a", "b-80", False, "refused")
-        self.part._load()._first._checker.told("tcp-a", "b-80", True, "")
-        texts = ["b-80 of tcp-a is down: refused", "b-80 of tcp-a is up again"]
+        for fault in ("refused", ""):
+            self.fault = fault
+            self.clock.pump([1] * 3)
+        server = "127_0_0_1-29001 of tcp-127_0_0_1-29000"
+        texts = [f"{server} is down: refused", f"{server} is up again"]
         self.assertEqual([event.text for event in told], texts)
         self.assertEqual([event.data["up"] for event in told], [False, True])
 
@@ -154,7 +159,7 @@ class SplitTests(SynchronousTestCase):
         self.kernel = KernelEngine(self.clock, FakeKernel)
         self.relay = UserspaceEngine(Watched(), self.clock)
         parts = [
-            BalancerService(engine, self.clock, MemoryOwnership(), lambda *_: None, lambda _: 3001)
+            BalancerService(engine, self.clock, lambda *_: None, port_of=lambda _: 3001)
             for engine in (self.kernel, self.relay)
         ]
         self.balancer = SplitBalancer(*parts)

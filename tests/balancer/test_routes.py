@@ -12,7 +12,7 @@ from zope.interface.verify import verifyObject
 
 from ood.balancer.interfaces import ILayer4Admin
 from ood.balancer.report import DrainingServer
-from ood.balancer.routes import layer4_resource
+from ood.balancer.routes import Layer4Routes
 from ood.errors import StoreError
 
 TOKEN = "s3cret"
@@ -66,7 +66,7 @@ class RoutesCase(SynchronousTestCase):
         self.layer4 = Memory()
         verifyObject(ILayer4Admin, self.layer4)
         self.treq = StubTreq(
-            layer4_resource(self.layer4, TOKEN, lambda: [("127.0.0.1", 2016), ("", 8443)])
+            Layer4Routes(self.layer4, TOKEN, lambda: [("127.0.0.1", 2016), ("", 8443)])
         )
 
     def send(self, method, path, body=None, headers=None, raw=None):
@@ -108,7 +108,7 @@ class ServicesTests(RoutesCase):
         probe = {"type": "tcp", "port": 6379, "send": "AUTH s3cret", "expect": "OK"}
         _, made = self.add(check=probe)
         self.assertEqual(made["check"]["send"], "AUTH s3cret")
-        self.treq = StubTreq(layer4_resource(self.layer4, TOKEN, may_see_all=lambda _: False))
+        self.treq = StubTreq(Layer4Routes(self.layer4, TOKEN, may_see_all=lambda _: False))
         for path in ("/services", f"/services/{ID}"):
             status, shown = self.send("GET", path)
             self.assertEqual(status, 200)
@@ -322,7 +322,7 @@ class TokenTests(RoutesCase):
 
     def test_an_empty_token_opens_nothing(self):
         """An installation without a token does not let everybody in."""
-        self.treq = StubTreq(layer4_resource(self.layer4, ""))
+        self.treq = StubTreq(Layer4Routes(self.layer4, ""))
         self.assertEqual(self.send("GET", "/services", headers={"X-AUTH-TOKEN": ""})[0], 401)
 
     def test_options_are_exempt(self):

@@ -8,11 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.balancer.core.hashing import MAGLEV_SLOTS, MaglevHashing, bucket_of, half_sip_hash
+from ood.balancer.core.hashing import MAGLEV_SLOTS, MaglevHashing, bucket_of, fold, half_sip_hash
 from ood.balancer.core.pool import SCHEDULERS, Pool, masked
-from ood.balancer.core.schedulers import UNCHANGED_SECONDS
+from ood.balancer.core.schedulers import UNCHANGED_SECONDS, Flow, Target
 from ood.balancer.core.state import FLAG_BITS, ServerKey, ServerSettings, VirtualSettings
-from ood.balancer.core.targets import Flow, Target, fold
 
 VIP = bytes([10, 0, 0, 1])
 

@@ -9,11 +9,17 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.balancer.core.state import Counts, desired_state, server_key, virtual_key
+from ood.balancer.engines import SplitBalancer
 from ood.balancer.kernel import KernelEngine
 from ood.balancer.netlink import IpvsUnavailableError
-from ood.balancer.ownership import FileOwnership, MemoryOwnership
 from ood.balancer.report import DrainingServer
-from ood.balancer.service import DRAIN_SECONDS, DRIFT_SECONDS, RETRY_SECONDS, BalancerService
+from ood.balancer.service import (
+    DRAIN_SECONDS,
+    DRIFT_SECONDS,
+    RETRY_SECONDS,
+    BalancerService,
+    Ownership,
+)
 from ood.balancer.userspace import refused
 from ood.errors import InvalidError
 from ood.model.schema.services import read_services
@@ -48,16 +54,33 @@ class ServiceCase(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
         self.kernel = FakeKernel()
-        self.ownership = MemoryOwnership()
+        self.boot, self.record = Path(self.mktemp()), Path(self.mktemp())
+        self.boot.write_text("boot one\n")
+        self.ports, self.told = {}, []
         self.prober = Prober()
         self.service = self.start()
 
-    def start(self, ownership=None):
-        engine = KernelEngine(self.clock, lambda: self.kernel)
-        service = BalancerService(engine, self.clock, ownership or self.ownership, self.prober)
+    def ownership(self):
+        return Ownership(self.record, self.boot)
+
+    def start(self):
+        service = BalancerService(
+            KernelEngine(self.clock, lambda: self.kernel),
+            self.clock,
+            lambda *asked: self.prober(*asked),  # noqa: PLW0108 - tests replace it
+            ownership=self.ownership(),
+            port_of=self.ports.get,
+            on_health=lambda *change: self.told.append(change),
+        )
         service.startService()
         self.addCleanup(self.stop, service)
         return service
+
+    def refuse(self, services):
+        """Return the error for services that the engine can't carry."""
+        with self.assertRaises(InvalidError) as caught:
+            SplitBalancer(self.service).check(services)
+        return str(caught.exception)
 
     def stop(self, service):
         if service.running:
@@ -128,7 +151,7 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.weights(), {1: 0})
         self.clock.advance(DRAIN_SECONDS)
         self.assertEqual(self.kernel.services, {})
-        self.assertEqual(self.ownership.load(), {})
+        self.assertEqual(self.ownership().load(), {})
 
     def test_failures_are_told_and_tried_again(self):
         """A step that the kernel refuses is reported, and done when it can be."""
@@ -159,17 +182,15 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.weights(), {1: 1})
 
     def silent(self, size):
-        self.kernel._answers.clear()
+        self.kernel.lose_answers()
         raise BlockingIOError(11, "Resource temporarily unavailable")
 
     def test_refusals(self):
         """What an engine can't do is refused before it is kept, with the reason."""
         (service,) = read_services(documents(1))
-        self.service.check([service])
+        SplitBalancer(self.start()).check([service])
         self.patch(self.service.engine, "refusals", lambda services: refused(gatewayed()))
-        with self.assertRaises(InvalidError) as caught:
-            self.service.check([service])
-        self.assertIn("only the kernel can forward without masquerading", str(caught.exception))
+        self.assertIn("only the kernel can forward without masquerading", self.refuse([service]))
 
 
 def gatewayed():
@@ -204,8 +225,6 @@ class HealthTests(ServiceCase):
 
     def test_a_dead_server_leaves_and_comes_back(self):
         """After the retries it is out; after the successes it is in again."""
-        told = []
-        self.service.tell_health(lambda *what: told.append(what))
         self.configure(1, 2, check=self.check)
         self.prober.dead["10.0.1.2"] = "connection refused"
         self.seconds(1)
@@ -218,7 +237,7 @@ class HealthTests(ServiceCase):
         self.assertEqual(self.service.drift, 0)
         names = ("tcp-10_0_0_1-80", "10_0_1_2-80")
         expected = [(*names, False, "connection refused"), (*names, True, "")]
-        self.assertEqual(told, expected)
+        self.assertEqual(self.told, expected)
 
     def test_quiescing(self):
         """With on_failure quiesce it stays, with weight 0."""
@@ -245,7 +264,7 @@ class HealthTests(ServiceCase):
         def broken(service, server):
             raise ValueError("oops")
 
-        self.service._checker._prober = broken
+        self.prober = broken
         self.configure(1, check=self.check)
         self.seconds(3)
         self.assertEqual(self.weights(), {})
@@ -277,21 +296,17 @@ class RobustnessTests(ServiceCase):
 class AppTests(ServiceCase):
     def test_apps_come_and_go(self):
         """An app is a server while it runs, at the port that it has then."""
-        ports = {}
-        self.service._port_of = ports.get
         wanted = read_services(
             [{"host": "127.0.0.1", "port": 80, "drain": 0, "servers": [{"app": "shop"}]}]
         )
         self.successResultOf(self.service.configure(wanted))
         for present in ({"shop": 3001}, {"shop": 3002}, {}):
-            ports.clear()
-            ports.update(present)
+            self.ports.clear()
+            self.ports.update(present)
             self.service.wake()
             (service,) = self.kernel.services.values()
             self.assertEqual([key.port for key in service.servers], list(present.values()))
-        with self.assertRaises(InvalidError) as caught:
-            self.service.check(wanted)
-        self.assertIn("loopback", str(caught.exception))
+        self.assertIn("loopback", self.refuse(wanted))
 
 
 class StoppingTests(ServiceCase):
@@ -303,7 +318,7 @@ class StoppingTests(ServiceCase):
             running.append(Deferred())
             return running[-1]
 
-        self.service._checker._prober = hang
+        self.prober = hang
         self.configure(1, check={"type": "tcp"})
         self.clock.advance(1)
         self.successResultOf(self.service.stopService())
@@ -312,34 +327,26 @@ class StoppingTests(ServiceCase):
 
 
 class OwnershipTests(ServiceCase):
-    def record(self):
-        boot = Path(self.mktemp())
-        boot.write_text("boot one\n")
-        return boot, FileOwnership(Path(self.mktemp()), boot)
-
     def test_a_restart_knows_what_is_ours(self):
         """What the last run made is removed by the next one when it isn't wanted any more."""
-        _, ownership = self.record()
-        self.service = self.start(ownership)
         self.configure(1, drain=0)
         self.successResultOf(self.service.stopService())
-        self.service = self.start(ownership)
+        self.service = self.start()
         self.successResultOf(self.service.configure(()))
         self.assertEqual(self.kernel.services, {})
 
     def test_a_boot_ends_ownership(self):
         """After a boot the kernel's table was made by somebody else."""
-        boot, ownership = self.record()
+        ownership = self.ownership()
         ownership.save({virtual_key(read_services(documents())[0]): 5})
         self.assertEqual(len(ownership.load()), 1)
-        boot.write_text("boot two\n")
-        self.assertEqual(FileOwnership(ownership._path, boot).load(), {})
+        self.boot.write_text("boot two\n")
+        self.assertEqual(self.ownership().load(), {})
 
     def test_a_damaged_record(self):
         """Without a readable record nothing is taken for ours."""
-        boot, ownership = self.record()
-        ownership._path.write_text("{")
-        self.assertEqual(FileOwnership(ownership._path, boot).load(), {})
+        self.record.write_text("{")
+        self.assertEqual(self.ownership().load(), {})
 
     def test_a_crash_in_the_middle(self):
         """Killed after any number of steps, a restart arrives at the old or the new state."""

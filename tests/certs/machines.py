@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.interfaces import IReactorTime
 
 from ood.certs.part import CertificatesPart
-from ood.certs.sharing.sharing import Others
+from ood.certs.sharing.manager import Peers
 from ood.errors import UnavailableError
 from ood.model.status import CertificateStatus
 from tests.support.cluster import Members, SharedValues
@@ -96,9 +96,7 @@ class ClusterMachines:
             connection = self.connections[name] = Connection(self.shared)
             members = Members(name, {one: None for one in self._names if one != name})
             agreed = self.home(name) / "cluster" / "certificates.json"
-            part.share(
-                Others(connection, members, agreed, self._ask, {"203.0.113.10"}.__contains__)
-            )
+            part.share(Peers(connection, members, agreed, self._ask, {"203.0.113.10"}.__contains__))
         self.parts[name] = part
         return part
 

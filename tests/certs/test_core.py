@@ -13,7 +13,7 @@ from ood.certs.core.schedule import (
     ORDERS_MAX,
     ORDERS_WINDOW_SECONDS,
     RETRY_AFTER_MAX_SECONDS,
-    CertificateFacts,
+    Leaf,
     OrderRate,
     Span,
     Standing,
@@ -182,18 +182,18 @@ class KeepingTests(SynchronousTestCase):
 
     def test_worse(self) -> None:
         """Fewer names, or an older one; nothing is worse than expired."""
-        old = CertificateFacts(("a.de", "b.de"), Span(0, 100))
-        same = CertificateFacts(("b.de", "a.de"), Span(10, 110))
+        old = Leaf(("a.de", "b.de"), Span(0, 100))
+        same = Leaf(("b.de", "a.de"), Span(10, 110))
         self.assertEqual(why_worse(None, same, 50), "")
         self.assertEqual(why_worse(old, same, 50), "")
-        self.assertIn("b.de", why_worse(old, CertificateFacts(("a.de",), Span(10, 110)), 50))
-        self.assertIn("older", why_worse(old, CertificateFacts(old.names, Span(-10, 90)), 50))
-        self.assertEqual(why_worse(old, CertificateFacts(old.names, Span(10, 90)), 50), "")
-        self.assertEqual(why_worse(old, CertificateFacts(("c.de",), Span(100, 101)), 100), "")
+        self.assertIn("b.de", why_worse(old, Leaf(("a.de",), Span(10, 110)), 50))
+        self.assertIn("older", why_worse(old, Leaf(old.names, Span(-10, 90)), 50))
+        self.assertEqual(why_worse(old, Leaf(old.names, Span(10, 90)), 50), "")
+        self.assertEqual(why_worse(old, Leaf(("c.de",), Span(100, 101)), 100), "")
 
     def test_unfit(self) -> None:
         """What does not serve the name now."""
-        facts = CertificateFacts(("*.a.de",), Span(0, 100))
+        facts = Leaf(("*.a.de",), Span(0, 100))
         self.assertEqual(why_unfit(facts, ["x.a.de"], 50), "")
         self.assertIn("a.de", why_unfit(facts, ["a.de"], 50))
         self.assertIn("expired", why_unfit(facts, ["x.a.de"], 100))

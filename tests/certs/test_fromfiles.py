@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.certs.errors import CertificateError
 from ood.certs.fromfiles import CertificatePaths, FileCertificates, absolute
 from ood.certs.pem import load_signer
-from ood.certs.sharing.elsewhere import CertificatesElsewhere, take_home
+from ood.certs.sharing.files import SharedFiles, keep_shared_files
 from ood.common import userfiles
 from ood.common.clock import wall_time
 from ood.common.signing import key_pem, unsigned
@@ -84,8 +84,8 @@ class AddTests(OwnCase):
             own = every.certificates["shop.example.com"]
             self.assertEqual(own.certificate.names, ("shop.example.com",))
             self.assertIn("it wasn't added for bank.example.com", own.lacking)
-        others = CertificatesElsewhere(self.directory / "files")
-        others.tell("one", self.own.certificates)
+        others = SharedFiles(self.directory / "files")
+        others.publish("one", self.own.certificates)
         shared = others.certificates["shop.example.com"]
         self.assertEqual(shared.certificate.names, ("shop.example.com",))
 
@@ -340,13 +340,13 @@ class LeavingTests(OwnCase):
         """It goes on serving them, without the others' files."""
         self.add()
         one = self.own.certificates["shop.example.com"]
-        others = CertificatesElsewhere(self.directory / "files")
-        others.tell("one", self.own.certificates)
+        others = SharedFiles(self.directory / "files")
+        others.publish("one", self.own.certificates)
         wild = FileCertificates(self.directory / "two", self.moment, tuple)
         name = wild.add(self.write(["*.example.com"]))
-        others.tell("two", wild.certificates)
+        others.publish("two", wild.certificates)
 
-        take_home(self.directory, "one")
+        keep_shared_files(self.directory, "one")
         wild.remove(name)
         own = self.begin().certificates
         self.assertEqual(own["shop.example.com"].place, one.place)

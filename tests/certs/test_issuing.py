@@ -45,10 +45,8 @@ class FirstTests(IssuingCase):
 
     def test_fresh(self) -> None:
         """It is ordered at once, kept as key and chain, for nobody else to read."""
-        service = self.machine.start(NAME)
-        valid = service.when_certs_valid()
+        self.machine.start(NAME)
         self.machine.turn(10)
-        self.successResultOf(valid)
         kinds = [one.splitlines()[0] for one in split_pem(self.pem())]
         self.assertEqual(kinds, [b"-----BEGIN PRIVATE KEY-----", b"-----BEGIN CERTIFICATE-----"])
         for path in self.directory.rglob("*"):

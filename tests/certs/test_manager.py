@@ -334,7 +334,8 @@ class SaidTests(PartCase):
         self.converge(SHOP, agreed=True)
         self.converge(SHOP, running=False, agreed=True)
         self.successResultOf(self.part.remove_certificate(SHOP))
-        self.assertEqual(self.part._manager.issued.by_name, {})
+        self.converge(SHOP)
+        self.assertEqual(self.part.certificate(SHOP).state, "pending")
 
     def test_account_that_cannot_be_kept(self) -> None:
         """Where no account's key can be written, that is what is said."""

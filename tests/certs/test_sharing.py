@@ -242,6 +242,6 @@ class SharingTests(SynchronousTestCase):
     def test_witness(self) -> None:
         """A machine without visitors wants nothing."""
         part = self.start("one", alone=True)
-        part.rest()
+        part.disable()
         self.start("two")
         self.assertEqual(part.served(), ({}, frozenset()))

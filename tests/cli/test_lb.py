@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, succeed
 from ood.api.guard import Mount
 from ood.api.site import Api
 from ood.balancer.report import DrainingServer
-from ood.balancer.routes import layer4_resource
+from ood.balancer.routes import Layer4Routes
 from ood.model.services import Check
 from tests.balancer.test_routes import Memory
 from tests.cli.support import TOKEN, CliCase
@@ -28,7 +28,7 @@ class LbCase(CliCase):
     def setUp(self) -> None:
         super().setUp()
         self.layer4 = Memory()
-        mount = Mount(layer4_resource(self.layer4, TOKEN), checks_token=True)
+        mount = Mount(Layer4Routes(self.layer4, TOKEN), checks_token=True)
         self.api = Api(self.controller, TOKEN, {"services": mount})
         self.stub = StubTreq(self.api.root)
 

@@ -136,6 +136,7 @@ class Machine:
         self.releases = MemoryReleases(self.apps)
         self.databases = databases or LineDatabases(home / "databases")
         self.certificates = Certificates()
+        self.in_thread = maybeDeferred
         self.store.subscribe(self.monitor.converge)
         self.monitor.converge(self.store.document)
         self.sites = SiteData(
@@ -150,7 +151,7 @@ class Machine:
             merged=lambda name, app, release: on_release(name, app, release)[0],
             workers=lambda _: (),
             clock=self.clock,
-            in_thread=maybeDeferred,
+            in_thread=lambda *call: self.in_thread(*call),  # noqa: PLW0108 - tests replace it
         )
         self.sites.startService()
 

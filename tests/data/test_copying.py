@@ -59,10 +59,10 @@ class InterruptedTests(CopyingCase):
     def test_small_files(self) -> None:
         """A stop doesn't wait for many files, even without content."""
         (self.site / "empty").touch()
-        ending = Event()
-        ending.set()
+        interrupt = Event()
+        interrupt.set()
         with opened(str(self.site)) as source, self.assertRaises(UnavailableError):
-            TreeCopy(None, ending=ending).copy(source, str(self.copies), str(self.site))
+            TreeCopy(None, interrupt=interrupt).copy(source, str(self.copies), str(self.site))
 
 
 WRITER = """

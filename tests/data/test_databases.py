@@ -12,9 +12,8 @@ from twisted.trial.unittest import TestCase
 
 from ood.common import userfiles
 from ood.control.databases import DatabaseAdmin
-from ood.data.core.urls import parse_url, url_of
 from ood.data.databases import Databases
-from ood.data.logins import database_name
+from ood.data.logins import database_name, parse_url, url_of
 from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.model.logins import Login
 from tests.support.databases import NO_POSTGRES, postgres, psql
@@ -111,7 +110,7 @@ class AdminTests(TestCase):
 
         login = Login(engine="lines", host="", port=0, database="a", user="a", password="")
         known = SimpleNamespace(
-            of=lambda _: [login], elsewhere=lambda _: (), engine=lambda _: Engine()
+            of=lambda _: [login], remote=lambda _: (), engine=lambda _: Engine()
         )
         admin = DatabaseAdmin(None, None, known, releases=None, configure=None)
         if os.geteuid() == 0:

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.data.clients import DatabaseError, TakenError
-from ood.data.ownserver import LOG
+from ood.data.serverprocess import LOG
 from tests.support.databases import NO_POSTGRES, as_debian, postgres, psql
 
 TABLES = """

@@ -8,7 +8,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.data.clients import DatabaseError
 from ood.data.engines.redis import BEFORE, CONFIGURATION, SNAPSHOT
-from ood.data.homeserver import DATA
+from ood.data.serverprocess import DATA
 from tests.support.databases import NO_REDIS, redis
 
 

@@ -204,7 +204,7 @@ class LoadTests(SiteDataCase):
                 loads.append(Deferred.fromCoroutine(sites.load("shop", self.saved)))
             return maybeDeferred(work, *arguments)
 
-        self.patch(sites, "_in_thread", in_thread)
+        self.machine.in_thread = in_thread
         backup = Deferred.fromCoroutine(sites.save("shop", self.top / "backup"))
         self.failureResultOf(backup, UnavailableError)
         self.successResultOf(loads[0])
@@ -226,9 +226,9 @@ class LoadTests(SiteDataCase):
         self.ruin()
         remove = places.remove_tree
 
-        def stopped(directory: str, ending: Event) -> None:
+        def stopped(directory: str, interrupt: Event) -> None:
             _ = self.machine.sites.stopService()
-            remove(directory, ending)
+            remove(directory, interrupt)
 
         patched = self.patch(places, "remove_tree", stopped)
         self.done(self.machine.sites.load("shop", self.saved))

@@ -15,10 +15,8 @@ from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
 from ood.data.clients import Clients
-from ood.data.engines.mariadb import MariadbEngine
-from ood.data.engines.mariadbserver import OwnMariadb, SystemMariadb
-from ood.data.engines.postgres import PostgresEngine
-from ood.data.engines.postgresserver import PROGRAMS, OwnPostgres, SystemServer
+from ood.data.engines.mariadb import ManagedMariadb, MariadbEngine, SystemMariadb
+from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import Login
 
@@ -47,7 +45,7 @@ def server_user() -> str | None:
 
 def postgres(case: TestCase) -> PostgresEngine:
     """Return an engine with a server of its own, which is started when it is needed."""
-    server = OwnPostgres(reactor, clock, server_directory(case) / "postgres", server_user())
+    server = ManagedPostgres(reactor, clock, server_directory(case) / "postgres", server_user())
     case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
     return PostgresEngine(Clients(reactor), server)
 
@@ -55,8 +53,10 @@ def postgres(case: TestCase) -> PostgresEngine:
 def as_debian(engine: PostgresEngine | MariadbEngine) -> PostgresEngine | MariadbEngine:
     """Return an engine that uses the same server as it would use that of Debian's package."""
     own = engine._server
-    places = {"sockets": own.sockets} if isinstance(own, OwnPostgres) else {"socket": own.socket}
-    kind = SystemServer if isinstance(own, OwnPostgres) else SystemMariadb
+    places = (
+        {"sockets": own.sockets} if isinstance(own, ManagedPostgres) else {"socket": own.socket}
+    )
+    kind = SystemPostgres if isinstance(own, ManagedPostgres) else SystemMariadb
     server = type("Server", (kind,), {**places, "user": own.user, "role": own.role})()
     if isinstance(engine, MariadbEngine):
         return MariadbEngine(Clients(reactor), server, engine._directory, clock)
@@ -65,7 +65,7 @@ def as_debian(engine: PostgresEngine | MariadbEngine) -> PostgresEngine | Mariad
 
 def mariadb(case: TestCase) -> MariadbEngine:
     """Return the same for MariaDB."""
-    server = OwnMariadb(reactor, clock, server_directory(case) / "mariadb", server_user())
+    server = ManagedMariadb(reactor, clock, server_directory(case) / "mariadb", server_user())
     case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
     return MariadbEngine(Clients(reactor), server, server.directory, clock)
 

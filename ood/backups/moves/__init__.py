@@ -1,10 +1,10 @@
-"""A site's move to another machine, where both are up.
+"""Moves a site between two running machines.
 
-The order of the steps leaves the site on one machine, whichever of the two, or the command between
-them, ends at any moment:
+The steps are ordered so that the site ends up on one machine, even if either machine or the command
+that drives them dies at any moment:
 
 ===============================  ===============================
-machine that it leaves           machine that it comes to
+source                           destination
 ===============================  ===============================
 ``copy``, while it runs
 \\                                ``receive``, ``check`` the copy
@@ -15,6 +15,6 @@ machine that it leaves           machine that it comes to
 \\                                ``keep``
 ===============================  ===============================
 
-Until the decision, the first machine goes on if anything fails, and the other one removes what it
-has got.  After ``expect``, that one can't know, and keeps it.
+If anything fails before the decision, the source resumes the site and the destination removes its
+copy. After ``expect`` the destination can't know the outcome, and keeps the site.
 """

@@ -10,10 +10,10 @@ from shlex import quote
 import msgspec
 from twisted.logger import Logger
 
+from ood.backups.context import Progress
 from ood.backups.errors import NoRoomError
 from ood.backups.moves.differences import complete
-from ood.backups.moves.side import MoveRecord, MoveTools, Side
-from ood.backups.work import Progress
+from ood.backups.moves.side import MoveContext, MoveRecord, Side
 from ood.common.atomic import room_bytes
 from ood.common.clock import Periodic
 from ood.errors import ConflictError, UnavailableError
@@ -46,11 +46,11 @@ class Arrival(Side):
 
     log = Logger()
 
-    def __init__(self, name: str, tools: MoveTools, progress: Progress) -> None:
-        super().__init__(name, tools, progress)
-        self._before = self.note.record
-        self._heard = tools.clock.seconds()
-        self._looks = Periodic(tools.clock, ALIVE_SECONDS, self._look)
+    def __init__(self, name: str, context: MoveContext, progress: Progress) -> None:
+        super().__init__(name, context, progress)
+        self._before = self.file.record
+        self._last_contact = context.clock.seconds()
+        self._watchdog = Periodic(context.clock, ALIVE_SECONDS, self._check_contact)
 
     @property
     def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]:
@@ -63,7 +63,7 @@ class Arrival(Side):
         }
 
     async def begin(self) -> None:
-        present = self.tools.store.document.apps.get(self.name)
+        present = self.context.store.document.apps.get(self.name)
         if present is not None and not _has_left(present, self._before):
             raise ConflictError(
                 f"there is an app {self.name} on that machine already",
@@ -73,16 +73,19 @@ class Arrival(Side):
         for directory in (FIRST, LAST):
             (self.directory / directory).mkdir(mode=0o700, parents=True)
         before = None if present is None else to_plain(present)
-        kept = self.tools.data.has_traces(self.name)
-        self.note.change(state=RECEIVE, before=before, kept=kept, upstreams=())
-        self._looks.start()
+        kept = self.context.data.has_traces(self.name)
+        self.file.change(state=RECEIVE, before=before, kept=kept, upstreams=())
+        self._watchdog.start()
 
-    def _look(self) -> None:
-        if self.tools.clock.seconds() - self._heard > SILENT_SECONDS and not self.ended.called:
+    def _check_contact(self) -> None:
+        if (
+            self.context.clock.seconds() - self._last_contact > SILENT_SECONDS
+            and not self.ended.called
+        ):
             self.ended.errback(UnavailableError("the other machine doesn't respond any more"))
 
     async def take(self, step: MoveStep) -> MoveState:
-        self._heard = self.tools.clock.seconds()
+        self._last_contact = self.context.clock.seconds()
         return MoveState() if step.step == ALIVE else await super().take(step)
 
     async def _receive(self, step: MoveStep) -> MoveState:
@@ -93,52 +96,52 @@ class Arrival(Side):
                 f"{COPIES * step.size >> 20} MB for a while, and there are {int(room) >> 20} MB",
                 "make room there",
             )
-        http, https = self.tools.ports()
+        http, https = self.context.ports()
         return MoveState(directory=str(self.directory), http_port=http, https_port=https)
 
     async def _check(self, _: MoveStep) -> MoveState:
         self.progress("testing the copy there")
-        await self.tools.data.rehearse(self.name, self.directory / FIRST)
-        await self.tools.in_thread(os.sync)  # now, not while visitors wait
+        await self.context.data.rehearse(self.name, self.directory / FIRST)
+        await self.context.in_thread(os.sync)  # now, not while visitors wait
         return MoveState()
 
     async def _load(self, _: MoveStep) -> MoveState:
         self.progress(f"starting {self.name} there; visitors wait")
         last = self.directory / LAST
-        await self.tools.in_thread(complete, self.directory / FIRST, last)
-        await self.tools.data.load(self.name, last, spent=True)
-        app = self.tools.store.document.app(self.name)
+        await self.context.in_thread(complete, self.directory / FIRST, last)
+        await self.context.data.load(self.name, last, spent=True)
+        app = self.context.store.document.app(self.name)
         if app.running and app.type != JOB:  # a job that starts now would run twice
-            await self.tools.start(self.name)
+            await self.context.start(self.name)
         return MoveState()
 
     async def _expect(self, _: MoveStep) -> MoveState:
-        self.note.change(state=EXPECT)
-        if self.tools.record(self.name).record.state != EXPECT:
+        self.file.change(state=EXPECT)
+        if self.context.record(self.name).record.state != EXPECT:
             raise UnavailableError("the other machine can't write to its disk")
         return MoveState()
 
     async def _keep(self, _: MoveStep) -> MoveState:
-        self.note.forget()
+        self.file.forget()
         return self.complete(MoveState())
 
     def abandon(self) -> None:
         """Start undoing the move, because the site has certainly stayed on the other machine."""
-        self.note.change(state=RECEIVE)
+        self.file.change(state=RECEIVE)
         super().abandon()
 
     async def undo(self) -> None:
-        if self.note.record.state == EXPECT:
+        if self.file.record.state == EXPECT:
             self.log.warn("{name} stays: the other machine may have left it here", name=self.name)
             return
-        await remove(self.name, self.tools, self.note.record)
+        await remove(self.name, self.context, self.file.record)
         if self._before.state:
-            self.note.change(**msgspec.structs.asdict(self._before))
+            self.file.change(**msgspec.structs.asdict(self._before))
         else:
-            self.note.forget()
+            self.file.forget()
 
     async def _end(self) -> None:
-        self._looks.stop()
+        self._watchdog.stop()
         await super()._end()
 
 
@@ -148,15 +151,15 @@ def _has_left(present: App, record: MoveRecord) -> bool:
     return present.type == PROXY and record.state == LEAVE and upstreams == record.upstreams
 
 
-async def remove(name: str, tools: MoveTools, record: MoveRecord) -> None:
+async def remove(name: str, context: MoveContext, record: MoveRecord) -> None:
     """Remove a site whose move was not completed."""
-    await tools.data.settled(name)
+    await context.data.settled(name)
     if record.before is not None:
         app = parse_document({"apps": {name: record.before}}).app(name)
-        await tools.store.update(lambda document: document.with_app(name, app))
+        await context.store.update(lambda document: document.with_app(name, app))
     elif record.kept:
-        await tools.store.update(lambda document: document.without_app(name))
-    elif name in tools.store.document.apps:
-        await tools.delete(name)
+        await context.store.update(lambda document: document.without_app(name))
+    elif name in context.store.document.apps:
+        await context.delete(name)
     else:
-        await tools.data.discard(name)
+        await context.data.discard(name)

@@ -46,14 +46,14 @@ class Departure(Side):
         return {COPY: self._copy, HOLD: self._hold, LEAVE: self._leave}
 
     async def begin(self) -> None:
-        app = self.tools.store.document.app(self.name)
+        app = self.context.store.document.app(self.name)
         if app.type == PROXY:
             where = ", ".join(one.address for one in app.upstreams)
             raise ConflictError(
                 f"{self.name} is not on this machine, which only forwards its visitors to {where}",
                 "run the command there",
             )
-        for name, one in self.tools.store.document.apps.items():
+        for name, one in self.context.store.document.apps.items():
             for route in one.routes.values():
                 if self.name in (name, route.app):
                     raise ConflictError(
@@ -63,19 +63,19 @@ class Departure(Side):
 
     async def _copy(self, _: MoveStep) -> MoveState:
         self.progress(f"copying {self.name} while it runs")
-        self._first = await self.tools.copies.keep(self.name)
+        self._first = await self.context.copies.keep(self.name)
         return self._state(self._first)
 
     async def _hold(self, _: MoveStep) -> MoveState:
         if self._first is None:
             raise ConflictError(f"{self.name} was not copied yet")
         self.progress("copying the rest; visitors wait")
-        self._app = self.tools.store.document.app(self.name)
-        self._last = await self.tools.copies.hold(self.name)
+        self._app = self.context.store.document.app(self.name)
+        self._last = await self.context.copies.hold(self.name)
         self._held = True
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         first, last = self._path(self._first), self._path(self._last)
-        await self.tools.in_thread(write_lists, first, last, self.directory)
+        await self.context.in_thread(write_lists, first, last, self.directory)
         return msgspec.structs.replace(self._state(self._last), lists=str(self.directory))
 
     async def _leave(self, step: MoveStep) -> MoveState:
@@ -83,9 +83,9 @@ class Departure(Side):
             raise ConflictError(f"the visitors of {self.name} don't wait yet")
         app = forwarding(self.name, self._app, step.upstream)
         self._held = False
-        await self.tools.copies.release(self.name, app)
+        await self.context.copies.release(self.name, app)
         # From here on nothing may fail: otherwise the other machine would remove the site.
-        self.note.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
+        self.file.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
         await self._forget(self._first)
         return self.complete(self._state(self._last))
 
@@ -93,17 +93,17 @@ class Departure(Side):
         """Resume the site on this machine."""
         if self._held:
             self.progress(f"{self.name} continues on this machine")
-            await self.tools.copies.release(self.name, None)
+            await self.context.copies.release(self.name, None)
         for copy in filter(None, (self._first, self._last)):
             await self._forget(copy)
 
     async def _forget(self, copy: KeptCopy) -> None:
         """Remove a copy; what can't be removed now is removed with the next one."""
         with suppress(OodError, OSError):
-            await self.tools.copies.forget(self.name, copy.name)
+            await self.context.copies.forget(self.name, copy.name)
 
     def _path(self, copy: KeptCopy) -> Path:
-        return self.tools.copied / self.name / copy.name
+        return self.context.copied / self.name / copy.name
 
     def _state(self, copy: KeptCopy) -> MoveState:
         return MoveState(

@@ -9,10 +9,10 @@ from shlex import quote
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
+from ood.backups.context import Progress
 from ood.backups.moves.arrival import Arrival, remove
 from ood.backups.moves.departure import Departure
-from ood.backups.moves.side import MoveTools, Side
-from ood.backups.work import Progress
+from ood.backups.moves.side import MoveContext, Side
 from ood.common.background import Background, TaskService, to_the_end
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces.backups import IMoves, Told
@@ -23,9 +23,9 @@ from ood.model.moves import RECEIVE, MoveOrder, MoveState, MoveStep
 class Moves(TaskService):
     """:param in_cluster: whether this machine belongs to a cluster."""
 
-    def __init__(self, tools: MoveTools, in_cluster: Callable[[], bool]) -> None:
+    def __init__(self, context: MoveContext, in_cluster: Callable[[], bool]) -> None:
         super().__init__()
-        self._tools = tools
+        self._context = context
         self._in_cluster = in_cluster
         self._moves: dict[str, Side] = {}
         self._background = Background()
@@ -34,21 +34,21 @@ class Moves(TaskService):
     def startService(self) -> None:
         """Remove sites whose arrival was interrupted when ood was killed, and obsolete records."""
         super().startService()  # type: ignore[no-untyped-call]
-        for path in self._tools.directory.glob("*/"):
+        for path in self._context.directory.glob("*/"):
             shutil.rmtree(path, ignore_errors=True)
-        for path in self._tools.directory.glob("[!.]*.json"):
+        for path in self._context.directory.glob("[!.]*.json"):
             self._background.run("an interrupted move", self._clean(path.name[: -len(".json")]))
 
     async def _clean(self, name: str) -> None:
-        file = self._tools.record(name)
+        file = self._context.record(name)
         if file.record.state == RECEIVE:
             self._interrupted.add(name)
             try:
-                await remove(name, self._tools, file.record)
+                await remove(name, self._context, file.record)
                 file.forget()
             finally:
                 self._interrupted.discard(name)
-        elif name not in self._tools.store.document.apps:
+        elif name not in self._context.store.document.apps:
             file.forget()
 
     def stopService(self) -> Deferred[None]:
@@ -57,9 +57,9 @@ class Moves(TaskService):
         return self._background.stop().addCallback(lambda _: stopped)
 
     def begin(self, app: str, order: MoveOrder, told: Told) -> Deferred[MoveState]:
-        return self.tracked(lambda: self._carry_out(app, order, told))
+        return self.tracked(lambda: self._run(app, order, told))
 
-    async def _carry_out(self, name: str, order: MoveOrder, told: Told) -> MoveState:
+    async def _run(self, name: str, order: MoveOrder, told: Told) -> MoveState:
         if self._in_cluster():
             raise ConflictError(
                 "one of the machines is in a cluster, whose sites ood moves by itself",
@@ -68,9 +68,9 @@ class Moves(TaskService):
         if name in self._moves or name in self._interrupted:
             raise ConflictError(f"{name} is being moved already")
         kind = Arrival if order.arriving else Departure
-        side = self._moves[name] = kind(name, self._tools, Progress(self._tools.clock, told))
+        side = self._moves[name] = kind(name, self._context, Progress(self._context.clock, told))
         try:
-            return await side.carry_out()
+            return await side.run()
         finally:
             del self._moves[name]
 

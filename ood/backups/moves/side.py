@@ -13,7 +13,7 @@ import msgspec
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
-from ood.backups.work import Progress
+from ood.backups.context import Progress
 from ood.common.background import InThread, to_the_end
 from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, Fault, InvalidError
@@ -38,7 +38,7 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 @dataclass(frozen=True)
-class MoveTools:
+class MoveContext:
     """:ivar directory: directory for records, and for data in transit.
     :ivar copied: directory with copies of sites on this machine.
     :ivar ports: returns the ports for HTTP and HTTPS.
@@ -67,16 +67,16 @@ class Side(ABC):
     :ivar directory: data in transit, removed at the end.
     """
 
-    def __init__(self, name: str, tools: MoveTools, progress: Progress) -> None:
+    def __init__(self, name: str, context: MoveContext, progress: Progress) -> None:
         self.name = name
-        self.tools = tools
+        self.context = context
         self.progress = progress
-        self.note = tools.record(name)
-        self.directory = tools.directory / name
+        self.file = context.record(name)
+        self.directory = context.directory / name
         self.ended: Deferred[MoveState] = Deferred()
         self._completed = self._over = False
         self._undone: Deferred[None] = Deferred()
-        self._turn = DeferredLock()
+        self._lock = DeferredLock()
 
     @property
     @abstractmethod
@@ -90,7 +90,7 @@ class Side(ABC):
     async def undo(self) -> None:
         """Restore the state before the move."""
 
-    async def carry_out(self) -> MoveState:
+    async def run(self) -> MoveState:
         await self.begin()
         self.progress(f"moving {self.name}")
         try:
@@ -99,14 +99,14 @@ class Side(ABC):
             await to_the_end(self._end())
 
     async def _end(self) -> None:
-        await self._turn.acquire()
+        await self._lock.acquire()
         try:
             self._over = True
             if not self._completed:
                 await self.undo()
         finally:
-            await self.tools.in_thread(shutil.rmtree, self.directory, True)
-            self._turn.release()
+            await self.context.in_thread(shutil.rmtree, self.directory, True)
+            self._lock.release()
             self._undone.callback(None)
 
     async def take(self, step: MoveStep) -> MoveState:
@@ -121,13 +121,10 @@ class Side(ABC):
         work = self.steps.get(step.step)
         if work is None:
             raise InvalidError([Fault("step", "is unknown here", ", ".join(self.steps))])
-        await self._turn.acquire()
-        try:
+        async with self._lock:
             if self._over:
                 raise ConflictError(f"the move of {self.name} has ended")
             return await work(step)
-        finally:
-            self._turn.release()
 
     def abandon(self) -> None:
         """Start undoing the move, unless it has ended."""

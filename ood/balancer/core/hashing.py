@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from math import gcd
 
-from ood.balancer.core.schedulers import Scheduler
-from ood.balancer.core.targets import Flow, Target, fold
+from ood.balancer.core.schedulers import Flow, Scheduler, Target
 
 GOLDEN_RATIO = 0x61C88647
 """Knuth's multiplier, as in the kernel's hash_32."""
@@ -23,6 +22,17 @@ SKIP_KEY = 2654446892
 
 _WORD = 0xFFFFFFFF
 _LONG = 0xFFFFFFFFFFFFFFFF
+
+
+def fold(address: bytes) -> int:
+    """Reduce an address to the 32 bits that hashing schedulers use."""
+    if len(address) == 4:
+        return int.from_bytes(address, "big")
+    words = (int.from_bytes(address[at : at + 4], "big") for at in range(0, 16, 4))
+    folded = 0
+    for word in words:
+        folded ^= word
+    return folded
 
 
 def bucket_of(address: bytes, port: int = 0) -> int:

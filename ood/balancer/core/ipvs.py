@@ -1,4 +1,4 @@
-"""Messages of the kernel's IPVS: services, servers, statistics, timeouts.
+"""Messages of the kernel's IPVS: services, servers and statistics.
 
 A server's attributes are packed in one call, because thousands of them are sent at once.
 """
@@ -25,12 +25,9 @@ FAMILY_NAME = "IPVS"
 
 NEW_SERVICE, SET_SERVICE, DEL_SERVICE, GET_SERVICE = 1, 2, 3, 4
 NEW_DEST, SET_DEST, DEL_DEST, GET_DEST = 5, 6, 7, 8
-SET_CONFIG, GET_CONFIG = 12, 13
-SET_INFO, GET_INFO = 14, 15
-ZERO, FLUSH = 16, 17
+GET_INFO = 15
 
 SERVICE, DEST = 1, 2
-TIMEOUT_TCP, TIMEOUT_TCP_FIN, TIMEOUT_UDP = 4, 5, 6
 
 (SVC_AF, SVC_PROTOCOL, SVC_ADDRESS, SVC_PORT, SVC_MARK) = range(1, 6)
 (SVC_SCHEDULER, SVC_FLAGS, SVC_TIMEOUT, SVC_NETMASK, SVC_STATS) = range(6, 11)
@@ -60,19 +57,6 @@ _SIZES = {4: 4, 6: 16}
 
 DESTINATION_HEAD = _DEST.size
 DESTINATION_ID_HEAD = _DEST_ID.size
-
-
-class Timeouts(NamedTuple):
-    """Idle timeouts in seconds; 0 in a request leaves a value unchanged."""
-
-    tcp: int = 0
-    tcp_fin: int = 0
-    udp: int = 0
-
-
-class Info(NamedTuple):
-    version: tuple[int, int, int]
-    table_size: int
 
 
 class ServiceRecord(NamedTuple):
@@ -135,26 +119,6 @@ def server_id(key: ServerKey) -> bytes:
         *(6, DEST_PORT, _PORT.pack(key.port)),
         *(6, DEST_FAMILY, AF_INET if len(key.address) == 4 else AF_INET6),
     )
-
-
-def timeout_fields(timeouts: Timeouts) -> bytes:
-    kinds = (TIMEOUT_TCP, TIMEOUT_TCP_FIN, TIMEOUT_UDP)
-    return b"".join(
-        attribute(kind, _U32.pack(value)) for kind, value in zip(kinds, timeouts, strict=True)
-    )
-
-
-def read_timeouts(payload: bytes) -> Timeouts:
-    found = attributes(payload)
-    return Timeouts(
-        _number(found, TIMEOUT_TCP), _number(found, TIMEOUT_TCP_FIN), _number(found, TIMEOUT_UDP)
-    )
-
-
-def read_info(payload: bytes) -> Info:
-    found = attributes(payload)
-    version = _number(found, 1)
-    return Info((version >> 16 & 0xFF, version >> 8 & 0xFF, version & 0xFF), _number(found, 2))
 
 
 def _number(found: dict[int, bytes], kind: int) -> int:

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
 from ood.balancer.core.state import (
+    PROTOCOLS,
     Actual,
     ActualServer,
     ActualService,
@@ -29,8 +30,6 @@ from ood.balancer.core.state import (
     VirtualKey,
     VirtualSettings,
 )
-
-UDP = 17
 
 
 class AddService(NamedTuple):
@@ -68,7 +67,7 @@ class RemoveServer(NamedTuple):
 
 Step: TypeAlias = AddService | EditService | RemoveService | AddServer | EditServer | RemoveServer
 
-Place: TypeAlias = tuple[VirtualKey, ServerKey]
+ServerRef: TypeAlias = tuple[VirtualKey, ServerKey]
 """A server in a service."""
 
 
@@ -79,14 +78,14 @@ class Plan:
     """
 
     steps: tuple[Step, ...]
-    draining: Mapping[Place, float]
+    draining: Mapping[ServerRef, float]
 
 
 def make_plan(
     desired: Desired,
     actual: Actual,
     owned: Mapping[VirtualKey, int],
-    draining: Mapping[Place, float],
+    draining: Mapping[ServerRef, float],
     now: float,
 ) -> Plan:
     """Return the steps that bring ``actual`` to ``desired``.
@@ -97,21 +96,21 @@ def make_plan(
     """
     planner = Planner(draining, now)
     for key, wanted in desired.items():
-        standing = actual.get(key)
-        if standing is None:
+        existing = actual.get(key)
+        if existing is None:
             planner.create(key, wanted)
-        elif standing.settings != wanted.settings or not _same(wanted, standing):
-            planner.change(key, wanted, standing)
+        elif existing.settings != wanted.settings or not _same(wanted, existing):
+            planner.change(key, wanted, existing)
     for key, seconds in owned.items():
         if key in actual and key not in desired:
             planner.end(key, actual[key], seconds)
     return planner.plan()
 
 
-def _same(wanted: DesiredService, standing: ActualService) -> bool:
-    if len(wanted.servers) != len(standing.servers):
+def _same(wanted: DesiredService, existing: ActualService) -> bool:
+    if len(wanted.servers) != len(existing.servers):
         return False
-    servers = standing.servers
+    servers = existing.servers
     for key, settings in wanted.servers.items():
         server = servers.get(key)
         if server is None or server.settings != settings:
@@ -120,7 +119,7 @@ def _same(wanted: DesiredService, standing: ActualService) -> bool:
 
 
 class Planner:
-    def __init__(self, before: Mapping[Place, float], now: float) -> None:
+    def __init__(self, before: Mapping[ServerRef, float], now: float) -> None:
         self.before = before
         self.now = now
         self.created: list[Step] = []
@@ -128,7 +127,7 @@ class Planner:
         self.edits: list[Step] = []
         self.leaving: list[Step] = []
         self.ending: list[Step] = []
-        self.draining: dict[Place, float] = {}
+        self.draining: dict[ServerRef, float] = {}
 
     def plan(self) -> Plan:
         order = (self.created, self.joining, self.edits, self.leaving, self.ending)
@@ -139,20 +138,20 @@ class Planner:
         for server, settings in wanted.servers.items():
             self.created.append(AddServer(key, server, settings))
 
-    def change(self, key: VirtualKey, wanted: DesiredService, standing: ActualService) -> None:
+    def change(self, key: VirtualKey, wanted: DesiredService, existing: ActualService) -> None:
         for server, settings in wanted.servers.items():
-            present = standing.servers.get(server)
+            present = existing.servers.get(server)
             if present is None:
                 self.joining.append(AddServer(key, server, settings))
             elif present.settings != settings:
                 self.edits.append(EditServer(key, server, settings))
-        if standing.settings != wanted.settings:
+        if existing.settings != wanted.settings:
             self.edits.append(EditService(key, wanted.settings))
-        for server, present in standing.servers.items():
+        for server, present in existing.servers.items():
             if server not in wanted.servers:
                 self.leave((key, server), present, 0 if server in wanted.dead else wanted.drain)
 
-    def leave(self, place: Place, present: ActualServer, seconds: int) -> bool:
+    def leave(self, place: ServerRef, present: ActualServer, seconds: int) -> bool:
         """Add the next step of removing a server; return whether it is removed after that."""
         deadline = self.before.get(place)
         quiet = present.settings.weight == 0
@@ -166,16 +165,16 @@ class Planner:
         self.draining[place] = self.now + seconds if deadline is None else deadline
         return False
 
-    def _over(self, place: Place, present: ActualServer, deadline: float) -> bool:
+    def _over(self, place: ServerRef, present: ActualServer, deadline: float) -> bool:
         if self.now >= deadline:
             return True
         counts = present.counts
         # a closed TCP connection stays inactive for minutes; a UDP flow is never active
-        return not (counts.active or (place[0].protocol == UDP and counts.inactive))
+        return not (counts.active or (place[0].protocol == PROTOCOLS["udp"] and counts.inactive))
 
-    def end(self, key: VirtualKey, standing: ActualService, seconds: int) -> None:
+    def end(self, key: VirtualKey, existing: ActualService, seconds: int) -> None:
         """Drain a service, then remove it."""
-        servers = standing.servers.items()
+        servers = existing.servers.items()
         gone = [self.leave((key, server), present, seconds) for server, present in servers]
         if all(gone):
             self.ending.append(RemoveService(key))

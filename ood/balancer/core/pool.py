@@ -6,11 +6,12 @@ This does what the kernel does for a virtual service; the userspace engine drive
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from ood.balancer.core.hashing import DestinationHashing, MaglevHashing, SourceHashing
 from ood.balancer.core.schedulers import (
     Failover,
+    Flow,
     LeastConnections,
     LocalityLeastConnections,
     LocalityReplication,
@@ -19,11 +20,11 @@ from ood.balancer.core.schedulers import (
     RoundRobin,
     Scheduler,
     ShortestExpectedDelay,
+    Target,
     WeightedLeastConnections,
     WeightedRoundRobin,
 )
-from ood.balancer.core.state import ServerKey, ServerSettings, VirtualSettings
-from ood.balancer.core.targets import Flow, Target
+from ood.balancer.core.state import Counts, ServerKey, ServerSettings, VirtualSettings
 
 SCHEDULERS: dict[str, type[Scheduler]] = {
     "rr": RoundRobin,
@@ -45,15 +46,13 @@ EXTENSION_SECONDS = 60.0
 """Extension of an expired template that still has connections; the kernel's value."""
 
 
+@dataclass(slots=True, eq=False)
 class Template:
     """The server that a persistent client stays with."""
 
-    __slots__ = ("connections", "expires", "target")
-
-    def __init__(self, target: Target) -> None:
-        self.target = target
-        self.connections = 0
-        self.expires = 0.0
+    target: Target
+    connections: int = 0
+    expires: float = 0.0
 
 
 class Connection:
@@ -85,21 +84,13 @@ class Connection:
             self._template.connections -= 1
 
 
-class Membership(NamedTuple):
-    """Number of clients that stay with a server, and of its connections."""
-
-    active: int
-    inactive: int
-    persistent: int
-
-
 class Pool:
     """:ivar targets: newest first, as in the kernel."""
 
     def __init__(self, settings: VirtualSettings) -> None:
         self.targets: list[Target] = []
         self._by_key: dict[ServerKey, Target] = {}
-        self._left: dict[ServerKey, Target] = {}
+        self._removed: dict[ServerKey, Target] = {}
         self._templates: dict[bytes, Template] = {}
         self._use(settings)
 
@@ -120,7 +111,7 @@ class Pool:
 
     def add(self, key: ServerKey, settings: ServerSettings) -> None:
         """Add a server; one that was removed with open connections resumes its counts."""
-        target = self._left.pop(key, None)
+        target = self._removed.pop(key, None)
         if target is None:
             target = Target(key.address, key.port)
         target.available = True
@@ -142,12 +133,12 @@ class Pool:
         del self.targets[index]
         target.available = False
         if target.connections:
-            self._left[key] = target
+            self._removed[key] = target
         self._scheduler.removed(target, index)
 
-    def counts(self, key: ServerKey) -> Membership:
+    def counts(self, key: ServerKey) -> Counts:
         target = self._by_key[key]
-        return Membership(target.active, target.inactive, target.persistent)
+        return Counts(target.active, target.inactive, target.persistent)
 
     def open(self, flow: Flow, refused: Sequence[Target] = ()) -> Connection | None:
         """Choose a server for a new connection; None refuses it.
@@ -155,12 +146,12 @@ class Pool:
         :param refused: servers that refused the connection already.
         """
         for target in refused:
-            target.passed_over = True
+            target.excluded = True
         try:
             return self._choose(flow)
         finally:
             for target in refused:
-                target.passed_over = False
+                target.excluded = False
 
     def _choose(self, flow: Flow) -> Connection | None:
         if not self.settings.timeout:
@@ -172,7 +163,7 @@ class Pool:
     def _template(self, flow: Flow) -> Template | None:
         network = masked(flow.source, self.settings.netmask)
         template = self._templates.get(network)
-        if template is None or not self._stands(template, flow.time):
+        if template is None or not self._is_valid(template, flow.time):
             self._forget(network)
             target = self._scheduler.pick(flow)
             if target is None:
@@ -182,11 +173,11 @@ class Pool:
         template.expires = flow.time + self.settings.timeout
         return template
 
-    def _stands(self, template: Template, now: float) -> bool:
+    def _is_valid(self, template: Template, now: float) -> bool:
         # an overloaded server keeps its persistent clients; one of weight 0 or that refuses doesn't
         target = template.target
         lasting = template.connections > 0 or now < template.expires
-        return lasting and target.available and target.weight > 0 and not target.passed_over
+        return lasting and target.available and target.weight > 0 and not target.excluded
 
     def _forget(self, network: bytes) -> None:
         template = self._templates.pop(network, None)
@@ -202,9 +193,9 @@ class Pool:
                 template.expires = now + EXTENSION_SECONDS
             else:
                 self._forget(network)
-        for key, target in list(self._left.items()):
+        for key, target in list(self._removed.items()):
             if not target.connections:
-                del self._left[key]
+                del self._removed[key]
 
 
 def masked(address: bytes, netmask: int) -> bytes:

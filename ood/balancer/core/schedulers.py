@@ -7,15 +7,103 @@ it. It is told when a target is added, removed or changed.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from math import gcd
-
-from ood.balancer.core.targets import Flow, Target
+from typing import NamedTuple
 
 ACTIVE_COST = 256
 """Weight of an active connection, relative to an inactive one."""
 
 UNCHANGED_SECONDS = 24 * 3600
 """lblcr shrinks its set after a day without changes, as the kernel does."""
+
+
+class Flow(NamedTuple):
+    """Source and destination of a new connection.
+
+    :ivar source: the client's address, 4 or 16 bytes.
+    :ivar destination: the service's address, 4 or 16 bytes.
+    :ivar time: in seconds.
+    """
+
+    source: bytes
+    source_port: int
+    destination: bytes
+    time: float = 0.0
+
+
+@dataclass(slots=True, eq=False)
+class Target:
+    """A server of a running service: its settings and present load.
+
+    Counts and thresholds follow the kernel: a connection begins inactive and is active while a TCP
+    connection is established; a UDP flow stays inactive. Thresholds count both.
+
+    :ivar last_weight: the latest weight other than 0, by which Maglev keeps a quiesced server's
+        slots.
+    :ivar excluded: True while it must not be chosen, because it has refused the connection.
+    :ivar available: False once the server was removed from its service.
+    """
+
+    address: bytes
+    port: int
+    weight: int = 1
+    upper: int = 0
+    lower: int = 0
+    active: int = 0
+    inactive: int = 0
+    persistent: int = 0
+    overloaded: bool = False
+    excluded: bool = False
+    available: bool = True
+    last_weight: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.last_weight = self.weight
+
+    @property
+    def usable(self) -> bool:
+        """Whether the target takes new connections."""
+        return self.weight > 0 and not self.overloaded and not self.excluded
+
+    @property
+    def connections(self) -> int:
+        """The number that is compared with the thresholds."""
+        return self.active + self.inactive
+
+    def edit(self, weight: int, upper: int, lower: int) -> None:
+        """Change the settings; raising or removing a limit ends an overload."""
+        if upper == 0 or upper > self.upper:
+            self.overloaded = False
+        self.weight = weight
+        if weight:
+            self.last_weight = weight
+        self.upper = upper
+        self.lower = lower
+
+    def bind(self) -> None:
+        """Count a new connection."""
+        self.inactive += 1
+        if self.upper and self.connections >= self.upper:
+            self.overloaded = True
+
+    def activate(self) -> None:
+        """Count a connection as established."""
+        self.inactive -= 1
+        self.active += 1
+
+    def release(self, *, active: bool) -> None:
+        """Count a connection that ended; this may end an overload."""
+        if active:
+            self.active -= 1
+        else:
+            self.inactive -= 1
+        if self.lower:
+            lifted = self.connections < self.lower
+        else:
+            lifted = not self.upper or self.connections * 4 < self.upper * 3
+        if lifted:
+            self.overloaded = False
 
 
 class Scheduler:
@@ -210,7 +298,7 @@ class LocalityLeastConnections(LocalityScheduler):
     def pick(self, _flow: Flow) -> Target | None:
         last = self.last
         # the kernel heeds weight 0 here, but not an overload by thresholds
-        stands = last is not None and last.available and last.weight and not last.passed_over
+        stands = last is not None and last.available and last.weight and not last.excluded
         if last is None or not stands or self.crowded(last):
             last = least_loaded(self.targets)
             self.last = last or self.last

@@ -57,38 +57,28 @@ class Window:
     look: float
 
 
-def standing(
-    span: Span | None,
-    now: float,
-    window: Window | None = None,
-    reissue: float = REISSUE_SECONDS,
-    panic: float = PANIC_SECONDS,
-) -> Standing:
+def standing(span: Span | None, now: float, window: Window | None = None) -> Standing:
     """Return the state of a certificate with this lifetime; None means no certificate."""
     if span is None:
         return Standing.PANIC
     left, lifetime = span.end - now, span.end - span.start
-    if left <= min(panic, lifetime / 6):
+    if left <= min(PANIC_SECONDS, lifetime / 6):
         return Standing.PANIC
-    if left <= min(reissue, lifetime / 3):
+    if left <= min(REISSUE_SECONDS, lifetime / 3):
         return Standing.REISSUE
-    if window is not None and _wanted_back(span, window) <= now:
+    if window is not None and _suggested(span, window) <= now:
         return Standing.REISSUE
     return Standing.VALID
 
 
-def _wanted_back(span: Span, window: Window) -> float:
+def _suggested(span: Span, window: Window) -> float:
     return max(window.chosen, span.start + EARLY_LEAST_AGE_SECONDS)
 
 
-def next_change(
-    span: Span,
-    window: Window | None = None,
-    reissue: float = REISSUE_SECONDS,
-) -> float:
+def next_change(span: Span, window: Window | None = None) -> float:
     """Return when a valid certificate is due for renewal."""
-    due = span.end - min(reissue, (span.end - span.start) / 3)
-    return due if window is None else min(due, _wanted_back(span, window))
+    due = span.end - min(REISSUE_SECONDS, (span.end - span.start) / 3)
+    return due if window is None else min(due, _suggested(span, window))
 
 
 def pause_after(failures: int, retry_after: float | None = None) -> float:
@@ -119,17 +109,20 @@ class OrderRate:
 
 
 @dataclass(frozen=True)
-class CertificateFacts:
-    """The properties by which two certificates are compared.
+class Leaf:
+    """Data of a leaf certificate.
 
-    :ivar names: names for which it is valid.
+    :ivar issuer: the issuer's name.
+    :ivar ari_id: its id for renewal information (RFC 9773); empty if it can have none.
     """
 
     names: tuple[str, ...]
     span: Span
+    issuer: str = ""
+    ari_id: str = ""
 
 
-def why_unfit(new: CertificateFacts, wanted: Iterable[str], now: float) -> str:
+def why_unfit(new: Leaf, wanted: Iterable[str], now: float) -> str:
     """Return why a certificate can't serve the ``wanted`` names now; empty if it can."""
     missing = [name for name in wanted if not covers(new.names, name)]
     if missing:
@@ -139,7 +132,7 @@ def why_unfit(new: CertificateFacts, wanted: Iterable[str], now: float) -> str:
     return ""
 
 
-def why_worse(old: CertificateFacts | None, new: CertificateFacts, now: float) -> str:
+def why_worse(old: Leaf | None, new: Leaf, now: float) -> str:
     """Return why ``new`` must not replace ``old``; empty if it may."""
     if old is None or old.span.end <= now:
         return ""

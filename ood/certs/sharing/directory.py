@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable, Mapping
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from pathlib import Path
 
@@ -12,12 +13,32 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-from ood.certs.files import read_record, write_record
-from ood.certs.sharing.records import Content, Records, merged
+from ood.certs.errors import CertificateError
+from ood.certs.files import read_record, write_private, write_record
+from ood.certs.pem import load_objects, split_pem
+from ood.certs.sharing.files import SharedFile
 from ood.common.background import Background
 from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
 
+SUFFIXES: Mapping[str, tuple[str, ...]] = {
+    "accounts/": (".key", ".json"),
+    "acme/": (".pem",),
+    "files/": (".json",),
+    "orders/": (".json",),
+}
+"""Suffixes of a record's files, by directory."""
+SINGLE: Mapping[str, tuple[str, ...]] = {
+    "dnshook": (".json",),
+    "journal": (".json",),
+    "local/ca": (".key", ".pem"),
+}
+"""The same for records outside these directories."""
+
+_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
+
+Content = Mapping[str, bytes]
+"""A record's files by suffix; empty for a missing record."""
 RETRY_SECONDS = 5.0
 """Delay before a failed transfer is tried again."""
 AT_ONCE_RECORDS = 50
@@ -26,6 +47,106 @@ AT_ONCE_BYTES = 256 * 1024
 """Size of a transfer, plus one record: etcd accepts 1.5 MB."""
 
 Put = Callable[[Mapping[str, "bytes | None"]], "Deferred[None]"]
+
+
+def _suffixes(name: str) -> tuple[str, ...]:
+    """Return the suffixes of a record's files; empty if it isn't replicated."""
+    if name in SINGLE:
+        return SINGLE[name]
+    where, slash, last = name.rpartition("/")
+    return SUFFIXES.get(where + slash, ()) if _NAME.fullmatch(last) else ()
+
+
+class Records:
+    """Records of a directory.
+
+    Readers get all files of a record as they were written together, because neither this class nor
+    any writer yields to the reactor in between.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._known: dict[str, tuple[object, Content]] = {}
+
+    def names(self) -> Iterator[str]:
+        for name, suffixes in SINGLE.items():
+            if any(self._path(name, suffix).exists() for suffix in suffixes):
+                yield name
+        for where, suffixes in SUFFIXES.items():
+            found = {
+                path.name.removesuffix(suffix)
+                for suffix in suffixes
+                for path in (self._directory / where).glob(f"[!.]*{suffix}")
+            }
+            yield from (where + name for name in sorted(found) if _NAME.fullmatch(name))
+
+    def read(self, name: str) -> Content:
+        """Return a record.
+
+        Certificates, which are many and change once in weeks, are cached.
+        """
+        if not name.startswith("acme/"):
+            return self._read(name)
+        try:
+            found = self._path(name, ".pem").stat()
+        except FileNotFoundError:
+            return {}
+        stamp = (found.st_ino, found.st_size, found.st_mtime_ns)
+        if name not in self._known or self._known[name][0] != stamp:
+            self._known[name] = (stamp, self._read(name))
+        return self._known[name][1]
+
+    def _read(self, name: str) -> Content:
+        found = {}
+        for suffix in _suffixes(name):
+            try:
+                found[suffix] = self._path(name, suffix).read_bytes()
+            except FileNotFoundError:
+                continue
+        return found
+
+    def write(self, name: str, content: Content) -> None:
+        for suffix in _suffixes(name):
+            path = self._path(name, suffix)
+            if suffix in content:
+                write_private(path, content[suffix])
+            else:
+                path.unlink(missing_ok=True)
+
+    def _path(self, name: str, suffix: str) -> Path:
+        return self._directory / f"{name}{suffix}"
+
+
+def merged(name: str, ours: Content, theirs: Content) -> Content:
+    """Merge the independent changes of two machines to a record."""
+    if not ours or not theirs:
+        return ours or theirs
+    if name.startswith(("acme/", "files/")):
+        return max(theirs, ours, key=_begins)
+    if name == "journal":
+        entries = {**_entries(ours), **_entries(theirs)}
+        return {".json": msgspec.json.encode(entries) + b"\n"}
+    return theirs
+
+
+def _entries(journal: Content) -> dict[str, msgspec.Raw]:
+    try:
+        return msgspec.json.decode(journal[".json"], type=dict[str, msgspec.Raw])  # noqa: TID251 - ood's own record
+    except msgspec.DecodeError:
+        return {}
+
+
+def _begins(certificate: Content) -> float:
+    """Return the start of a certificate's validity; 0 if it is damaged."""
+    try:
+        content = certificate.get(".pem") or _pem_of(certificate[".json"])
+        return load_objects(split_pem(content), "acme")[1].span.start
+    except (CertificateError, msgspec.DecodeError):
+        return 0.0
+
+
+def _pem_of(said: bytes) -> bytes:
+    return msgspec.json.decode(said, type=SharedFile).pem.encode()  # noqa: TID251 - ood's own record
 
 
 class SharedDirectory:
@@ -55,9 +176,9 @@ class SharedDirectory:
         self._taken = taken
         self._theirs: dict[str, bytes] = {}
         self._known = False
-        self._untold: dict[str, bytes | None] = {}
-        self._told: dict[str, bytes | None] = {}
-        self._telling = False
+        self._unsent: dict[str, bytes | None] = {}
+        self._sent: dict[str, bytes | None] = {}
+        self._sending = False
         self._waiting = Waiters()
         self._background = Background()
         self._timer: IDelayedCall | None = None
@@ -65,7 +186,7 @@ class SharedDirectory:
     def learn(self, values: Mapping[str, bytes | None]) -> None:
         """Apply others' records; None means removed. The first call has all of them."""
         for name, value in values.items():
-            self._told.pop(name, None)
+            self._sent.pop(name, None)
             if value is None:
                 self._theirs.pop(name, None)
             else:
@@ -80,7 +201,7 @@ class SharedDirectory:
         """
         if self._known:
             self._compare({*self._agreed, *self._records.names()})
-            if not self._telling:
+            if not self._sending:
                 return succeed(None)
         return self._waiting.wait()
 
@@ -110,16 +231,16 @@ class SharedDirectory:
                 self.log.error("{name} can't be kept: {error}", name=name, error=error)
                 continue
             if wanted == theirs:
-                self._untold.pop(name, None)
+                self._unsent.pop(name, None)
                 agreed[name] = _digest(theirs)
-            elif name not in self._told or self._told[name] != wanted:
-                self._untold[name] = wanted
+            elif name not in self._sent or self._sent[name] != wanted:
+                self._unsent[name] = wanted
         self._agree({name: digest for name, digest in agreed.items() if digest})
         if taken:
             self._taken(frozenset(taken))
-        if self._untold and not self._telling:
-            self._telling = True
-            self._background.run("telling of certificates", self._tell())
+        if self._unsent and not self._sending:
+            self._sending = True
+            self._background.run("telling of certificates", self._send())
 
     def _wanted(self, name: str, ours: bytes | None, theirs: bytes | None) -> bytes | None:
         """Return the common content that a record should have."""
@@ -137,29 +258,29 @@ class SharedDirectory:
         except OSError as error:
             self.log.error("{path} can't be written: {error}", path=self._file, error=error)
 
-    async def _tell(self) -> None:
+    async def _send(self) -> None:
         try:
-            while self._untold:
+            while self._unsent:
                 values = self._next()
                 await self._put(values)
-                self._told.update(values)
+                self._sent.update(values)
                 for name, value in values.items():
-                    if self._untold.get(name, b"") == value:
-                        del self._untold[name]
+                    if self._unsent.get(name, b"") == value:
+                        del self._unsent[name]
         except UnavailableError as error:
-            self._telling = False
-            self._untold.clear()  # the directory still has it
+            self._sending = False
+            self._unsent.clear()  # the directory still has it
             self._timer = self._clock.callLater(RETRY_SECONDS, self.save_soon)
             self._waiting.fail(error)
         else:
-            self._telling = False
+            self._sending = False
             self._waiting.release()
 
     def _next(self) -> dict[str, bytes | None]:
         """Return the changes for the next transfer."""
         values: dict[str, bytes | None] = {}
         room = AT_ONCE_BYTES
-        for name, value in self._untold.items():
+        for name, value in self._unsent.items():
             if len(values) == AT_ONCE_RECORDS or room <= 0:
                 break
             values[name] = value

@@ -1,94 +1,220 @@
-"""The certificate manager of a machine in a cluster."""
+"""The certificate manager of a machine in a cluster: one machine at a time orders for all."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from uuid import uuid4
 
+import msgspec
 from twisted.internet.defer import Deferred, fail
+from twisted.internet.task import deferLater
 
 from ood.certs.context import CertificateContext
 from ood.certs.fromfiles import FileCertificate
 from ood.certs.manager import CertificateManager
-from ood.certs.sharing.elsewhere import DIRECTORY, CertificatesElsewhere
-from ood.certs.sharing.sharing import Others, Sharing
+from ood.certs.sharing.answers import SharedAnswers, SharedResponder
+from ood.certs.sharing.directory import SharedDirectory
+from ood.certs.sharing.files import DIRECTORY, SharedFiles
 from ood.certs.store import name_of
+from ood.common.background import Background
+from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
-from ood.interfaces import Certificate
+from ood.interfaces import Certificate, IMembers, IShared, Lease
 from ood.model.status import CertificateStatus
+
+PREFIX = "certs/"
+ANSWERS = "answers/"
+FILES = "files/"
+ORDERING = "ordering"
+"""Key of the machine that orders."""
+HELD_SECONDS = 1.0
+"""Interval at which the ordering machine checks that it still may."""
+TROUBLE_SECONDS = 60.0
+"""Time for which a machine that can't order lets others try."""
+
+
+Ask = Callable[[str, str, str], "Deferred[CertificateStatus]"]
+"""``ask(machine, action, name)`` has another machine ``renew`` or ``revoke`` a certificate."""
+
+
+@dataclass(frozen=True)
+class Peers:
+    """The other machines of the cluster.
+
+    :ivar agreed: the file with the last common version.
+    :ivar has: whether an IP address belongs to one of them.
+    """
+
+    shared: IShared
+    members: IMembers
+    agreed: Path
+    ask: Ask
+    has: Callable[[str], bool]
+
+
+class Ordering(msgspec.Struct, frozen=True):
+    """The machine that orders now.
+
+    :ivar turn: unique for each turn.
+    :ivar trouble: why it can't order, although it is its turn.
+    """
+
+    machine: str
+    turn: str
+    trouble: str = ""
 
 
 class SharedCertificateManager(CertificateManager):
     """Has the certificates of all machines, and orders when it is its turn."""
 
-    def __init__(self, others: Others, context: CertificateContext) -> None:
-        self.elsewhere = CertificatesElsewhere(context.directory / DIRECTORY)
+    def __init__(self, peers: Peers, context: CertificateContext) -> None:
+        self._shared_files = SharedFiles(context.directory / DIRECTORY)
         super().__init__(context)
         self.ordering = False
-        self._others = others
-        self.sharing = Sharing(others, context.directory, context.clock, self.responders, self)
-        self.responders = self.sharing.responders
+        self._clock = clock = context.clock
+        self._peers, self._shared, self._members = peers, peers.shared, peers.members
+        self._me = peers.members.me
+        self._turn: Ordering | None = None
+        self._replica = SharedDirectory(
+            self.directory, peers.agreed, clock, self._putting(FILES), self._reload
+        )
+        self._answers = SharedAnswers(
+            self._me, self._reachable, clock, self.responders, self._putting(ANSWERS)
+        )
+        self.responders = tuple(
+            SharedResponder(one.challenge_type, self._answers) for one in self.responders
+        )
+        self._changed = Waiters()
+        self._turns = Background()
+        self._unwatch: Callable[[], None] = lambda: None
 
     def from_files(self) -> Mapping[str, FileCertificate]:
         """Return users' own certificates by name, whichever machine has their files."""
-        return {**self.elsewhere.certificates, **self.own.certificates}
+        return {**self._shared_files.certificates, **self.own.certificates}
 
-    def safe(self) -> Deferred[None]:
+    def replicated(self) -> Deferred[None]:
         """Fire when stored data is replicated to a majority of the machines.
 
         Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
         """
-        if not self._others.shared.majority:
+        if not self._shared.majority:
             reason = "this machine is not in touch with a majority of its cluster"
             return fail(UnavailableError(reason, "nothing can be changed before it is again"))
-        return self.sharing.directory.save()
+        return self._replica.save()
 
     def is_ours(self, address: str) -> bool:
         """Whether an IP address leads to any of the machines."""
-        return super().is_ours(address) or self._others.has(address)
+        return super().is_ours(address) or self._peers.has(address)
 
-    def pass_on(self, action: str, status: CertificateStatus) -> Deferred[CertificateStatus] | None:
+    def forward(self, action: str, status: CertificateStatus) -> Deferred[CertificateStatus] | None:
         """Forward an operation to the machine with the files, or the one that orders; None: this
         one.
         """
-        machine = self.sharing.me
+        machine = self._me
         if status.source == "file":
-            machine = self.elsewhere.machine_of(status.name)
+            machine = self._shared_files.machine_of(status.name)
         elif status.source == "acme" and not self.ordering:
-            machine = self.sharing.ordering.machine if self.sharing.ordering else ""
-            if machine in {"", self.sharing.me}:
+            machine = self._turn.machine if self._turn else ""
+            if machine in {"", self._me}:
                 raise UnavailableError("no machine orders certificates yet", "try again shortly")
-        return (
-            None if machine == self.sharing.me else self._others.ask(machine, action, status.name)
-        )
+        return None if machine == self._me else self._peers.ask(machine, action, status.name)
 
     def remove_own(self, name: str) -> None:
         """Remove a user's own certificate from all machines; its files remain."""
         if name in self.own.certificates:
             self.own.remove(name)
-        self.elsewhere.remove(name)
+        self._shared_files.remove(name)
 
     def start(self) -> None:
         super().start()
-        self.elsewhere.tell(self.sharing.me, self.own.certificates)
-        self.sharing.start()
+        self._shared_files.publish(self._me, self.own.certificates)
+        self._unwatch = self._shared.watch(PREFIX, self._learn)
+        self._turns.run("ordering certificates", self._take_turns())
 
     async def stop(self) -> None:
         """Pass the right to order to another machine, then stop."""
-        await self.sharing.stop()
+        self._unwatch()
+        await self._turns.stop()
+        await self._answers.stop()
+        await self._replica.stop()
         await super().stop()
 
-    async def set_ordering(self, ordering: bool) -> None:
+    def _reachable(self) -> frozenset[str]:
+        """Return the other machines that visitors, and so a CA, can reach."""
+        return frozenset(
+            name
+            for name in self._members.answering
+            if name != self._me
+            and name in self._members.machines
+            and not self._members.machines[name].witness
+        )
+
+    def _putting(self, prefix: str) -> Callable[[Mapping[str, bytes | None]], Deferred[None]]:
+        def put(values: Mapping[str, bytes | None]) -> Deferred[None]:
+            return self._shared.put({PREFIX + prefix + key: one for key, one in values.items()})
+
+        return put
+
+    def _learn(self, values: Mapping[str, bytes | None]) -> None:
+        """Apply values from the cluster."""
+        parts: dict[str, dict[str, bytes | None]] = {FILES: {}, ANSWERS: {}, "": {}}
+        for key, value in values.items():
+            name = key.removeprefix(PREFIX)
+            part = next(one for one in parts if name.startswith(one))
+            parts[part][name.removeprefix(part)] = value
+        self._replica.learn(parts[FILES])
+        self._answers.learn(parts[ANSWERS])
+        told = parts[""].get(ORDERING)
+        if told is not None:
+            self._turn = msgspec.msgpack.decode(told, type=Ordering)
+            if not self.ordering:
+                machine, trouble = self._turn.machine, self._turn.trouble
+                self.acme_trouble = trouble and f"{machine}: {trouble}"
+        self._changed.release()
+
+    async def _take_turns(self) -> None:
+        while True:
+            lease = await self._shared.alone("certificates")
+            pause = HELD_SECONDS
+            try:
+                if await self._take_turn(lease):
+                    pause = TROUBLE_SECONDS
+            except UnavailableError as error:
+                self.log.info("certificates are ordered elsewhere: {error}", error=error)
+            finally:
+                await self._set_ordering(False)
+                lease.release()
+            await deferLater(self._clock, pause)
+
+    async def _take_turn(self, lease: Lease) -> bool:
+        """Order until others may or this machine can't; return whether it can't."""
+        turn = Ordering(self._me, uuid4().hex)
+        await self._announce(turn)
+        while self._turn != turn:  # until then, changes of other machines may be unknown
+            if not lease.held:
+                return False
+            await self._changed.wait()
+        await self._answers.end_all()
+        await self._set_ordering(True)
+        while lease.held and not self.acme_trouble:
+            await deferLater(self._clock, HELD_SECONDS)
+        trouble = self.acme_trouble
+        if lease.held:
+            await self._announce(Ordering(self._me, turn.turn, trouble))
+        return bool(trouble)
+
+    async def _announce(self, ordering: Ordering) -> None:
+        await self._shared.put({PREFIX + ORDERING: msgspec.msgpack.encode(ordering)})
+
+    async def _set_ordering(self, ordering: bool) -> None:
         """Start or stop ordering; return when that is done."""
         if ordering != self.ordering:
             self.ordering = ordering
-            await self._swap()
+            await self._replace_ca()
 
-    def ordered_by(self, machine: str, trouble: str) -> None:
-        """Record which machine orders, and why it can't."""
-        if not self.ordering:
-            self.acme_trouble = trouble and f"{machine}: {trouble}"
-
-    def taken(self, records: frozenset[str]) -> None:
+    def _reload(self, records: frozenset[str]) -> None:
         """Load records that others changed."""
         for record in sorted(records):
             where, _, last = record.rpartition("/")
@@ -102,26 +228,26 @@ class SharedCertificateManager(CertificateManager):
                 self.journal.read()
         if any(record.startswith(("acme/", "files/", "local/")) for record in records):
             self.want()
-            super().tabulate()
+            super().update_table()
 
     def _read_file(self, record: str) -> None:
-        name = self.elsewhere.read(record)
-        if name in self.own.certificates and self.elsewhere.machine_of(name) != self.sharing.me:
+        name = self._shared_files.read(record)
+        if name in self.own.certificates and self._shared_files.machine_of(name) != self._me:
             self.own.remove(name)  # it was removed, or added on another machine
 
-    def tabulate(self) -> None:
+    def update_table(self) -> None:
         """Update the table, here and on the other machines."""
-        super().tabulate()
-        self.elsewhere.tell(self.sharing.me, self.own.certificates)
-        self.sharing.directory.save_soon()
+        super().update_table()
+        self._shared_files.publish(self._me, self.own.certificates)
+        self._replica.save_soon()
 
     def _acme_ended(self, name: str, obtained: bool) -> None:
         super()._acme_ended(name, obtained)
-        self.sharing.directory.save_soon()
+        self._replica.save_soon()
 
     def find(self, server_name: str) -> Certificate | None:
         made = len(self.local.made)
         found = super().find(server_name)
         if len(self.local.made) != made:
-            self.sharing.directory.save_soon()  # all have the CA that signed it
+            self._replica.save_soon()  # all have the CA that signed it
         return found

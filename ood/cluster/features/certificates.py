@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 
 from ood.api.operations.cluster import AddressHandlers
 from ood.api.types import PREFIX
-from ood.certs.sharing.sharing import Others
+from ood.certs.sharing.manager import Peers
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.memberfile import read_membership
 from ood.common.paths import CLUSTER_CERTIFICATES_FILE
@@ -25,12 +25,12 @@ ORDER_SECONDS = 600.0
 def connect(cluster: Cluster, parts: Parts) -> None:
     """Share certificates between all machines, except witnesses, which have no visitors."""
     if read_membership(parts.home.path).machine.witness:  # it is known before the others are
-        parts.certificates.rest()
+        parts.certificates.disable()
         return
     agreed = parts.home.path / CLUSTER_CERTIFICATES_FILE
     ask = partial(_ask, cluster.members)
     has = partial(_has, cluster.members, parts.api.address_handlers)
-    parts.certificates.share(Others(cluster.shared, cluster.members, agreed, ask, has))
+    parts.certificates.share(Peers(cluster.shared, cluster.members, agreed, ask, has))
 
 
 def _has(members: IMembers, handlers: AddressHandlers, address: str) -> bool:

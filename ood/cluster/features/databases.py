@@ -30,7 +30,7 @@ from ood.cluster.membership.upgrade import accept
 from ood.common.atomic import replace_file
 from ood.common.background import Background
 from ood.common.paths import CLUSTER_DIRECTORY
-from ood.data.databases import Elsewhere
+from ood.data.databases import RemoteDatabase
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.model.cluster import runs_on
 from ood.model.logins import Login
@@ -81,7 +81,7 @@ def is_local(login: Login) -> bool:
 
 
 class SharedDatabases(Service):
-    """See :class:`~ood.data.databases.OtherMachines`."""
+    """See :class:`~ood.data.databases.RemoteDatabases`."""
 
     name = "shared databases"
     log = Logger()
@@ -149,19 +149,19 @@ class SharedDatabases(Service):
 
     async def _share(self) -> None:
         databases = self._databases
-        here = {(app, one.engine) for app in databases.names() for one in databases.left(app)}
+        here = {(app, one.engine) for app in databases.names() for one in databases.stored(app)}
         with suppress(UnavailableError):  # no majority
             for key in here | self._known.keys():
                 found = self._known.get(key)
                 if found is None or found.machine == self._members.me:
-                    await self.tell(*key)
+                    await self.announce(*key)
 
-    # -- OtherMachines
+    # -- RemoteDatabases
 
-    def of(self, app: str) -> Sequence[Elsewhere]:
+    def of(self, app: str) -> Sequence[RemoteDatabase]:
         """Return a site's databases on other machines."""
         return [
-            Elsewhere(one.machine, one.login, self._here(key, one.login))
+            RemoteDatabase(one.machine, one.login, self._here(key, one.login))
             for key, one in sorted(self._known.items())
             if key[0] == app and one.machine != self._members.me
         ]
@@ -185,10 +185,10 @@ class SharedDatabases(Service):
             gone = f"if that is gone for good: ood cluster remove {quote(found.machine)}"
             raise ConflictError(reason, f"repeat the command there; {gone}")
 
-    async def tell(self, app: str, engine: str) -> None:
+    async def announce(self, app: str, engine: str) -> None:
         """Announce that a site's database is on this machine, or no longer is."""
         me, found = self._members.me, self._known.get((app, engine))
-        login = next((one for one in self._databases.left(app) if one.engine == engine), None)
+        login = next((one for one in self._databases.stored(app) if one.engine == engine), None)
         own = None if login is None else SharedDatabase(me, login)
         if found != own and (own or (found and found.machine == me)):
             value = None if own is None else msgspec.json.encode(own)

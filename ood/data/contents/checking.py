@@ -26,7 +26,7 @@ class DamagedError(OodError):
     code = "damaged"
 
 
-def check_files(saved: SavedDirectory, scratch: Path, ending: Event) -> None:
+def check_files(saved: SavedDirectory, scratch: Path, interrupt: Event) -> None:
     """Copy a saved site's directories, and open its SQLite databases; blocks on the disk.
 
     :param scratch: temporary directory for the copy.
@@ -38,13 +38,13 @@ def check_files(saved: SavedDirectory, scratch: Path, ending: Event) -> None:
             continue
         directory = tempfile.mkdtemp(prefix=TEMPORARY, dir=scratch)
         try:
-            _check_place(saved, place, directory, ending)
+            _check_place(saved, place, directory, interrupt)
         finally:
-            remove_tree(directory, ending)
+            remove_tree(directory, interrupt)
 
 
-def _check_place(saved: SavedDirectory, place: str, directory: str, ending: Event) -> None:
-    noted, work = saved.copied(place), TreeCopy(None, ending=ending)
+def _check_place(saved: SavedDirectory, place: str, directory: str, interrupt: Event) -> None:
+    noted, work = saved.copied(place), TreeCopy(None, interrupt=interrupt)
     with opened(str(saved.place(place))) as source:
         work.copy(source, directory, str(saved.place(place)))
     found = work.copied

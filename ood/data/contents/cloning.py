@@ -10,7 +10,7 @@ from threading import Event
 
 from ood.common.atomic import room_bytes
 from ood.common.clock import wall_time
-from ood.errors import UnavailableError
+from ood.data.contents.interruption import check_interrupted
 
 PIECE_BYTES_MAX = 64 << 20
 """Size to copy with one call, which takes some 0.1 s; then the end of the service can interrupt
@@ -33,13 +33,13 @@ ROOM_LOOK_BYTES = 64 << 20
 class FileCopier:
     """Copies files one after the other, and leaves enough space on the disk for sites.
 
-    :param ending: set to interrupt it.
+    :param interrupt: set to interrupt it.
     :param changing: whether programs may write to the originals.
     :ivar retries: how often a file may still be copied again because it has changed.
     """
 
-    def __init__(self, ending: Event, *, changing: bool) -> None:
-        self._ending = ending
+    def __init__(self, interrupt: Event, *, changing: bool) -> None:
+        self._interrupt = interrupt
         self._unchecked = ROOM_LOOK_BYTES
         self.retries = CHANGING_MAX if changing else 0
 
@@ -54,7 +54,7 @@ class FileCopier:
             while True:
                 before = os.fstat(source)
                 self._check_room(copy, before.st_blocks * BLOCK_BYTES)
-                clone(source, copy, before.st_size, self._ending)
+                clone(source, copy, before.st_size, self._interrupt)
                 tries -= 1
                 if tries == 0 or not self._changes(source, before):
                     return before
@@ -77,14 +77,8 @@ class FileCopier:
         if same and not is_recent(before.st_mtime):
             return False
         self.retries -= 1
-        self._ending.wait(CHANGING_SECONDS)
+        self._interrupt.wait(CHANGING_SECONDS)
         return _version(os.fstat(source)) != _version(before)
-
-
-def check_ending(ending: Event) -> None:
-    """:raises UnavailableError: a copy was interrupted."""
-    if ending.is_set():
-        raise UnavailableError("the copy was interrupted", "make it again")
 
 
 def is_recent(seconds: float) -> bool:
@@ -96,7 +90,7 @@ def _version(status: os.stat_result) -> tuple[int, int]:
     return status.st_mtime_ns, status.st_size
 
 
-def clone(source: int, copy: int, size: int, ending: Event) -> None:
+def clone(source: int, copy: int, size: int, interrupt: Event) -> None:
     """Copy the content of a file, and preserve holes."""
     os.ftruncate(copy, 0)
     with suppress(OSError):  # few file systems share blocks
@@ -114,7 +108,7 @@ def clone(source: int, copy: int, size: int, ending: Event) -> None:
             raise
         os.lseek(copy, place, os.SEEK_SET)
         while place < end:
-            check_ending(ending)
+            check_interrupted(interrupt)
             done = os.sendfile(copy, source, place, min(end - place, PIECE_BYTES_MAX))
             if done == 0:
                 os.ftruncate(copy, place)

@@ -21,12 +21,12 @@ COPIES_KEPT_FULL = 1
 
 class Copies:
     """:ivar directory: contains the copies by site and time.
-    :param ending: set to interrupt removals, which :meth:`prune` continues later.
+    :param interrupt: set to interrupt removals, which :meth:`prune` continues later.
     """
 
-    def __init__(self, directory: Path, ending: Event) -> None:
+    def __init__(self, directory: Path, interrupt: Event) -> None:
         self.directory = directory
-        self._ending = ending
+        self._interrupt = interrupt
 
     def listed(self, app: str) -> list[KeptCopy]:
         """Return the complete copies of a site, newest first."""
@@ -75,4 +75,4 @@ class Copies:
     def remove(self, path: Path) -> None:
         """Remove a copy, starting with the file that marks it as complete."""
         (path / "site.json").unlink(missing_ok=True)
-        remove_tree(path, self._ending)
+        remove_tree(path, self._interrupt)

@@ -21,7 +21,8 @@ from ood.common import userfiles
 from ood.common.atomic import FULL_ERRORS
 from ood.common.userfiles import Identity
 from ood.data.contents import pausing, sqlite
-from ood.data.contents.cloning import FileCopier, check_ending, is_recent
+from ood.data.contents.cloning import FileCopier, is_recent
+from ood.data.contents.interruption import check_interrupted
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
 from ood.errors import OodError, UnavailableError
 
@@ -116,7 +117,7 @@ class TreeCopy:
 
     :param reader: None if only ood's user can have changed the files, and nobody writes to them.
     :param earlier: a previous copy of the same directory, whose unchanged files are reused.
-    :param ending: set to interrupt it.
+    :param interrupt: set to interrupt it.
     :param owner: returns the new owner and group of a file.
     :param spent: whether the original files may be moved into the copy, because they aren't needed
         afterwards.
@@ -129,7 +130,7 @@ class TreeCopy:
         reader: Reader | None,
         *,
         earlier: EarlierCopy | None = None,
-        ending: Event | None = None,
+        interrupt: Event | None = None,
         owner: Callable[[int, int], Owner] = lambda uid, gid: (uid, gid),
         spent: bool = False,
         left_out: Collection[str] = (),
@@ -145,8 +146,8 @@ class TreeCopy:
         self._root = os.geteuid() == 0
         self._problems: list[str] = []
         self._links: dict[tuple[int, int], str] = {}
-        self._ending = ending or Event()
-        self._files = FileCopier(self._ending, changing=reader is not None)
+        self._interrupt = interrupt or Event()
+        self._files = FileCopier(self._interrupt, changing=reader is not None)
 
     def copy(self, source: int, target: str, shown: str) -> None:
         """Copy an open directory to the empty directory ``target``.
@@ -187,7 +188,7 @@ class TreeCopy:
         for name in sorted(names):
             if name in done:
                 continue
-            check_ending(self._ending)
+            check_interrupted(self._interrupt)
             inner = f"{path}/{name}" if path else name
             with suppress(FileNotFoundError):  # removed meanwhile
                 place = os.open(name, userfiles.PLACE_FLAGS, dir_fd=source)

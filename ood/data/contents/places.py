@@ -87,7 +87,7 @@ class Place:
         self,
         copy: Path,
         owner: Callable[[int, int], Owner],
-        ending: Event,
+        interrupt: Event,
         *,
         spent: bool = False,
     ) -> None:
@@ -101,12 +101,12 @@ class Place:
             if disk.mountpoint.startswith(f"{real}/"):
                 reason = f"{disk.mountpoint} is a mount point, which can't be replaced"
                 raise ConflictError(reason, "unmount it first")
-        self.discard(ending)
+        self.discard(interrupt)
         os.mkdir(STAGING, 0o700, dir_fd=self._place)
         with self._staging() as staging, opened(str(copy)) as source:
             os.mkdir(OLD, 0o700, dir_fd=staging)
             os.mkdir(COPYING, 0o700, dir_fd=staging)
-            work = TreeCopy(None, owner=owner, ending=ending, spent=spent)
+            work = TreeCopy(None, owner=owner, interrupt=interrupt, spent=spent)
             work.copy(source, f"/proc/self/fd/{staging}/{COPYING}", str(copy))
             _sync(staging)
             os.rename(COPYING, NEW, src_dir_fd=staging, dst_dir_fd=staging)
@@ -146,14 +146,14 @@ class Place:
             os.rename(name, f"{name}{LATE}", src_dir_fd=self._place, dst_dir_fd=old)
         os.rename(name, name, src_dir_fd=moving, dst_dir_fd=self._place)
 
-    def discard(self, ending: Event) -> None:
+    def discard(self, interrupt: Event) -> None:
         """Remove the prepared and the previous content.
 
         :raises OSError: it failed, or was interrupted.
         """
         with suppress(FileNotFoundError), self._staging() as staging:
             for name in os.listdir(staging):
-                remove_tree(f"/proc/self/fd/{staging}/{name}", ending)
+                remove_tree(f"/proc/self/fd/{staging}/{name}", interrupt)
             os.rmdir(STAGING, dir_fd=self._place)
 
 

@@ -17,8 +17,7 @@ from ood.common.clock import wall_time
 from ood.common.removal import remove_tree
 from ood.data.contents.copying import TreeCopy
 from ood.data.contents.places import CWD, DATA, RELEASE, opened, places
-from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite
-from ood.data.contents.saving import records
+from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
 from ood.interfaces import IAppData, INodeVersions, IReleases
 from ood.model.apptypes import PROXY
 from ood.model.document import App, Document, free_port
@@ -64,7 +63,7 @@ class Planner:
         nodes: INodeVersions | None,
         merged: Merged,
         in_thread: InThread,
-        ending: Event,
+        interrupt: Event,
     ) -> None:
         self._apps = apps
         self._data = data
@@ -72,7 +71,7 @@ class Planner:
         self._nodes = nodes
         self._merged = merged
         self._in_thread = in_thread
-        self._ending = ending
+        self._interrupt = interrupt
 
     async def plan(self, name: str, saved: SavedDirectory, document: Document) -> Planned:
         """Prepare this machine for a saved site, and return the plan.
@@ -170,11 +169,11 @@ class Planner:
 
         def copy() -> None:
             with suppress(FileNotFoundError):
-                remove_tree(sources, self._ending)
+                remove_tree(sources, self._interrupt)
             sources.mkdir(mode=0o700)
             owners = Owners(site, (account.uid, account.gid))
             work = TreeCopy(
-                None, owner=owners, ending=self._ending, left_out=UNWATCHED, everywhere=True
+                None, owner=owners, interrupt=self._interrupt, left_out=UNWATCHED, everywhere=True
             )
             place = RELEASE if saved.place(RELEASE).is_dir() else CWD
             with opened(str(saved.place(place))) as source:
@@ -192,7 +191,7 @@ class Planner:
                 record = self._release_of(name, name=release)
                 assert record is not None, "it was built"
         finally:
-            await self._in_thread(remove_tree, sources, self._ending)
+            await self._in_thread(remove_tree, sources, self._interrupt)
         merged = self._merged(name, app, record)
         app = msgspec.structs.replace(merged, shared=app.shared, node_choice=record.node)
         data = places(self._apps, name, app)[DATA]

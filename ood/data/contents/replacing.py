@@ -6,25 +6,18 @@ next one doesn't start it with incomplete data.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event
+from typing import Any
 
 import msgspec
 from twisted.logger import Logger
 
-from ood.common.atomic import replace_file
+from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import InThread, to_the_end
-from ood.data.contents.journal import (
-    CLEANING,
-    COMMITTED,
-    PREPARING,
-    REPLACING,
-    Journals,
-    Replacement,
-    settings,
-)
 from ood.data.contents.places import Place
 from ood.data.contents.plan import Planned
 from ood.data.contents.saved import Owners, SavedDirectory, SavedSite
@@ -33,25 +26,86 @@ from ood.interfaces import IApps, IStore
 from ood.interfaces.data import IDatabases, Login
 from ood.model.document import App, Document, to_plain
 from ood.model.rules import HOLD_MS_MAX, Maintenance
+from ood.model.schema.checks import parse_document
 from ood.procmon.system.accounts import find
 
+PREPARING, REPLACING, COMMITTED, CLEANING = "preparing", "replacing", "committed", "cleaning"
+"""Progress of a replacement. Before :data:`REPLACING` the databases are unchanged. From
+:data:`COMMITTED` on it is finished instead of undone. While :data:`CLEANING`, only the previous
+files remain to be removed.
+"""
 HELD = Maintenance(hold=HOLD_MS_MAX)
 """Makes visitors wait."""
 
 
+class Replacement(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar before: the site's previous settings; None if it didn't exist.
+    :ivar after: its new settings.
+    :ivar places: directories that are replaced.
+    :ivar copy: path of a copy of the previous content, once it is complete.
+    :ivar databases: number of databases that are replaced.
+    :ivar records: ood's own files to write, by path.
+    """
+
+    state: str
+    before: Mapping[str, Any] | None
+    after: Mapping[str, Any]
+    places: tuple[str, ...] = ()
+    copy: str = ""
+    databases: int = 0
+    records: Mapping[str, str] = {}
+
+
+def _settings(name: str, plain: Mapping[str, Any]) -> App:
+    return parse_document({"apps": {name: plain}}).app(name)
+
+
+class Journals:
+    """One file for each site whose data is being replaced.
+
+    :param directory: directory of the files.
+    """
+
+    log = Logger()
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def read(self) -> dict[str, Replacement]:
+        """Return interrupted replacements by the site's name."""
+        found = {}
+        for path in self._directory.glob("[!.]*.json"):
+            name = path.name.removesuffix(".json")
+            try:
+                found[name] = msgspec.json.decode(path.read_bytes(), type=Replacement)  # noqa: TID251 - ood's own record
+            except (OSError, msgspec.DecodeError) as error:
+                self.log.error("{path} can't be read: {error}", path=path, error=error)
+        return found
+
+    def write(self, name: str, replacement: Replacement) -> None:
+        """Store the progress of a replacement durably."""
+        for directory in (self._directory.parent, self._directory):
+            directory.mkdir(exist_ok=True, mode=0o700)
+        replace_file(self._directory / f"{name}.json", msgspec.json.encode(replacement))
+
+    def remove(self, name: str) -> None:
+        with suppress(FileNotFoundError):
+            (self._directory / f"{name}.json").unlink()
+            sync_directory(self._directory)
+
+
 @dataclass(frozen=True)
 class Replacer:
-    """:ivar apps: returns the running apps.
-    :ivar in_thread: runs functions that block on the disk.
-    :ivar ending: set when ood stops.
+    """:ivar in_thread: runs functions that block on the disk.
+    :ivar interrupt: set when ood stops.
     """
 
     store: IStore
     apps: IApps
-    databases: IDatabases | None
+    databases: IDatabases
     journals: Journals
     in_thread: InThread
-    ending: Event
+    interrupt: Event
 
     log = Logger()
 
@@ -60,15 +114,15 @@ class Replacer:
         name: str,
         saved: SavedDirectory,
         plan: Planned,
-        keep: Callable[[App | None], Awaitable[Path | None]],
+        keep: Callable[[App | None], Awaitable[Path | None]] | None,
         *,
         spent: bool,
     ) -> None:
         """Replace the data of a site by that of a saved one.
 
         :param spent: whether the saved data isn't needed afterwards.
-        :param keep: saves the present data with the given settings, and returns the path; None if
-            there is no data.
+        :param keep: saves the present data with the given settings, and returns the path, if
+            there is any data; None for a new site.
         :raises OodError: it failed; the previous state is restored, or will be by :meth:`resume`.
         """
         site = saved.site()
@@ -84,10 +138,10 @@ class Replacer:
         try:
             self.journals.write(name, work)
             await self.in_thread(self._prepare, saved, site, plan, spent)
-            if before is not None:
+            if before is not None and keep is not None:
                 await keep(before)  # visitors then only wait for the copy of later changes
                 await self._pause(name)
-            copy = await keep(before)
+            copy = None if keep is None else await keep(before)
             work = msgspec.structs.replace(work, copy=str(copy or ""), state=REPLACING)
             self.journals.write(name, work)
             await self._load(name, site, saved, replaced)
@@ -105,15 +159,13 @@ class Replacer:
         owners = Owners(site, (account.uid, account.gid))
         for name, path in plan.places.items():
             with Place(path) as place:
-                place.prepare(saved.place(name), owners, self.ending, spent=spent)
+                place.prepare(saved.place(name), owners, self.interrupt, spent=spent)
 
-    async def hold(self, name: str) -> Replacement:
+    async def hold(self, name: str) -> None:
         """Stop a site, and let its visitors wait until :meth:`release`."""
         before = to_plain(self.store.document.app(name))
-        work = Replacement(state=PREPARING, before=before, after=before)
-        self.journals.write(name, work)
+        self.journals.write(name, Replacement(state=PREPARING, before=before, after=before))
         await self._pause(name)
-        return work
 
     async def release(self, name: str, after: App | None) -> None:
         """Resume a site after :meth:`hold`.
@@ -136,15 +188,15 @@ class Replacer:
         await self.store.update(change)
         await self.apps.find(name).settled()
 
-    async def _go_on(self, name: str, app: App) -> None:
+    async def _resume_site(self, name: str, app: App) -> None:
         """Start a site if it should run, then admit its visitors."""
         if app.running:
-            await self._settle(name, msgspec.structs.replace(app, maintenance=HELD))
+            await self._store(name, msgspec.structs.replace(app, maintenance=HELD))
             try:
                 await self.apps.find(name).settled()
             except WorkerError as error:  # its state shows the error, too
                 self.log.warn("{name} doesn't start: {error}", name=name, error=str(error))
-        await self._settle(name, app)
+        await self._store(name, app)
 
     # -- databases
 
@@ -155,8 +207,6 @@ class Replacer:
 
         :param replaced: gets the name of each loaded database.
         """
-        if self.databases is None:
-            return
         free = list(self.databases.of(name))
         for number, database in enumerate(site.databases):
             engine = self.databases.engine(database.engine)
@@ -186,7 +236,7 @@ class Replacer:
         """Put everything in its place, and restart the site."""
         if work.state == COMMITTED:
             await self.in_thread(self._exchange, work)
-            await self._go_on(name, settings(name, work.after))
+            await self._resume_site(name, _settings(name, work.after))
             self.journals.write(name, msgspec.structs.replace(work, state=CLEANING))
         if await self.in_thread(self._discard, work):
             self.journals.remove(name)
@@ -204,11 +254,11 @@ class Replacer:
         for path in work.places:
             try:
                 with Place(path) as place:
-                    place.discard(self.ending)
+                    place.discard(self.interrupt)
             except FileNotFoundError:
                 continue  # it didn't exist before
             except (OSError, OodError) as error:
-                if self.ending.is_set():
+                if self.interrupt.is_set():
                     return False
                 self.log.warn("{path} has previous files: {error}", path=path, error=error)
         return True
@@ -220,12 +270,12 @@ class Replacer:
         if not await self.in_thread(self._discard, work):
             return
         if work.before is None:
-            await self._settle(name, None)
+            await self._store(name, None)
         else:
-            await self._go_on(name, settings(name, work.before))
+            await self._resume_site(name, _settings(name, work.before))
         self.journals.remove(name)
 
-    async def _settle(self, name: str, app: App | None) -> None:
+    async def _store(self, name: str, app: App | None) -> None:
         def change(document: Document) -> Document:
             return document.without_app(name) if app is None else document.with_app(name, app)
 

@@ -1,12 +1,12 @@
-"""The directory that a saved site is in.
+"""Saves a site into a directory, and reads it from there.
 
 ==========================  =============================================================
-``site.json``               what it is, written when everything else is complete
+``site.json``               its description, written when everything else is complete
 ``config.json``             its settings
 ``PLACE/``                  ``release``, ``cwd`` and ``data``: copies of its directories
-``PLACE.json``              what they consist of
-``records/``                what ood has noted about its release
-``certificates/``           those of its names, with their keys
+``PLACE.json``              their contents
+``records/``                ood's records of its release
+``certificates/``           its certificates, with their keys
 ``databases/NUMBER/``       dumps
 ==========================  =============================================================
 
@@ -18,19 +18,26 @@ from __future__ import annotations
 import grp
 import os
 import pwd
+import shutil
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
+from threading import Event
 from typing import Any, TypeVar
 
 import msgspec
 
+from ood.common import userfiles
 from ood.common.atomic import replace_file
-from ood.data.contents.copying import Copied, Owner
-from ood.errors import ConflictError, NotFoundError
+from ood.common.clock import stamp, wall_time
+from ood.data.contents.copying import Copied, EarlierCopy, Owner, Reader, TreeCopy
+from ood.data.contents.places import RELEASE, STAGING, opened, places
+from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.model.schema.checks import parse_document
+from ood.procmon.releases.archive import has_programs, platform
+from ood.procmon.system.accounts import SystemUser, find
 from ood.store.file import encode
 from ood.text.jsontext import parse_json
 
@@ -41,6 +48,8 @@ CERTIFICATES = "certificates"
 DATABASES = "databases"
 
 T = TypeVar("T")
+
+K = TypeVar("K")
 
 
 class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -138,23 +147,6 @@ class SavedDirectory:
             raise NotFoundError(f"there is no complete saved site in {self.path}") from None
 
 
-def names_of(ids: Iterable[int], find: Callable[[int], str]) -> Mapping[int, str]:
-    """Return the names of users or groups that this machine knows."""
-    found = {}
-    for one in ids:
-        with suppress(KeyError):
-            found[one] = find(one)
-    return found
-
-
-def user_name(uid: int) -> str:
-    return pwd.getpwuid(uid).pw_name
-
-
-def group_name(gid: int) -> str:
-    return grp.getgrgid(gid).gr_name
-
-
 class Owners:
     """Maps the owners of a saved site's files to this machine's users.
 
@@ -165,28 +157,131 @@ class Owners:
     """
 
     def __init__(self, site: SavedSite, owner: Owner) -> None:
-        self._users = {0: 0, **_here(site.users, lambda name: pwd.getpwnam(name).pw_uid)}
-        self._groups = {0: 0, **_here(site.groups, lambda name: grp.getgrnam(name).gr_gid)}
+        self._users = {0: 0, **_known(site.users, lambda uid: pwd.getpwnam(site.users[uid]).pw_uid)}
+        self._groups = {
+            0: 0,
+            **_known(site.groups, lambda gid: grp.getgrnam(site.groups[gid]).gr_gid),
+        }
         self._users[site.owner[0]], self._groups[site.owner[1]] = owner
 
     def __call__(self, uid: int, gid: int) -> Owner:
         return self._users.get(uid, 0), self._groups.get(gid, 0)
 
 
-def _here(names: Mapping[int, str], find: Callable[[str], int]) -> dict[int, int]:
+def _known(keys: Iterable[K], find: Callable[[K], T]) -> dict[K, T]:
+    """Look up users or groups; skip those that this machine doesn't have."""
     found = {}
-    for one, name in names.items():
+    for key in keys:
         with suppress(KeyError):
-            found[one] = find(name)
+            found[key] = find(key)
     return found
 
 
-def make_private(path: Path) -> None:
-    """Create a directory that only ood's user can access.
+def records(apps: Path, name: str, release: str) -> dict[str, Path]:
+    """Return the files with ood's records about a release, by their names in a copy."""
+    return {
+        "release.json": apps / name / "releases" / f"{release}.json",
+        "manifest.json": apps / name / "manifests" / f"{release}.json",
+        "beside.json": apps / name / "beside.json",
+    }
 
-    :raises ConflictError: it isn't empty.
+
+class SiteCopy:
+    """Copies the files of one site; blocks on the disk.
+
+    :param apps: directory with all apps' files.
+    :param interrupt: set to interrupt it.
+    :param earlier: a previous copy on this machine, whose unchanged files are reused.
+    :param workers: the site's processes.
     """
-    path.mkdir(parents=True, exist_ok=True, mode=0o700)
-    path.chmod(0o700)
-    if os.listdir(path):
-        raise ConflictError(f"{path} is not empty", "name a new or an empty directory")
+
+    def __init__(
+        self,
+        apps: Path,
+        name: str,
+        app: App,
+        *,
+        interrupt: Event,
+        earlier: SavedDirectory | None,
+        workers: tuple[int, ...],
+    ) -> None:
+        self._apps = apps
+        self._name = name
+        self._app = app
+        self._interrupt = interrupt
+        self._earlier = earlier
+        self._workers = workers
+        self._places = places(apps, name, app)
+
+    def write(self, target: SavedDirectory) -> None:
+        """Copy everything except databases.
+
+        :raises OodError: something can't be copied.
+        """
+        target.path.mkdir(parents=True, exist_ok=True, mode=0o700)
+        target.path.chmod(0o700)
+        if os.listdir(target.path):
+            raise ConflictError(f"{target.path} is not empty", "name a new or an empty directory")
+        account = find(self._app.user, self._app.group)
+        for place, path in self._places.items():
+            if userfiles.is_directory(path):
+                self._copy(place, path, target, account)
+            elif place == RELEASE:
+                raise NotFoundError(f"the files of {self._name} are not on this machine")
+        if self._app.release is not None:
+            (target.path / RECORDS).mkdir()
+            for kept, file in records(self._apps, self._name, self._app.release).items():
+                with suppress(FileNotFoundError):
+                    shutil.copyfile(file, target.path / RECORDS / kept)
+
+    def _copy(self, place: str, path: str, target: SavedDirectory, account: SystemUser) -> None:
+        owners = frozenset({account.uid, userfiles.owner_of(path)})
+        inside = [os.path.realpath(one) for one in self._places.values()]
+        work = TreeCopy(
+            Reader(account.identity, owners, tuple(inside), self._workers),
+            earlier=self._earlier_copy(place),
+            interrupt=self._interrupt,
+            left_out=(STAGING,),
+        )
+        copy = target.place(place)
+        copy.mkdir(mode=0o700)
+        with opened(path) as source:
+            work.copy(source, str(copy), path)
+        target.write_copied(place, work.copied)
+
+    def _earlier_copy(self, place: str) -> EarlierCopy | None:
+        if self._earlier is None:
+            return None
+        try:
+            copied = self._earlier.copied(place)
+        except OodError:
+            return None
+        return EarlierCopy(str(self._earlier.place(place)), copied)
+
+    def complete(self, target: SavedDirectory, databases: tuple[SavedDatabase, ...]) -> None:
+        """Write the copy's description, once it is complete."""
+        present = [place for place in self._places if target.place(place).is_dir()]
+        copies = [target.copied(place) for place in present]
+        account = find(self._app.user, self._app.group)
+        programs = any(has_programs(target.place(place)) for place in present)
+        users = {uid for copy in copies for uid in copy.users}
+        groups = {gid for copy in copies for gid in copy.groups}
+        site = SavedSite(
+            name=self._name,
+            time=stamp(wall_time()),
+            release=self._app.release or "",
+            platform=platform() if programs else "",
+            owner=(account.uid, account.gid),
+            users=_known(users, lambda uid: pwd.getpwuid(uid).pw_name),
+            groups=_known(groups, lambda gid: grp.getgrgid(gid).gr_name),
+            files=sum(copy.files for copy in copies),
+            size=sum(copy.size for copy in copies) + _size(target.path / DATABASES),
+            databases=databases,
+            outside=tuple(sorted({path for copy in copies for path in copy.outside})),
+        )
+        target.write(site, self._app)
+
+
+def _size(directory: Path) -> int:
+    """Return the size of all files in one of ood's directories."""
+    return sum(path.lstat().st_size for path in directory.rglob("*"))

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable
-from contextlib import asynccontextmanager, suppress
-from functools import partial
+from collections.abc import Callable, Collection, Coroutine, Iterable
+from contextlib import suppress
+from functools import partial, wraps
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
@@ -22,13 +22,11 @@ from ood.common.removal import remove_tree
 from ood.data.contents.checking import TEMPORARY, check_files, check_rows
 from ood.data.contents.copies import COPIES_KEPT_FULL, Copies
 from ood.data.contents.copying import NoRoomError
-from ood.data.contents.ending import Ending
-from ood.data.contents.journal import PREPARING, Journals, Replacement
+from ood.data.contents.interruption import Interruption
 from ood.data.contents.places import opened
 from ood.data.contents.plan import Merged, Planner
-from ood.data.contents.replacing import Replacer
-from ood.data.contents.saved import SavedDatabase, SavedDirectory
-from ood.data.contents.saving import SiteCopy
+from ood.data.contents.replacing import PREPARING, Journals, Replacement, Replacer
+from ood.data.contents.saved import SavedDatabase, SavedDirectory, SiteCopy
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IAppData, IApps, ICertificateCopies, INodeVersions, IReleases, IStore
 from ood.interfaces.data import IDatabases, ISiteCopies, ISiteData
@@ -36,6 +34,8 @@ from ood.model.document import App
 from ood.model.release import KeptCopy, data_directory
 
 T = TypeVar("T")
+
+P = ParamSpec("P")
 
 JOURNALS = ".replacing"
 """Directory beside the copies of sites, whose names never begin with a dot."""
@@ -52,21 +52,21 @@ def has_files(app: App) -> bool:
     return False
 
 
-async def nothing(_app: App | None) -> None:
-    """Copy nothing, because there is no previous data."""
+def _operation(
+    method: Callable[Concatenate[SiteData, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[SiteData, P], Coroutine[Any, Any, T]]:
+    """Run a method to its end, even if cancelled or if the service stops; explain disk errors."""
 
+    @wraps(method)
+    async def run(self: SiteData, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            return await self.tracked(lambda: to_the_end(method(self, *args, **kwargs)))
+        except OSError as error:
+            where = f"{error.filename}: " if error.filename else ""
+            hint = remedy(error, "check its owner")
+            raise UnavailableError(f"can't copy a site: {where}{error.strerror}", hint, 0) from None
 
-async def explained(work: Coroutine[Any, Any, T]) -> T:
-    """Run ``work``; explain disk errors.
-
-    :raises OodError: it failed.
-    """
-    try:
-        return await work
-    except OSError as error:
-        where = f"{error.filename}: " if error.filename else ""
-        hint = remedy(error, "check its owner")
-        raise UnavailableError(f"can't copy a site: {where}{error.strerror}", hint, 0) from None
+    return run
 
 
 @implementer(ISiteData, ISiteCopies)
@@ -75,7 +75,6 @@ class SiteData(TaskService):
 
     :param directory: directory for copies of sites on this machine.
     :param files: directory with all apps' files.
-    :param databases: None if there are none.
     :param nodes: None if there is only the machine's own Node.
     :param merged: returns an existing app with another release.
     :param workers: returns the processes of a site, which may be suspended.
@@ -93,7 +92,7 @@ class SiteData(TaskService):
         data: IAppData,
         releases: IReleases,
         nodes: INodeVersions | None = None,
-        databases: IDatabases | None,
+        databases: IDatabases,
         certificates: ICertificateCopies,
         merged: Merged,
         workers: Callable[[str], tuple[int, ...]],
@@ -101,8 +100,8 @@ class SiteData(TaskService):
         in_thread: InThread,
     ) -> None:
         super().__init__()
-        self._ending = Ending()
-        self._copies = Copies(directory, self._ending)
+        self._interrupt = Interruption()
+        self._copies = Copies(directory, self._interrupt)
         self._files = files
         self._store = store
         self._databases = databases
@@ -119,11 +118,13 @@ class SiteData(TaskService):
             nodes=nodes,
             merged=merged,
             in_thread=in_thread,
-            ending=self._ending,
+            interrupt=self._interrupt,
         )
-        self._replacer = Replacer(store, apps, databases, self._journals, in_thread, self._ending)
+        self._replacer = Replacer(
+            store, apps, databases, self._journals, in_thread, self._interrupt
+        )
         self._locks: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
-        self._saving: dict[str, Ending] = {}
+        self._saving: dict[str, Interruption] = {}
         self._background = Background()
 
     def startService(self) -> None:
@@ -137,10 +138,10 @@ class SiteData(TaskService):
 
     async def _remove(self, remains: Iterable[Path]) -> None:
         for path in remains:
-            await self._in_thread(remove_tree, path, self._ending)
+            await self._in_thread(remove_tree, path, self._interrupt)
 
     async def _resume(self, name: str, work: Replacement) -> None:
-        async with self._alone(name):
+        async with self._locks[name]:
             while True:
                 try:
                     await self._replacer.resume(name, work)
@@ -151,47 +152,28 @@ class SiteData(TaskService):
 
     def stopService(self) -> Deferred[None]:
         """Stop copying; fire when that has ended."""
-        for event in (self._ending, *self._saving.values()):
+        for event in (self._interrupt, *self._saving.values()):
             event.set()
         stopped = super().stopService()
         return self._background.stop().addCallback(lambda _: stopped)
 
-    @asynccontextmanager
-    async def _alone(self, name: str) -> AsyncIterator[None]:
-        lock = self._locks[name]
-        await lock.acquire()
-        try:
-            yield
-        finally:
-            lock.release()
-
-    def _do(self, work: Callable[[], Coroutine[Any, Any, T]]) -> Deferred[T]:
-        """Run ``work`` to its end, even if its caller is cancelled or the service stops."""
-        return self.tracked(lambda: to_the_end(explained(work())))
-
     # -- ISiteData
 
-    async def save(self, app: str, directory: Path) -> None:
-        """Write a consistent state into an empty directory."""
-        await self._do(partial(self._save, app, directory))
-
-    async def _save(self, name: str, directory: Path) -> None:
-        async with self._alone(name):
-            app, ending = self._store.document.app(name), Ending()
-            self._saving[name] = ending
+    @_operation
+    async def save(self, name: str, directory: Path) -> None:
+        async with self._locks[name]:
+            app, interrupt = self._store.document.app(name), Interruption()
+            self._saving[name] = interrupt
             try:
-                await self._write(name, app, directory, interrupted=ending)
+                await self._write(name, app, directory, interrupted=interrupt)
             finally:
                 del self._saving[name]
 
-    async def load(self, app: str, directory: Path, *, spent: bool = False) -> None:
-        """Replace a site's data by that of a saved one, or create the site."""
-        await self._do(partial(self._load, app, directory, spent=spent))
-
-    async def _load(self, name: str, directory: Path, *, spent: bool) -> None:
+    @_operation
+    async def load(self, name: str, directory: Path, *, spent: bool = False) -> None:
         saved = SavedDirectory(directory)
         self._interrupt_backup(name)
-        async with self._alone(name):
+        async with self._locks[name]:
             known_here = name in self._store.document.apps
             is_new = not (known_here or self.has_traces(name))
             known = {copy.name for copy in self.copies(name)}
@@ -199,7 +181,7 @@ class SiteData(TaskService):
                 plan = await self._planner.plan(name, saved, self._store.document)
                 await self._certificates.restore(saved.certificates())
                 fresh = is_new and not has_files(plan.app)
-                keep = nothing if fresh else partial(self._keep, name, plan.app)
+                keep = None if fresh else partial(self._keep, name, plan.app)
                 await self._replacer.replace(name, saved, plan, keep, spent=spent)
             except BaseException:
                 unfinished = self._journals.read().get(name)
@@ -222,73 +204,58 @@ class SiteData(TaskService):
             await self.forget(name, copy)
         await self._in_thread(self._copies.prune, name)
 
+    @_operation
     async def check(self, directory: Path) -> None:
-        """Load a saved site into a temporary place, and compare its databases' content."""
-        await self._do(partial(self._check, SavedDirectory(directory)))
+        await self._check(SavedDirectory(directory))
 
     async def _check(self, saved: SavedDirectory) -> None:
         site = saved.site()
-        await self._in_thread(check_files, saved, self._copies.directory, self._ending)
+        await self._in_thread(check_files, saved, self._copies.directory, self._interrupt)
         for number, database in enumerate(site.databases):
-            if self._databases is None:
-                raise UnavailableError(f"{site.name} has databases, which this ood doesn't support")
             login = await self._databases.scratch(database.engine)
             engine = self._databases.engine(database.engine)
             try:
-                await self._ending.interrupts(engine.load, login, saved.dump(number))
+                await self._interrupt.run(engine.load, login, saved.dump(number))
                 check_rows(
                     f"the database {database.name}", database.rows, await engine.counts(login)
                 )
             finally:
                 await self._databases.discard(login)
 
-    async def rehearse(self, app: str, directory: Path) -> None:
-        """Check that a saved site can be loaded here, and do time-consuming builds in advance."""
-        await self._do(partial(self._rehearse, app, SavedDirectory(directory)))
-
-    async def _rehearse(self, name: str, saved: SavedDirectory) -> None:
+    @_operation
+    async def rehearse(self, name: str, directory: Path) -> None:
+        saved = SavedDirectory(directory)
         await self._planner.check(name, saved, self._store.document)
         await self._check(saved)
         if self._planner.builds(saved.site()):
             await self._planner.plan(name, saved, self._store.document)
 
     async def settled(self, app: str) -> None:
-        """Wait until no operation on a site is in progress, including an interrupted one."""
-        async with self._alone(app):
+        async with self._locks[app]:
             pass
 
     def has_traces(self, app: str) -> bool:
-        """Whether this machine has files or databases of a site, even a deleted one."""
-        databases = () if self._databases is None else self._databases.of(app)
-        return bool(databases) or (self._files / app).exists()
+        return bool(self._databases.of(app)) or (self._files / app).exists()
 
-    async def discard(self, app: str) -> None:
-        """Remove all data of a site that isn't in the document."""
-        await self._do(partial(self._discard, app))
-
-    async def _discard(self, name: str) -> None:
-        async with self._alone(name):
+    @_operation
+    async def discard(self, name: str) -> None:
+        async with self._locks[name]:
             await self._in_thread(self._copies.prune, name, 0)
             await self._remove_new(name)
 
     async def _remove_new(self, name: str) -> None:
         await self._releases.purge(name)
-        if self._databases is not None:
-            await self._databases.remove(name)
+        await self._databases.remove(name)
         await self._planner.remove_user(name)
 
     # -- ISiteCopies
 
     def copies(self, app: str) -> list[KeptCopy]:
-        """Return a site's copies, newest first."""
         return self._copies.listed(app)
 
-    async def keep(self, app: str) -> KeptCopy:
-        """Create another copy, and remove the oldest ones."""
-        return await self._do(partial(self._keep_one, app))
-
-    async def _keep_one(self, name: str) -> KeptCopy:
-        async with self._alone(name):
+    @_operation
+    async def keep(self, name: str) -> KeptCopy:
+        async with self._locks[name]:
             app = self._store.document.app(name)
             try:
                 await self._keep(name, app, app)
@@ -303,14 +270,10 @@ class SiteData(TaskService):
         await self._in_thread(self._copies.remove, self._copies.find(app, copy))
 
     async def take_back(self, app: str, copy: str) -> None:
-        """Replace a site's data by that of a copy, and keep a copy of the replaced data."""
         await self.load(app, self._copies.find(app, copy))
 
-    async def hold(self, app: str) -> KeptCopy:
-        """Stop a site, let its visitors wait, and return a copy of its present data."""
-        return await self._do(partial(self._hold, app))
-
-    async def _hold(self, name: str) -> KeptCopy:
+    @_operation
+    async def hold(self, name: str) -> KeptCopy:
         self._interrupt_backup(name)
         await self._locks[name].acquire()
         try:
@@ -322,9 +285,9 @@ class SiteData(TaskService):
             await to_the_end(self._release(name, None))
             raise
 
-    async def release(self, app: str, after: App | None) -> None:
-        """Resume a site after :meth:`hold`."""
-        await self._do(partial(self._release, app, after))
+    @_operation
+    async def release(self, name: str, after: App | None) -> None:
+        await self._release(name, after)
 
     async def _release(self, name: str, after: App | None) -> None:
         try:
@@ -344,8 +307,7 @@ class SiteData(TaskService):
             self._saving[name].set()
 
     async def purge(self, app: str) -> None:
-        """Remove all copies of a deleted site, and its user."""
-        async with self._alone(app):
+        async with self._locks[app]:
             await self._in_thread(self._copies.prune, app, 0)
             # After a move, its settings don't contain the user.
             await self._planner.remove_user(app)
@@ -367,7 +329,7 @@ class SiteData(TaskService):
         return path
 
     async def _write(
-        self, name: str, app: App, directory: Path, *, interrupted: Ending | None = None
+        self, name: str, app: App, directory: Path, *, interrupted: Interruption | None = None
     ) -> None:
         """Save a site; unchanged files are shared with its newest copy.
 
@@ -375,38 +337,36 @@ class SiteData(TaskService):
         """
         copies = self.copies(name)
         earlier = SavedDirectory(self._copies.find(name, copies[0].name)) if copies else None
-        ending = interrupted or self._ending
+        interrupt = interrupted or self._interrupt
         copy = SiteCopy(
             self._files,
             name,
             app,
-            ending=ending,
+            interrupt=interrupt,
             earlier=earlier,
             workers=self._workers(name),
         )
         target = SavedDirectory(directory)
         await self._in_thread(copy.write, target)
         target.write_certificates(self._certificates.copies(app.hosts(name)))
-        databases = await self._dump(name, target, ending, counted=interrupted is not None)
+        databases = await self._dump(name, target, interrupt, counted=interrupted is not None)
         await self._in_thread(copy.complete, target, databases)
 
     async def _dump(
-        self, name: str, target: SavedDirectory, ending: Ending, *, counted: bool
+        self, name: str, target: SavedDirectory, interrupt: Interruption, *, counted: bool
     ) -> tuple[SavedDatabase, ...]:
         """Write dumps of a site's databases.
 
         :param counted: whether to count rows for :meth:`check`, which takes time.
         """
         found: list[SavedDatabase] = []
-        if self._databases is None:
-            return ()
         for number, login in enumerate(self._databases.of(name)):
             engine = self._databases.engine(login.engine)
             directory = target.dump(number)
             directory.mkdir(parents=True, mode=0o700)
-            before = await ending.interrupts(engine.counts, login) if counted else {}
-            await ending.interrupts(engine.dump, login, directory)
-            after = await ending.interrupts(engine.counts, login) if counted else {}
+            before = await interrupt.run(engine.counts, login) if counted else {}
+            await interrupt.run(engine.dump, login, directory)
+            after = await interrupt.run(engine.counts, login) if counted else {}
             rows = {table: (count, after.get(table, 0)) for table, count in before.items()}
             external = login if login.external else None
             found.append(

@@ -1,1 +1,1 @@
-"""Generates SQL, configuration files and URLs, without I/O."""
+"""Generates SQL and option files, without I/O."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import tempfile
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -19,17 +20,23 @@ from zope.interface import implementer
 
 from ood.common.atomic import sync_directory
 from ood.common.background import Background, to_the_end
-from ood.data.clients import Clients, DatabaseError, TakenError, undoing, unprivileged
+from ood.common.system import SYSTEM_PATH
+from ood.data.clients import Clients, DatabaseError, TakenError, open_dump, undoing, unprivileged
 from ood.data.core import mariadb as sql
-from ood.data.dumps import dump_to, open_dump, pipe
-from ood.data.engines.mariadbserver import PACKAGES, TITLE, USUAL_PORT, MariadbServer, program
-from ood.data.engines.oneserver import OneServerEngine
-from ood.data.logins import database_name, new_login
-from ood.errors import OodError, UnavailableError
+from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
+from ood.data.logins import LOOPBACK, database_name, new_login
+from ood.errors import MissingPackagesError, OodError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, Login
 from ood.model.logins import SECRET_FILE, ClientProgram
 from ood.text.jsontext import parse_json
 
+SOCKET = Path("/run/mysqld/mysqld.sock")
+"""Socket of Debian's service."""
+USER = "mysql"
+"""User of Debian's service."""
+PACKAGES = ("mariadb-server",)
+TITLE = "MariaDB"
+USUAL_PORT = 3306
 QUERY = ("--batch", "--raw", "--skip-column-names", "--default-character-set=utf8mb4")
 DUMPING = (
     *("--single-transaction", "--quick", "--routines", "--triggers", "--events", "--hex-blob"),
@@ -48,8 +55,69 @@ REPLACING = 'printf "%s" "$1"; shift; exec "$@"'
 """A script for sh."""
 
 
+def program(name: str) -> str:
+    """Return the path of one of MariaDB's programs.
+
+    :raises MissingPackagesError: it isn't installed.
+    """
+    found = shutil.which(name, path=SYSTEM_PATH)
+    if found is None:
+        raise MissingPackagesError(TITLE, PACKAGES)
+    return found
+
+
+class SystemMariadb(Server):
+    """The server of Debian's package, whose administrator is the system's root."""
+
+    socket = SOCKET
+    user = None
+    role = "root"
+
+    async def reach(self) -> None:
+        """Check that the server is running."""
+        program("mariadbd")
+        if not self.socket.exists():
+            raise UnavailableError(f"{TITLE} doesn't run", "start it: sudo systemctl start mariadb")
+
+
+class ManagedMariadb(ManagedServer):
+    title = TITLE
+    packages = PACKAGES
+    usual_port = USUAL_PORT
+
+    @property
+    def socket(self) -> Path:
+        return self.data / "socket"
+
+    def init_command(self) -> tuple[str, ...]:
+        program("mariadbd")
+        way = ("--auth-root-authentication-method=socket", f"--auth-root-socket-user={self.role}")
+        return (
+            program("mariadb-install-db"),
+            "--no-defaults",
+            f"--datadir={self.data}",
+            *way,
+            "--skip-test-db",
+        )
+
+    def command(self) -> Sequence[str]:
+        return (
+            program("mariadbd"),
+            "--no-defaults",
+            f"--datadir={self.data}",
+            f"--socket={self.socket}",
+            f"--port={self.port}",
+            f"--bind-address={LOOPBACK}",
+            f"--pid-file={self.data / 'pid'}",
+        )
+
+    def ping_command(self) -> tuple[str, ...]:
+        who = (f"--socket={self.socket}", f"--user={self.role}")
+        return (program("mariadb-admin"), "--no-defaults", *who, "ping")
+
+
 @implementer(IDatabaseEngine)
-class MariadbEngine(OneServerEngine[MariadbServer]):
+class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     name = "mariadb"
     title = TITLE
     packages = PACKAGES
@@ -59,14 +127,18 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
     log = Logger()
 
     def __init__(
-        self, clients: Clients, server: MariadbServer, directory: Path, clock: IReactorTime
+        self,
+        clients: Clients,
+        server: SystemMariadb | ManagedMariadb,
+        directory: Path,
+        clock: IReactorTime,
     ) -> None:
         """:param directory: for databases' previous content while a dump is loaded."""
         super().__init__(clients, server)
         self._directory = directory
         self._clock = clock
         self._locks: defaultdict[Path, DeferredLock] = defaultdict(DeferredLock)
-        self._returning: defaultdict[Path, Background] = defaultdict(Background)
+        self._rollbacks: defaultdict[Path, Background] = defaultdict(Background)
 
     def start(self, logins: Sequence[Login]) -> None:
         """Start the server if it is ood's own; undo loads that an earlier ood hasn't finished."""
@@ -74,23 +146,20 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
         for login in logins:
             before = self._before(login)
             if before.exists():
-                self._return_later(login, before)
+                self._roll_back_later(login, before)
 
     async def leave(self) -> None:
-        """Leave the server running while ood is replaced."""
-        for work in self._returning.values():
+        for work in self._rollbacks.values():
             await work.stop()
         await super().leave()
 
     async def login(self, name: str) -> Login:
-        """Return a login for a new database on this machine."""
         await self._server.reach()
         (port,) = await self._administer("SELECT @@port;")
         free = database_name(name, await self._administer(sql.TAKEN), sql.NAME_LENGTH_MAX)
         return new_login(self.name, int(port), free, free)
 
     async def create(self, login: Login) -> None:
-        """Create an empty database, and the user that owns it."""
         await self._server.reach()
         if {login.database, login.user} & {*await self._administer(sql.TAKEN)}:
             raise TakenError(f"MariaDB has a database or a user {login.database} already")
@@ -105,15 +174,12 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
         self._before(login).unlink(missing_ok=True)
 
     def shell(self, login: Login) -> ClientProgram:
-        """Return the command of an interactive client."""
         return _as_site(login, "mariadb")
 
     def dumping(self, login: Login) -> ClientProgram:
-        """Return a command that writes a dump to its standard output."""
         return _as_site(login, "mariadb-dump", *DUMPING)
 
     async def check(self, login: Login) -> None:
-        """:raises DatabaseError: the login fails."""
         await self._query(login, "SELECT 1;")
 
     async def dump(self, login: Login, directory: Path) -> None:
@@ -124,7 +190,7 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
         if self._before(login).exists():
             reason = f"a dump is being loaded into the database {login.database}"
             raise UnavailableError(reason, "try again when that has finished")
-        await dump_to(self._clients, self.dumping(login), directory / self.file)
+        await self._clients.dump_to(self.dumping(login), directory / self.file)
 
     async def load(self, login: Login, directory: Path) -> None:
         """Replace the whole content of the database by a dump.
@@ -136,13 +202,13 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
         with open_dump(directory / self.file) as dump:
             _check_complete(dump.fileno())
             async with self._locks[before]:
-                await self._returning[before].stop()
+                await self._rollbacks[before].stop()
                 if not before.exists():
                     await self._keep(login, before)
                 try:
                     await to_the_end(self._replace(login, dump))
                 except BaseException:
-                    await self._return(login, before)
+                    await self._roll_back(login, before)
                     raise
                 before.unlink()
 
@@ -163,26 +229,26 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
             written.rename(before)
         sync_directory(before.parent)
 
-    async def _return(self, login: Login, before: Path) -> None:
+    async def _roll_back(self, login: Login, before: Path) -> None:
         """Restore a database's previous content, once the server runs."""
         try:
-            await self._load_again(login, before)
+            await self._load_previous(login, before)
         except OodError:
-            self._return_later(login, before)
+            self._roll_back_later(login, before)
 
-    def _return_later(self, login: Login, before: Path) -> None:
+    def _roll_back_later(self, login: Login, before: Path) -> None:
         work = self._keep_trying(login, before)
-        self._returning[before].run(f"restoring the database {login.database}", work)
+        self._rollbacks[before].run(f"restoring the database {login.database}", work)
 
     async def _keep_trying(self, login: Login, before: Path) -> None:
         while before.exists():
             try:
-                await self._load_again(login, before)
+                await self._load_previous(login, before)
             except OodError as error:
                 self.log.warn("{database} waits: {error}", database=login, error=str(error))
                 await deferLater(self._clock, RETRY_SECONDS)
 
-    async def _load_again(self, login: Login, before: Path) -> None:
+    async def _load_previous(self, login: Login, before: Path) -> None:
         with open_dump(before) as old:
             await to_the_end(self._replace(login, old))
         before.unlink()
@@ -192,23 +258,22 @@ class MariadbEngine(OneServerEngine[MariadbServer]):
         emptying = sql.WITHOUT_KEYS + "".join(f"{one}\n" for one in statements)
         script = ("/bin/sh", "-c", REPLACING, "sh", emptying, *sql.WITHOUT_OWNERS)
         reader = ClientProgram(arguments=script)
-        await pipe(self._clients, reader, _as_site(login, "mariadb", *QUERY), stdin=dump)
+        await self._clients.pipe(reader, _as_site(login, "mariadb", *QUERY), stdin=dump)
 
     async def counts(self, login: Login) -> Mapping[str, int]:
-        """Return the number of rows by table."""
         tables = [str(parse_json(one.encode())) for one in await self._query(login, sql.TABLES)]
         lines = await self._query(login, sql.counts(tables))
         return dict(parse_json(line.encode()) for line in lines)
 
     async def _query(self, login: Login, text: str) -> Sequence[str]:
         asked = _as_site(login, "mariadb", *QUERY)
-        return (await self._clients.run(asked, user=unprivileged(), text=text)).splitlines()
+        return await self._clients.query(asked, text, unprivileged())
 
     async def _administer(self, text: str) -> Sequence[str]:
         server = self._server
         to = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
         asked = ClientProgram(arguments=(program("mariadb"), *to, *QUERY))
-        return (await self._clients.run(asked, user=server.user, text=text)).splitlines()
+        return await self._clients.query(asked, text, server.user)
 
 
 def _as_site(login: Login, name: str, *options: str) -> ClientProgram:

@@ -3,22 +3,32 @@
 from __future__ import annotations
 
 import os
+import pwd
+import re
 import secrets
+import signal
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from zope.interface import implementer
 
-from ood.data.clients import TakenError, undoing, unprivileged
+from ood.data.clients import TakenError, open_dump, undoing, unprivileged
 from ood.data.core import postgres as sql
-from ood.data.dumps import dump_to, open_dump, pipe
-from ood.data.engines.oneserver import OneServerEngine
-from ood.data.engines.postgresserver import PACKAGES, USUAL_PORT, PostgresServer, program
-from ood.data.logins import database_name, new_login
+from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
+from ood.data.logins import LOOPBACK, database_name, new_login
+from ood.data.serverprocess import account
+from ood.errors import MissingPackagesError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, Login
 from ood.model.logins import SECRET_FILE, ClientProgram
 from ood.text.jsontext import parse_json
 
+PROGRAMS = Path("/usr/lib/postgresql")
+"""Directory of Debian's programs, by major version."""
+SOCKETS = Path("/var/run/postgresql")
+ADMINISTRATOR = "postgres"
+"""Debian's administrator of PostgreSQL, both as a system user and as a role."""
+PACKAGES = ("postgresql",)
+USUAL_PORT = 5432
 ADMINISTRATION = "postgres"
 """Database for administrative connections."""
 OWN_FORMAT = b"PGDMP"
@@ -30,8 +40,85 @@ REPLACING = 'echo "$1"; shift; "$@" && echo "COMMIT;"'
 """A script for sh that completes the transaction only if the whole dump was read."""
 
 
+def program(name: str, version: str = "") -> str:
+    """Return one of PostgreSQL's programs, by default of the newest version.
+
+    Newer clients can talk to older servers, and read their dumps.
+
+    :raises MissingPackagesError: it isn't installed.
+    """
+    found = {path.parent.parent.name: path for path in PROGRAMS.glob(f"*/bin/{name}")}
+    if not found:
+        raise MissingPackagesError("PostgreSQL", PACKAGES)
+    if version and version not in found:
+        raise MissingPackagesError(f"PostgreSQL {version}", (f"postgresql-{version}",))
+    return str(found[version or max(found, key=_numbers)])
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
+
+
+class SystemPostgres(Server):
+    """The server of Debian's package; root switches to its administrator."""
+
+    sockets = SOCKETS
+    role = ADMINISTRATOR
+
+    @property
+    def user(self) -> pwd.struct_passwd:
+        return account(ADMINISTRATOR, "PostgreSQL", PACKAGES)
+
+    async def reach(self, port: int = 0) -> int:
+        """Return the port of a running server.
+
+        :param port: selects one of several servers; 0 means the default.
+        """
+        program("postgres")
+        found = [int(path.suffix[1:]) for path in self.sockets.glob(".s.PGSQL.*[0-9]")]
+        if port in found:
+            return port
+        if port or not found:
+            which = f" on port {port}" if port else ""
+            raise UnavailableError(
+                f"PostgreSQL doesn't run{which}", "start it: sudo systemctl start postgresql"
+            )
+        return USUAL_PORT if USUAL_PORT in found else min(found)
+
+
+class ManagedPostgres(ManagedServer):
+    title = "PostgreSQL"
+    packages = PACKAGES
+    usual_port = USUAL_PORT
+    stop = signal.SIGINT  # SIGTERM would wait for the clients
+
+    @property
+    def sockets(self) -> Path:
+        return self.data
+
+    def init_command(self) -> tuple[str, ...]:
+        options = ("--auth-local=peer", "--auth-host=scram-sha-256", "--encoding=UTF8")
+        others = ("--locale=C.UTF-8", f"--username={self.role}", "--no-instructions")
+        return (program("initdb"), *options, *others, f"--pgdata={self.data}")
+
+    def command(self) -> Sequence[str]:
+        """Return the server's command, in the version that has created the data directory."""
+        version = (self.data / "PG_VERSION").read_text("ascii").strip()
+        settings = {
+            "port": self.port,
+            "listen_addresses": LOOPBACK,
+            "unix_socket_directories": self.sockets,
+            "unix_socket_permissions": "0700",
+        }
+        words = [word for key, value in settings.items() for word in ("-c", f"{key}={value}")]
+        return (program("postgres", version), "-D", str(self.data), *words)
+
+    def ping_command(self) -> tuple[str, ...]:
+        return (program("pg_isready"), f"--host={self.sockets}", f"--port={self.port}")
+
+
 @implementer(IDatabaseEngine)
-class PostgresEngine(OneServerEngine[PostgresServer]):
+class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     name = "postgres"
     title = "PostgreSQL"
     packages = PACKAGES
@@ -40,14 +127,12 @@ class PostgresEngine(OneServerEngine[PostgresServer]):
     file = "postgres.dump"
 
     async def login(self, name: str) -> Login:
-        """Return a login for a new database on this machine."""
         port = await self._server.reach()
         taken = await self._administer(port, sql.TAKEN)
         free = database_name(name, taken, sql.NAME_BYTES_MAX)
         return new_login(self.name, port, free, free)
 
     async def create(self, login: Login) -> None:
-        """Create an empty database, and the user that owns it."""
         port = await self._server.reach(login.port)
         taken = await self._administer(port, sql.TAKEN)
         if {login.database, login.user} & {*taken}:
@@ -66,7 +151,6 @@ class PostgresEngine(OneServerEngine[PostgresServer]):
             await self._administer(port, sql.removal(login))
 
     def shell(self, login: Login) -> ClientProgram:
-        """Return the command of an interactive client."""
         return _as_site(login, "psql")
 
     def dumping(self, login: Login) -> ClientProgram:
@@ -77,12 +161,10 @@ class PostgresEngine(OneServerEngine[PostgresServer]):
         return _as_site(login, "pg_dump", "--format=custom", "--compress=0")
 
     async def check(self, login: Login) -> None:
-        """:raises DatabaseError: the login fails."""
         await self._query(login, "SELECT 1;")
 
     async def dump(self, login: Login, directory: Path) -> None:
-        """Write a consistent state of the database into an empty directory."""
-        await dump_to(self._clients, self.dumping(login), directory / self.file)
+        await self._clients.dump_to(self.dumping(login), directory / self.file)
 
     async def load(self, login: Login, directory: Path) -> None:
         """Replace the whole content of the database by a dump, in one transaction.
@@ -93,15 +175,13 @@ class PostgresEngine(OneServerEngine[PostgresServer]):
             own = os.pread(dump.fileno(), len(OWN_FORMAT), 0) == OWN_FORMAT
             reader = (program("pg_restore"), *RESTORE) if own else sql.WITHOUT_OWNERS
             script = ("/bin/sh", "-c", REPLACING, "sh", sql.EMPTY, *reader)
-            await pipe(
-                self._clients,
+            await self._clients.pipe(
                 ClientProgram(arguments=script),
                 _as_site(login, "psql", *QUERY, "--output=/dev/null"),
                 stdin=dump,
             )
 
     async def counts(self, login: Login) -> Mapping[str, int]:
-        """Return the number of rows by table."""
         rows = (parse_json(line.encode()) for line in await self._query(login, sql.COUNTS))
         return dict(rows)
 
@@ -110,7 +190,7 @@ class PostgresEngine(OneServerEngine[PostgresServer]):
         malicious functions.
         """
         asked = _as_site(login, "psql", *QUERY)
-        return (await self._clients.run(asked, user=unprivileged(), text=text)).splitlines()
+        return await self._clients.query(asked, text, unprivileged())
 
     async def _administer(
         self, port: int, text: str, database: str = ADMINISTRATION
@@ -118,7 +198,7 @@ class PostgresEngine(OneServerEngine[PostgresServer]):
         server = self._server
         to = (f"--host={server.sockets}", f"--port={port}", f"--username={server.role}")
         asked = ClientProgram(arguments=(program("psql"), *QUERY, *to, f"--dbname={database}"))
-        return (await self._clients.run(asked, user=server.user, text=text)).splitlines()
+        return await self._clients.query(asked, text, server.user)
 
 
 def _as_site(login: Login, name: str, *options: str) -> ClientProgram:

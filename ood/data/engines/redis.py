@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import re
 import shutil
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -21,12 +22,9 @@ from zope.interface import implementer
 from ood.common.atomic import PRIVATE_MODE, write_file
 from ood.common.daemons import running_in
 from ood.common.system import SYSTEM_PATH
-from ood.data.clients import Clients, DatabaseError, TakenError, undoing
-from ood.data.core import redis as text
-from ood.data.dumps import dump_to, open_dump
-from ood.data.homeserver import DATA, account, make_data
+from ood.data.clients import Clients, DatabaseError, TakenError, open_dump, undoing
 from ood.data.logins import new_login
-from ood.data.ownserver import OwnServer
+from ood.data.serverprocess import DATA, ServerProcess, account, make_data
 from ood.errors import ConflictError, MissingPackagesError
 from ood.interfaces.data import IDatabaseEngine, Login
 from ood.model.logins import ClientProgram
@@ -37,6 +35,9 @@ NAMES = ("valkey", "redis")
 USUAL_PORT = 6379
 CONFIGURATION = "redis.conf"
 SNAPSHOT, BEFORE = "dump.rdb", "before.rdb"
+FORBIDDEN = ("ACL", "CONFIG", "DEBUG", "MODULE", "REPLICAOF", "SHUTDOWN", "SLAVEOF")
+"""Commands with which a site could access others' files, or reconfigure its server."""
+_KEYS = re.compile(r"(db\d+):keys=(\d+),expires=(\d+)")
 
 
 def find(program: str) -> str:
@@ -72,7 +73,7 @@ class RedisEngine:
         self._directory = directory
         self._user_name = user
         self._clients = Clients(reactor)
-        self._servers: dict[int, OwnServer] = {}
+        self._servers: dict[int, ServerProcess] = {}
 
     def _user(self) -> pwd.struct_passwd | None:
         if os.geteuid() != 0:
@@ -83,7 +84,6 @@ class RedisEngine:
     # -- servers
 
     def start(self, logins: Sequence[Login]) -> None:
-        """Start the servers of these databases."""
         for login in logins:
             if not login.external:
                 self._undo_load(self._place(login))
@@ -99,7 +99,6 @@ class RedisEngine:
         before.unlink(missing_ok=True)
 
     async def leave(self) -> None:
-        """Leave the servers running while ood is replaced."""
         for server in self._servers.values():
             await server.leave()
 
@@ -111,9 +110,9 @@ class RedisEngine:
     def _place(self, login: Login) -> Path:
         return self._directory / str(login.port)
 
-    def _server(self, login: Login) -> OwnServer:
+    def _server(self, login: Login) -> ServerProcess:
         if login.port not in self._servers:
-            self._servers[login.port] = OwnServer(
+            self._servers[login.port] = ServerProcess(
                 self._reactor,
                 self._clock,
                 self._place(login),
@@ -153,7 +152,7 @@ class RedisEngine:
         async with undoing(lambda: self.drop(login)):
             make_data(place, user)
             configuration = place / CONFIGURATION
-            write_file(configuration, text.configuration(login).encode(), mode=PRIVATE_MODE)
+            write_file(configuration, _configuration(login).encode(), mode=PRIVATE_MODE)
             if user is not None:
                 os.chown(configuration, user.pw_uid, user.pw_gid)
             await self._ready(login)
@@ -166,7 +165,6 @@ class RedisEngine:
             shutil.rmtree(self._place(login), ignore_errors=True)
 
     def shell(self, login: Login) -> ClientProgram:
-        """Return the command of an interactive client."""
         to = ("-h", login.host, "-p", str(login.port), "-n", login.database or "0")
         user = ("--user", login.user) if login.user else ()
         return ClientProgram(
@@ -174,17 +172,15 @@ class RedisEngine:
         )
 
     def dumping(self, login: Login) -> ClientProgram:
-        """Return a command that writes a dump to its standard output."""
         shell = self.shell(login)
         return ClientProgram(arguments=(*shell.arguments, "--rdb", "-"), env=shell.env)
 
     async def _ask(self, login: Login, question: str) -> list[str]:
         """Return lines of a query by the servers' user, so that no site sees the password."""
         asked = self.shell(login)
-        return (await self._clients.run(asked, user=self._user(), text=question)).splitlines()
+        return await self._clients.query(asked, question, self._user())
 
     async def check(self, login: Login) -> None:
-        """:raises DatabaseError: the login fails."""
         await self._ready(login)
         said = await self._ask(login, "PING")
         if said != ["PONG"]:
@@ -193,12 +189,12 @@ class RedisEngine:
     async def counts(self, login: Login) -> Mapping[str, int]:
         """Return the number of keys that don't expire, by database."""
         await self.check(login)
-        return text.keys(await self._ask(login, "INFO keyspace"))
+        found = filter(None, map(_KEYS.match, await self._ask(login, "INFO keyspace")))
+        return {one[1]: int(one[2]) - int(one[3]) for one in found}
 
     async def dump(self, login: Login, directory: Path) -> None:
-        """Write a consistent state into an empty directory."""
         await self.check(login)
-        await dump_to(self._clients, self.dumping(login), directory / self.file, user=self._user())
+        await self._clients.dump_to(self.dumping(login), directory / self.file, user=self._user())
 
     async def load(self, login: Login, directory: Path) -> None:
         """Restart a site's server with a dump; if that fails, with its previous data."""
@@ -238,3 +234,16 @@ class RedisEngine:
         if user is not None:
             os.chown(new, user.pw_uid, user.pw_gid)
         return new
+
+
+def _configuration(login: Login) -> str:
+    """Return the configuration of a site's server, for a file that only it can read."""
+    lines = (
+        f"bind {login.host}",
+        f"port {login.port}",
+        f"requirepass {login.password}",
+        "dir data",
+        "save 300 1 60 1000",
+        *(f'rename-command {command} ""' for command in FORBIDDEN),
+    )
+    return "".join(f"{line}\n" for line in lines)

@@ -10,8 +10,8 @@ import random
 import socket
 
 from ood.balancer.core.pool import Pool
+from ood.balancer.core.schedulers import Flow
 from ood.balancer.core.state import server_key, server_settings, virtual_settings
-from ood.balancer.core.targets import Flow
 from ood.model.schema.services import read_service
 from tests.integration.balancer.bench import Bench, families
 

@@ -8,21 +8,22 @@ from __future__ import annotations
 
 import json
 import sys
+import tempfile
 import traceback
+from pathlib import Path
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.stdio import StandardIO
 from twisted.protocols.basic import LineOnlyReceiver
 
-from ood.balancer.core.ipvs import Timeouts as KernelTimeouts
 from ood.balancer.kernel import KernelEngine
-from ood.balancer.ownership import MemoryOwnership
 from ood.balancer.relay import RelayTimeouts
-from ood.balancer.service import BalancerService
+from ood.balancer.service import BalancerService, Ownership
 from ood.balancer.userspace import UserspaceEngine
 from ood.common.clock import MonotonicClock
 from ood.model.schema.services import read_services
+from tests.integration.balancer.ipvs import set_udp_timeout
 
 
 class Commands(LineOnlyReceiver):
@@ -32,7 +33,9 @@ class Commands(LineOnlyReceiver):
     def __init__(self, kind):
         self.kind = kind
         self.clock = MonotonicClock(reactor)
-        self.ownership = MemoryOwnership()
+        self.ownership = (
+            Ownership(Path(tempfile.mkdtemp(), "owned.json")) if kind == "ipvs" else None
+        )
         self.timeouts = RelayTimeouts()
         self.service = None
         self.make()
@@ -42,7 +45,7 @@ class Commands(LineOnlyReceiver):
             engine = KernelEngine(self.clock)
         else:
             engine = UserspaceEngine(reactor, self.clock, self.timeouts)
-        self.service = BalancerService(engine, self.clock, self.ownership, self.probe)
+        self.service = BalancerService(engine, self.clock, self.probe, ownership=self.ownership)
         self.service.startService()
 
     async def probe(self, service, server):
@@ -69,7 +72,7 @@ class Commands(LineOnlyReceiver):
 
     async def do_timeouts(self, seconds):
         if self.kind == "ipvs":
-            self.service.engine.set_timeouts(KernelTimeouts(udp=seconds))
+            set_udp_timeout(seconds)
         else:
             self.timeouts.udp_seconds = seconds
 

@@ -18,6 +18,7 @@ from ood.balancer.kernel import KernelEngine
 from tests.balancer.contract import CONTRACT
 from tests.integration.balancer.bench import Bench
 from tests.integration.balancer.differential import CASES, compare
+from tests.integration.balancer.ipvs import flush
 from tests.integration.balancer.scenarios import KERNEL_ONLY, SCENARIOS
 from tests.support.ipv6 import has_ipv6
 
@@ -42,7 +43,7 @@ def keep(_bench, clause):
     try:
         clause(engine)
     finally:
-        engine.flush()
+        flush()
 
 
 def play(bench, script):

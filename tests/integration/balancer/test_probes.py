@@ -13,7 +13,7 @@ from twisted.internet import reactor
 from twisted.logger import globalLogPublisher
 from twisted.trial.unittest import TestCase
 
-from ood.balancer.probes import probe
+from ood.balancer.checks import probe
 from ood.common.clock import MonotonicClock
 from ood.model.schema.services import read_service
 from ood.model.upstreams import Tls

@@ -104,7 +104,7 @@ class IssueTests(PebbleCase):
 
         async def work() -> None:
             await self.gets(("shop.ood-test.com",), self.tls)
-            self.assertEqual(self.tls._certificates, {})
+            self.assertEqual(self.tls.certificates(), {})
 
         return Deferred.fromCoroutine(work())
 

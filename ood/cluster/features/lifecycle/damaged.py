@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.certs.sharing.elsewhere import take_home
+from ood.certs.sharing.files import keep_shared_files
 from ood.cluster.features.lifecycle.leaving import stand_alone
 from ood.cluster.features.lifecycle.own import left_alone
 from ood.cluster.features.parts import Parts
@@ -94,7 +94,7 @@ class DamagedCluster:
         machine = _own_machine(self._directory)
         self._name = machine.name if machine else ""
         if machine:
-            take_home(home.path / CERTS_DIRECTORY, machine.name)
+            keep_shared_files(home.path / CERTS_DIRECTORY, machine.name)
         self.store = FixedStore(left_alone(known, machine) if machine else known, self._error)
         self.log.error("{fault}. Sites go on without the other machines", fault=str(fault))
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
-from ood.certs.sharing.elsewhere import take_home
+from ood.certs.sharing.files import keep_shared_files
 from ood.common.atomic import replace_file
 from ood.common.home import Home
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
@@ -35,7 +35,7 @@ async def stand_alone(
     :param close: stops this machine's etcd.
     :param renew: restarts this ood in place.
     """
-    await deferToThread(take_home, home.path / CERTS_DIRECTORY, machine)
+    await deferToThread(keep_shared_files, home.path / CERTS_DIRECTORY, machine)
     await deferToThread(replace_file, home.path / DOCUMENT_FILE, encode(document))
     await deferToThread((home.path / MEMBER_FILE).unlink)
     await close()

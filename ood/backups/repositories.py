@@ -1,4 +1,4 @@
-"""Places of backups, and their recovery keys."""
+"""Opens and initializes restic repositories, and stores their recovery keys."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
+from ood.backups.diskspace import DiskSpace
 from ood.backups.errors import KeyNeededError, NoRepositoryError, WrongKeyError
 from ood.backups.restic import Restic
-from ood.backups.room import Room
 from ood.common.atomic import remedy, replace_file
-from ood.common.paths import BACKUPS_DIRECTORY, backups_place, recovery_key
+from ood.common.paths import BACKUPS_DIRECTORY, recovery_key
 from ood.errors import OodError
 from ood.model.backups import is_elsewhere
 
@@ -42,7 +42,7 @@ def _grouped(plain: str) -> str:
     return "-".join(plain[at : at + 4] for at in range(0, len(plain), 4))
 
 
-class Places:
+class Repositories:
     """:param home: ood's home."""
 
     def __init__(self, reactor: IReactorProcess, clock: IReactorTime, home: Path) -> None:
@@ -50,14 +50,7 @@ class Places:
         self._clock = clock
         self._home = home
         self.directory = home / BACKUPS_DIRECTORY
-        self.work = self.directory / "work"
-
-    def own(self, chosen: str | None) -> str:
-        """Return the place of this machine's backups.
-
-        :param chosen: the setting ``backupTo``.
-        """
-        return chosen or str(backups_place(self._home))
+        self.scratch = self.directory / "work"
 
     def key(self, place: str) -> str:
         """Return the known key for a place; empty if there is none."""
@@ -65,8 +58,8 @@ class Places:
             return recovery_key(self._home, place).read_text(encoding="utf-8").strip()
         return ""
 
-    async def opened(self, place: str, key: str = "") -> Restic:
-        """Return the backups at a place.
+    async def open(self, place: str, key: str = "") -> Restic:
+        """Return the repository at a place.
 
         :param key: their recovery key, which is stored if it is right; empty for the stored one.
         :raises OodError: there are no backups, or the key is missing or wrong.
@@ -90,8 +83,8 @@ class Places:
             )
         return self._restic(place, file)
 
-    async def ready(self, place: str, key: str = "", *, before: str = "") -> Restic:
-        """Return the backups at a place, which is initialized if necessary.
+    async def open_or_create(self, place: str, key: str = "", *, before: str = "") -> Restic:
+        """Return the repository at a place, which is initialized if necessary.
 
         :param before: the previous place, whose key is reused.
         :raises OodError: the place can't be used, or the key is missing or wrong.
@@ -101,7 +94,7 @@ class Places:
         known = key or self.key(place)
         wanted = known or self.key(before) or new_key()
         try:
-            restic = await self.opened(place, wanted)
+            restic = await self.open(place, wanted)
             await restic.ask("cat", "config")
         except WrongKeyError as error:
             if known:
@@ -118,11 +111,11 @@ class Places:
     def _restic(self, place: str, key: Path) -> Restic:
         return Restic(self._reactor, self._clock, place, key, self.directory / "cache")
 
-    def room(self, place: str = "") -> Room:
+    def disk_space(self, place: str = "") -> DiskSpace:
         """Return the limits for temporary files, and for a place on this machine."""
-        _make(self.work)
+        _make(self.scratch)
         here = Path(place) if place and not is_elsewhere(place) else None
-        return Room(self._clock, self.work, here)
+        return DiskSpace(self._clock, self.scratch, here)
 
 
 def _make(directory: Path) -> None:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Iterator
+from collections.abc import Coroutine, Iterator
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -14,7 +14,7 @@ from ood.backups.errors import NoRoomError
 from ood.common.atomic import room_bytes
 from ood.common.clock import Periodic
 
-LOOK_SECONDS = 0.5
+CHECK_SECONDS = 0.5
 """Interval of checks: a fast disk writes some GB a second, and the reserve has several."""
 
 SITES_SHARE, SITES_BYTES_MAX = 0.2, 5 << 30
@@ -23,23 +23,23 @@ SITES_SHARE, SITES_BYTES_MAX = 0.2, 5 << 30
 T = TypeVar("T")
 
 
-class Room:
-    """:param work: directory for temporary copies of sites.
+class DiskSpace:
+    """:param scratch: directory for temporary copies of sites.
     :param place: directory of the backups; None if they are remote, or aren't written.
     """
 
-    def __init__(self, clock: IReactorTime, work: Path, place: Path | None) -> None:
+    def __init__(self, clock: IReactorTime, scratch: Path, place: Path | None) -> None:
         self._clock = clock
-        self._work = work
+        self._scratch = scratch
         self._place = place
 
-    def _rooms(self) -> Iterator[tuple[Path, float]]:
+    def _available(self) -> Iterator[tuple[Path, float]]:
         """Yield how much may still be written into each directory."""
-        yield self._work, room_bytes(os.statvfs(self._work))
+        yield self._scratch, room_bytes(os.statvfs(self._scratch))
         if self._place is not None:
             disk = os.statvfs(self._place)
             kept = 0.0
-            if os.stat(self._place).st_dev == os.stat(self._work).st_dev:
+            if os.stat(self._place).st_dev == os.stat(self._scratch).st_dev:
                 kept = min(disk.f_blocks * disk.f_frsize * SITES_SHARE, SITES_BYTES_MAX)
             yield self._place, min(room_bytes(disk), disk.f_bavail * disk.f_frsize - kept)
 
@@ -47,7 +47,7 @@ class Room:
         """:param size: number of bytes to write.
         :raises NoRoomError: there isn't enough space for it.
         """
-        for directory, room in self._rooms():
+        for directory, room in self._available():
             if room < size:
                 raise NoRoomError(
                     f"the disk of {directory} has too little room for a backup: "
@@ -55,15 +55,15 @@ class Room:
                     "make room there, or keep backups elsewhere: ood backup --to PLACE",
                 )
 
-    async def watch(self, work: Awaitable[T]) -> T:
+    async def watch(self, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work``, but cancel it when the space runs low.
 
         :raises NoRoomError: it was cancelled.
         """
         scarce: list[NoRoomError] = []
-        running = Deferred.fromCoroutine(_awaited(work))
+        running = Deferred.fromCoroutine(work)
 
-        def look() -> None:
+        def check() -> None:
             try:
                 self.check()
             except NoRoomError as error:
@@ -71,8 +71,8 @@ class Room:
                     scarce.append(error)
                     running.cancel()
 
-        looks = Periodic(self._clock, LOOK_SECONDS, look)
-        looks.start()
+        checks = Periodic(self._clock, CHECK_SECONDS, check)
+        checks.start()
         try:
             return await running
         except Exception:
@@ -80,11 +80,7 @@ class Room:
                 raise scarce[0] from None
             raise
         finally:
-            looks.stop()
-
-
-async def _awaited(work: Awaitable[T]) -> T:
-    return await work
+            checks.stop()
 
 
 def _readable(size: float) -> str:

@@ -14,7 +14,12 @@ from twisted.logger import Logger
 
 from ood.certs.errors import CertificateError
 from ood.certs.files import read_record, write_record
-from ood.certs.fromfiles import OWN_DIRECTORY, CertificatePaths, FileCertificate, take_along
+from ood.certs.fromfiles import (
+    OWN_DIRECTORY,
+    CertificatePaths,
+    FileCertificate,
+    import_certificates,
+)
 from ood.certs.pem import load_objects, split_pem
 
 DIRECTORY = "files"
@@ -39,7 +44,7 @@ class SharedFile(msgspec.Struct, frozen=True, omit_defaults=True):
     names: tuple[str, ...] = ()
 
 
-def take_home(directory: Path, machine: str) -> None:
+def keep_shared_files(directory: Path, machine: str) -> None:
     """Have a machine that leaves its cluster keep the certificates from others' files.
 
     :param directory: that of all certificates.
@@ -48,10 +53,10 @@ def take_home(directory: Path, machine: str) -> None:
     found = (read_record(path, SharedFile, None) for path in records)
     others = {one.name: one.pem for one in found if one and one.machine != machine}
     if others:
-        take_along(directory / OWN_DIRECTORY, others)
+        import_certificates(directory / OWN_DIRECTORY, others)
 
 
-class CertificatesElsewhere:
+class SharedFiles:
     """The records of all machines.
 
     :param directory: has one record for each certificate.
@@ -62,45 +67,47 @@ class CertificatesElsewhere:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._said: dict[str, SharedFile] = {}
+        self._shared: dict[str, SharedFile] = {}
         self.certificates: dict[str, FileCertificate] = {}
         for path in sorted(directory.glob(f"[!.]*{SUFFIX}")):
             self.read(path.stem)
 
     def read(self, record: str) -> str:
         """Load a record, which may have been removed; return its certificate's name."""
-        old = self._said.pop(record, None)
+        old = self._shared.pop(record, None)
         if old is not None:
             self.certificates.pop(old.name, None)
-        said: SharedFile | None = read_record(self._path(record), SharedFile, None)
-        if said is None:
+        shared: SharedFile | None = read_record(self._path(record), SharedFile, None)
+        if shared is None:
             return "" if old is None else old.name
         try:
-            certificate, leaf = load_objects(split_pem(said.pem.encode()), "file")
+            certificate, leaf = load_objects(split_pem(shared.pem.encode()), "file")
         except CertificateError as error:
-            self.log.error("{name} of {who}: {why}", name=said.name, who=said.machine, why=error)
-            return said.name
-        if said.names:
-            certificate = dataclasses.replace(certificate, names=said.names)
-        self._said[record] = said
-        self.certificates[said.name] = FileCertificate(
-            _seen_from_here(said), (), certificate, leaf, said.trouble
+            self.log.error(
+                "{name} of {who}: {why}", name=shared.name, who=shared.machine, why=error
+            )
+            return shared.name
+        if shared.names:
+            certificate = dataclasses.replace(certificate, names=shared.names)
+        self._shared[record] = shared
+        self.certificates[shared.name] = FileCertificate(
+            _remote_paths(shared), (), certificate, leaf, shared.trouble
         )
-        return said.name
+        return shared.name
 
     def machine_of(self, name: str) -> str:
         """Return the machine with a certificate's files; empty if there is none."""
-        said = self._said.get(_record(name))
-        return "" if said is None else said.machine
+        shared = self._shared.get(_record(name))
+        return "" if shared is None else shared.machine
 
-    def tell(self, machine: str, own: Mapping[str, FileCertificate]) -> None:
+    def publish(self, machine: str, own: Mapping[str, FileCertificate]) -> None:
         """Publish the certificates from files of ``machine``, which is this one."""
         for name, one in own.items():
             pem = (one.certificate.key_pem + one.certificate.chain_pem).decode()
             names = one.certificate.names
-            said = SharedFile(name, machine, one.place, pem, one.trouble, names)
-            if self._said.get(_record(name)) != said:
-                write_record(self._path(_record(name)), said)
+            shared = SharedFile(name, machine, one.place, pem, one.trouble, names)
+            if self._shared.get(_record(name)) != shared:
+                write_record(self._path(_record(name)), shared)
                 self.read(_record(name))
 
     def remove(self, name: str) -> None:
@@ -116,11 +123,11 @@ def _record(name: str) -> str:
     return name.replace("*", "_").replace("/", "_")
 
 
-def _seen_from_here(said: SharedFile) -> CertificatePaths:
+def _remote_paths(shared: SharedFile) -> CertificatePaths:
     """Return the files' location in scp's notation."""
-    place = said.place
+    place = shared.place
     cert, key, chain, password = (
-        path and f"{said.machine}:{path}"
+        path and f"{shared.machine}:{path}"
         for path in (place.cert, place.key, place.chain, place.password)
     )
     return CertificatePaths(cert, key, chain, password)

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.backups.core.plan import RETRY_SECONDS, BackupRecord, state_of
-from ood.backups.nights import Nights
+from ood.backups.schedule import Schedule
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
 from ood.events import EventBus
@@ -19,7 +19,7 @@ BEGIN = datetime(2026, 3, 4, 12, tzinfo=timezone.utc)
 DAY = 86_400.0
 
 
-class NightTests(SynchronousTestCase):
+class ScheduleTests(SynchronousTestCase):
     """A backup takes no time here, and fails if ``fault`` says why."""
 
     def setUp(self) -> None:
@@ -28,11 +28,11 @@ class NightTests(SynchronousTestCase):
         self.fault = ""
         self.made: list[datetime] = []
         self.checked: list[datetime] = []
-        self.nights = self.begin()
+        self.schedule = self.begin()
 
-    def begin(self) -> Nights:
+    def begin(self) -> Schedule:
         self.record = RecordFile(self.directory / "record.json", BackupRecord)
-        nights = Nights(
+        schedule = Schedule(
             self.clock,
             self.directory / "schedule.json",
             self.record,
@@ -43,9 +43,9 @@ class NightTests(SynchronousTestCase):
             check=self.check,
             wall=self.now,
         )
-        nights.converge(wanted=True)
-        nights.resume()
-        return nights
+        schedule.converge(wanted=True)
+        schedule.resume()
+        return schedule
 
     def now(self) -> datetime:
         return BEGIN + timedelta(seconds=self.clock.seconds())
@@ -56,7 +56,7 @@ class NightTests(SynchronousTestCase):
             self.record.change(error=self.fault, failures=self.record.record.failures + 1)
             raise OodError(self.fault)
         self.record.change(good=self.now(), error="", failures=0)
-        self.nights.worked()
+        self.schedule.report_recovery()
 
     async def check(self) -> None:
         self.checked.append(self.now())
@@ -78,16 +78,16 @@ class NightTests(SynchronousTestCase):
     def test_missed(self) -> None:
         """A night in which the machine was off is made up for, once."""
         self.wait(DAY)
-        self.successResultOf(self.nights.stop())
+        self.successResultOf(self.schedule.stop())
         self.clock.advance(3 * DAY)
-        self.nights = self.begin()
+        self.schedule = self.begin()
         self.assertEqual(len(self.made), 2)
 
     def test_killed(self) -> None:
         """What the last service didn't complete is tried again."""
-        self.successResultOf(self.nights.stop())
+        self.successResultOf(self.schedule.stop())
         self.record.change(begun=True)
-        self.nights = self.begin()
+        self.schedule = self.begin()
         self.wait(RETRY_SECONDS[0])
         self.assertEqual(len(self.made), 1)
 

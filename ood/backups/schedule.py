@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -20,10 +19,8 @@ from ood.events import EventBus
 from ood.model.document import App
 from ood.procmon.jobs.timetable import JobRecord, Timetable
 
-Work = Callable[[], Awaitable[object]]
 
-
-class Nights:
+class Schedule:
     """:param path: file with the state of the schedule.
     :param record: state of the backups.
     :param seed: determines their time.
@@ -43,8 +40,8 @@ class Nights:
         *,
         seed: bytes,
         possible: Callable[[], bool],
-        make: Work,
-        check: Work,
+        make: Callable[[], Awaitable[object]],
+        check: Callable[[], Awaitable[object]],
         wall: Callable[[], datetime],
     ) -> None:
         self._clock = clock
@@ -73,51 +70,51 @@ class Nights:
     def resume(self) -> None:
         """Schedule what the last service didn't complete."""
         if self._file.record.begun:
-            self._try_later()
+            self._retry_later()
 
     def stop(self) -> Deferred[None]:
         """Cancel work in progress; fire when it has ended."""
         self._timetable.stop()
-        self._forget_retry()
+        self._cancel_retry()
         return self._background.stop()
 
     def _due(self) -> None:
         if self._possible() or self._file.record.wanted:
-            self._forget_retry()
-            self._begin(self._night)
+            self._cancel_retry()
+            self._begin()
 
-    def _begin(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        self._background.run("the backup", work())
+    def _begin(self) -> None:
+        self._background.run("the backup", self._run())
 
-    async def _night(self) -> None:
+    async def _run(self) -> None:
         try:
             await self._make()
         except OodError as error:
             self.log.warn("the backup has failed: {error}", error=str(error))
-            self._try_later()
+            self._retry_later()
             return
         if plan.needs_check(self._file.record, self._wall()):
             try:
                 await self._check()
             except OodError as error:
-                self._tell(f"The test of the last backup has failed: {error.message}")
+                self._report_failure(f"The test of the last backup has failed: {error.message}")
 
-    def _try_later(self) -> None:
+    def _retry_later(self) -> None:
         """Schedule another attempt; after the last one, notify the user."""
         record = self._file.record
         failures = max(record.failures, 1)
         if failures <= len(plan.RETRY_SECONDS):
             pause = plan.RETRY_SECONDS[failures - 1]
-            self._retry = self._clock.callLater(pause, self._begin, self._night)
+            self._retry = self._clock.callLater(pause, self._begin)
             return
-        self._tell(f"The backup has failed: {record.error}")
+        self._report_failure(f"The backup has failed: {record.error}")
 
-    def _forget_retry(self) -> None:
+    def _cancel_retry(self) -> None:
         if self._retry is not None and self._retry.active():
             self._retry.cancel()
         self._retry = None
 
-    def _tell(self, text: str) -> None:
+    def _report_failure(self, text: str) -> None:
         self._file.change(told=True)
         record = self._file.record
         times = {"good": record.good, "tried": record.tried, "checked": record.checked}
@@ -125,7 +122,7 @@ class Nights:
         last = f"The last good one is of {known['good'][:10]}" if record.good else "There is none"
         self._events.publish("backup", f"{text}. {last}.", outcome="failed", **known)
 
-    def worked(self) -> None:
+    def report_recovery(self) -> None:
         """Notify the user that an earlier problem is solved."""
         record = self._file.record
         if record.told and not (record.error or record.fault):

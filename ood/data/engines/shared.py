@@ -1,55 +1,44 @@
-"""Database servers for many sites that ood runs itself, below its home."""
+"""Base classes for engines with one server for all sites: the system's, or one that ood runs."""
 
 from __future__ import annotations
 
 import os
 import pwd
-import shutil
 import signal
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Generic, TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.userfiles import user_exists
 from ood.data.clients import Clients, DatabaseError
-from ood.data.ownserver import OwnServer
-from ood.errors import MissingPackagesError
+from ood.data.serverprocess import DATA, ServerProcess, account, make_data
+from ood.interfaces.data import Login
 from ood.model.logins import ClientProgram
 from ood.net.listen import port_is_free
 
-DATA = "data"
 PORT = "port"
 """File with the port, which exists once the data directory is complete."""
 
 
-def account(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_passwd:
-    """Return the user that a package creates.
+class Server:
+    """A server for all sites. These methods do nothing for one that systemd manages."""
 
-    :raises MissingPackagesError: the package isn't installed.
-    """
-    if not user_exists(name):
-        raise MissingPackagesError(title, packages)
-    return pwd.getpwnam(name)
+    def start(self) -> None:
+        """Start the server if it has data; return at once."""
 
+    async def leave(self) -> None:
+        """Leave the server running while ood is replaced."""
 
-def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
-    """Create a server's directory, with an empty one for its data.
-
-    Its user can only write to the latter, because ood trusts other files, such as the pid.
-    """
-    directory.mkdir(mode=0o711, parents=True, exist_ok=True)
-    data = directory / DATA
-    shutil.rmtree(data, ignore_errors=True)  # remains of an interrupted attempt
-    data.mkdir(mode=0o700)
-    if user is not None:
-        os.chown(data, user.pw_uid, user.pw_gid)
+    async def end(self) -> None:
+        """Stop the server."""
 
 
-class HomeServer(ABC):
-    """:param directory: directory of all its files.
+class ManagedServer(Server, ABC):
+    """A server that ood runs itself, below its home.
+
+    :param directory: directory of all its files.
     :param user: its user; None means the service's, which must not be root.
     """
 
@@ -66,7 +55,7 @@ class HomeServer(ABC):
         self.directory = directory
         self.data = directory / DATA
         self.role = user or pwd.getpwuid(os.geteuid()).pw_name
-        self._server = OwnServer(
+        self._server = ServerProcess(
             reactor, clock, directory, self.command, user=lambda: self.user, stop=self.stop
         )
 
@@ -79,12 +68,10 @@ class HomeServer(ABC):
         return int((self.directory / PORT).read_text("ascii"))
 
     def start(self) -> None:
-        """Start the server if it has data."""
         if (self.directory / PORT).exists():
             self._server.start()
 
     async def leave(self) -> None:
-        """Leave the server running while ood is replaced."""
         await self._server.leave()
 
     async def end(self) -> None:
@@ -98,7 +85,7 @@ class HomeServer(ABC):
         return self.port
 
     async def _initialise(self) -> None:
-        creation = self.creation()
+        creation = self.init_command()
         user = self.user
         make_data(self.directory, user)
         await self._clients.run(ClientProgram(arguments=creation), user=user)
@@ -107,13 +94,13 @@ class HomeServer(ABC):
 
     async def _answers(self) -> bool:
         try:
-            await self._clients.run(ClientProgram(arguments=self.question()), user=self.user)
+            await self._clients.run(ClientProgram(arguments=self.ping_command()), user=self.user)
         except DatabaseError:
             return False
         return True
 
     @abstractmethod
-    def creation(self) -> tuple[str, ...]:
+    def init_command(self) -> tuple[str, ...]:
         """Return the command that creates the data directory.
 
         :raises MissingPackagesError: the program isn't installed.
@@ -124,5 +111,23 @@ class HomeServer(ABC):
         """Return the server's command."""
 
     @abstractmethod
-    def question(self) -> tuple[str, ...]:
+    def ping_command(self) -> tuple[str, ...]:
         """Return a command that succeeds if the server responds."""
+
+
+S = TypeVar("S", bound=Server)
+
+
+class SharedServerEngine(Generic[S]):
+    def __init__(self, clients: Clients, server: S) -> None:
+        self._clients = clients
+        self._server = server
+
+    def start(self, logins: Sequence[Login]) -> None:  # noqa: ARG002 - one server has all
+        self._server.start()
+
+    async def leave(self) -> None:
+        await self._server.leave()
+
+    async def end(self) -> None:
+        await self._server.end()

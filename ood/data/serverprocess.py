@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import pwd
+import shutil
 import signal
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -18,7 +20,8 @@ from twisted.logger import Logger
 from ood.common.background import Background
 from ood.common.daemons import RunningProcess, running_in, start_program
 from ood.common.system import SYSTEM_ENVIRONMENT
-from ood.errors import OodError, UnavailableError
+from ood.common.userfiles import user_exists
+from ood.errors import MissingPackagesError, OodError, UnavailableError
 
 LOG = "log"
 LOG_BYTES_MAX = 10 << 20
@@ -39,9 +42,10 @@ READY_SECONDS_MAX = 60.0
 LOOK_SECONDS = 0.05
 
 Command = Callable[[], Sequence[str]]
+DATA = "data"
 
 
-class OwnServer:
+class ServerProcess:
     """Keeps a server running.
 
     The server continues while ood is replaced or after it was killed; the next ood adopts it.
@@ -160,3 +164,26 @@ class OwnServer:
             os.close(output)
         process.note(self._directory)
         return process
+
+
+def account(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_passwd:
+    """Return the user that a package creates.
+
+    :raises MissingPackagesError: the package isn't installed.
+    """
+    if not user_exists(name):
+        raise MissingPackagesError(title, packages)
+    return pwd.getpwnam(name)
+
+
+def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
+    """Create a server's directory, with an empty one for its data.
+
+    Its user can only write to the latter, because ood trusts other files, such as the pid.
+    """
+    directory.mkdir(mode=0o711, parents=True, exist_ok=True)
+    data = directory / DATA
+    shutil.rmtree(data, ignore_errors=True)  # remains of an interrupted attempt
+    data.mkdir(mode=0o700)
+    if user is not None:
+        os.chown(data, user.pw_uid, user.pw_gid)

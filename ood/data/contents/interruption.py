@@ -13,8 +13,18 @@ from ood.errors import UnavailableError
 T = TypeVar("T")
 
 
-class Ending(Event):
-    """Threads check it; programs are cancelled."""
+def check_interrupted(interrupt: Event) -> None:
+    """:raises UnavailableError: a copy was interrupted."""
+    if interrupt.is_set():
+        raise _interrupted()
+
+
+def _interrupted() -> UnavailableError:
+    return UnavailableError("the copy was interrupted", "make it again")
+
+
+class Interruption(Event):
+    """An event that threads poll, and that cancels coroutines."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -25,7 +35,7 @@ class Ending(Event):
         for one in tuple(self._running):
             one.cancel()
 
-    async def interrupts(self, work: Callable[..., Awaitable[T]], *arguments: object) -> T:
+    async def run(self, work: Callable[..., Awaitable[T]], *arguments: object) -> T:
         """Return the result of ``work``, which is cancelled when this is set.
 
         :raises UnavailableError: it was cancelled.
@@ -44,4 +54,4 @@ class Ending(Event):
                     raise
             finally:
                 self._running.discard(running)
-        raise UnavailableError("the copy was interrupted", "make it again")
+        raise _interrupted()
