@@ -10,19 +10,25 @@ from typing import Any
 from typing import Protocol as Interface
 
 from OpenSSL import SSL
-from treq.client import HTTPClient
 from twisted.internet import ssl
-from twisted.internet.defer import Deferred, DeferredSemaphore
-from twisted.internet.error import ConnectError, ConnectionClosed, DNSLookupError, TimeoutError
+from twisted.internet.defer import Deferred, DeferredSemaphore, TimeoutError
+from twisted.internet.error import ConnectError, ConnectionClosed, DNSLookupError
+from twisted.internet.error import TimeoutError as ConnectTimeoutError
 from twisted.internet.interfaces import IReactorTime
-from twisted.python.failure import Failure
 from twisted.web.client import BrowserLikePolicyForHTTPS, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
 
 import ood
 from ood.certs.errors import AcmeError
-from ood.common.background import cancellable
-from ood.net.httpsclient import HttpsConnections, TooLongError, by_name, request_url, whole_body
+from ood.common.background import cancellable, deferred
+from ood.net.httpsclient import (
+    HttpsConnections,
+    TooLongError,
+    by_name,
+    causes,
+    tls_problem,
+    whole_body,
+)
 from ood.text.certificates import read_certificates
 
 REQUEST_SECONDS = 40.0
@@ -71,9 +77,7 @@ class Http(Interface):
 
 
 class CaHttp:
-    """Requests through treq.
-
-    :param reactor: an IReactorTCP and IReactorTime.
+    """:param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
     :param ca_file: PEM file of trusted roots; the system's if None.
     """
@@ -85,46 +89,47 @@ class CaHttp:
         self._connections = HttpsConnections(
             reactor, way, kept=REQUESTS_AT_ONCE, kept_seconds=KEPT_SECONDS
         )
-        self._client = HTTPClient(self._connections.agent)
         self._places = DeferredSemaphore(REQUESTS_AT_ONCE)
 
     def request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
     ) -> Deferred[Reply]:
+        return cancellable(self._places.run(self._request, method, url, data, headers))
 
-        return cancellable(
-            self._places.run(
-                lambda: Deferred.fromCoroutine(_in_words(self._limited(method, url, data, headers)))
-            )
-        )
-
-    def _limited(
-        self, method: str, url: str, data: bytes | None, headers: dict[str, str]
-    ) -> Deferred[Reply]:
-        """Cancel a request that takes too long."""
-        asked = Deferred.fromCoroutine(self._request(method, url, data, headers))
-        late: Any = Failure(TimeoutError())  # type: ignore[no-untyped-call]
-        return asked.addTimeout(REQUEST_SECONDS, self._clock, lambda _result, _seconds: late)
-
+    @deferred
     async def _request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
     ) -> Reply:
         if not url.startswith("https://"):
             raise AcmeError("answer", f"{url} is not an https:// URL", "check acmeDirectory")
-        own = {"User-Agent": f"ood/{ood.__version__}", **headers}
-        response = await self._client.request(
-            method,
-            request_url(url),
-            data=data,
-            headers=Headers({name: [value] for name, value in own.items()}),
-            allow_redirects=False,
-            unbuffered=True,
-        )
-        try:
+
+        async def exchange() -> Reply:
+            own = {"User-Agent": f"ood/{ood.__version__}", **headers}
+            response = await self._connections.request(method, url, own, data)
             body = await whole_body(response, REPLY_BYTES_MAX)
+            return Reply(response.code, response.headers, body)
+
+        try:
+            asked = cancellable(Deferred.fromCoroutine(exchange()))
+            return await asked.addTimeout(REQUEST_SECONDS, self._clock)
         except TooLongError:
             raise AcmeError("answer", "the CA's answer is far too long") from None
-        return Reply(response.code, response.headers, body)
+        except (TimeoutError, ConnectTimeoutError):
+            raise AcmeError("timeout", "the CA doesn't respond in time") from None
+        except DNSLookupError:
+            raise AcmeError(
+                "network", "the CA's name doesn't resolve", "check the network and acmeDirectory"
+            ) from None
+        except (ConnectError, ConnectionClosed) as error:
+            number = error.osError if isinstance(error, ConnectError) else None
+            said = os.strerror(number) if number else error
+            raise AcmeError("network", f"the CA can't be reached: {said}") from None
+        except (RequestTransmissionFailed, ResponseFailed, SSL.Error) as error:
+            if problem := tls_problem(error):
+                reason = f"the CA's own certificate is not accepted: {problem}"
+                raise AcmeError("network", reason, "see acmeCaFile") from None
+            said = "; ".join(map(str, causes(error)))
+            raise AcmeError("broken", f"the connection to the CA broke: {said}") from None
 
     def close(self) -> Deferred[None]:
         """Abort all connections; fire when that is done."""
@@ -142,38 +147,3 @@ def _roots(ca_file: Path | None) -> Any:
         hint = "put it right, then: ood cert renew NAME"
         raise AcmeError("network", f"acmeCaFile {ca_file} can't be read: {said}", hint) from None
     return ssl.trustRootFromCertificates(roots)  # type: ignore[no-untyped-call]
-
-
-async def _in_words(asked: Deferred[Reply]) -> Reply:
-    """Wait for an answer; translate errors."""
-    try:
-        return await asked
-    except TimeoutError:
-        raise AcmeError("timeout", "the CA doesn't respond in time") from None
-    except DNSLookupError:
-        raise AcmeError(
-            "network", "the CA's name doesn't resolve", "check the network and acmeDirectory"
-        ) from None
-    except (ConnectError, ConnectionClosed) as error:
-        number = error.osError if isinstance(error, ConnectError) else None
-        said = os.strerror(number) if number else error
-        raise AcmeError("network", f"the CA can't be reached: {said}") from None
-    except (RequestTransmissionFailed, ResponseFailed) as error:
-        raise _broken(error.reasons) from None
-    except SSL.Error as error:
-        raise _untrusted(error) from None
-
-
-def _broken(reasons: list[Failure]) -> AcmeError:
-    for reason in reasons:
-        if isinstance(reason.value, SSL.Error):
-            return _untrusted(reason.value)
-    said = "; ".join(reason.getErrorMessage() for reason in reasons)
-    return AcmeError("broken", f"the connection to the CA broke: {said}")
-
-
-def _untrusted(error: SSL.Error) -> AcmeError:
-    said = "; ".join(str(one[-1]) for one in error.args[0]) if error.args else "TLS failed"
-    return AcmeError(
-        "network", f"the CA's own certificate is not accepted: {said}", "see acmeCaFile"
-    )

@@ -200,7 +200,6 @@ class CertificatesPart(Service):
         return NameState() if self._manager is None else self._manager.state_of(name)
 
     def certificates(self) -> list[CertificateStatus]:
-        """Return all certificates, and the public names without one."""
         return self._admin().statuses()
 
     def certificate(self, name: str) -> CertificateStatus:
@@ -215,14 +214,12 @@ class CertificatesPart(Service):
         return maybeDeferred(lambda: self._admin().renew(name))
 
     def revoke_certificate(self, name: str) -> Deferred[CertificateStatus]:
-        """Get a certificate with a new key; fires when the CA has revoked the old one."""
         return maybeDeferred(lambda: self._admin().revoke(name))
 
     def remove_certificate(self, name: str) -> Deferred[None]:
         return maybeDeferred(lambda: self._admin().remove(name))
 
     def terms(self) -> Deferred[str]:
-        """Return the URL of the CA's terms; empty if it has none."""
         from ood.certs.account import find_terms  # noqa: PLC0415 - see the module's docstring
 
         context = self._context

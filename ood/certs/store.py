@@ -57,7 +57,6 @@ class DirectoryStore:
         return maybeDeferred(write_private, self._path(server_name), content)
 
     def as_dict(self) -> Deferred[dict[str, list[Any]]]:
-        """Fire with all PEM objects by name."""
         return maybeDeferred(self.read_all)
 
     def read_all(self) -> dict[str, list[bytes]]:

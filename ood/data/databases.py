@@ -151,7 +151,6 @@ class Databases(Service):
     # -- IDatabases
 
     def of(self, app: str) -> Sequence[Login]:
-        """Return a site's databases on this machine, in a stable order."""
         remote = {one.login.engine for one in self.remote(app)}
         return [login for login in self.stored(app) if login.engine not in remote]
 
@@ -165,7 +164,6 @@ class Databases(Service):
         return () if self.others is None else self.others.of(app)
 
     def engines(self, app: str) -> Sequence[str]:
-        """Return the engines of a site's databases on all machines."""
         logins = (*self.of(app), *(one.login for one in self.remote(app)))
         return sorted(login.engine for login in logins)
 
@@ -198,7 +196,6 @@ class Databases(Service):
             return await self._create(engine, SCRATCH)
 
     async def discard(self, login: Login) -> None:
-        """Remove a temporary database."""
         await self.engine(login.engine).drop(login)
         self._finish(login)
 
@@ -256,7 +253,6 @@ class Databases(Service):
         return [] if self.others is None else sorted(self.others.names())
 
     async def remove(self, app: str, engine: str | None = None) -> None:
-        """Remove a site's databases, or that of one engine; external ones are only forgotten."""
         removed = [login for login in self.stored(app) if engine in {None, login.engine}]
         for login in removed:
             await self.engine(login.engine).drop(login)

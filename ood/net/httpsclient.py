@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
+from io import BytesIO
 from typing import Any
 
 from hyperlink import URL
+from OpenSSL import SSL
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.interfaces import (
@@ -19,8 +22,9 @@ from twisted.internet.interfaces import (
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.tls import BufferingTLSTransport, TLSMemoryBIOFactory
 from twisted.python.failure import Failure
-from twisted.web.client import URI, Agent, HTTPConnectionPool, ResponseDone
+from twisted.web.client import URI, Agent, FileBodyProducer, HTTPConnectionPool, ResponseDone
 from twisted.web.http import PotentialDataLoss
+from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IPolicyForHTTPS
 from zope.interface import implementer
 
@@ -29,6 +33,8 @@ from ood.net.connect import keep_alive
 
 SILENT_SECONDS = 20
 """Time without a TCP acknowledgement after which a connection is closed."""
+
+_NEEDS_ESCAPING = re.compile(r"[^!-~]")
 
 Way = Callable[[str, int], "tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]"]
 """``way(host, port)`` returns how to connect, by TCP and by TLS; it may raise an OodError."""
@@ -48,6 +54,20 @@ def by_name(reactor: Any, policy: IPolicyForHTTPS, seconds: float) -> Way:
         return tcp, policy.creatorForNetloc(host.encode(), port)
 
     return way
+
+
+def causes(error: Exception) -> list[BaseException]:
+    """Return the errors that Twisted's client has wrapped in ``error``, or that error itself."""
+    return [reason.value for reason in getattr(error, "reasons", ())] or [error]
+
+
+def tls_problem(error: Exception) -> str:
+    """Return OpenSSL's reasons for a failed request; empty if TLS wasn't the cause."""
+    for cause in causes(error):
+        if isinstance(cause, SSL.Error):
+            reasons = cause.args[0] if cause.args and isinstance(cause.args[0], list) else ()
+            return "; ".join(str(one[-1]) for one in reasons) or "TLS failed"
+    return ""
 
 
 class _Connection(BufferingTLSTransport):
@@ -104,12 +124,11 @@ class _Endpoint:
 
 @implementer(IAgentEndpointFactory)
 class HttpsConnections:
-    """Keeps idle connections for some time.
+    """Sends requests, and keeps idle connections for some time.
 
     :param reactor: an IReactorTCP and IReactorTime.
     :param kept: maximum number of idle connections to one host.
     :param kept_seconds: idle timeout.
-    :ivar agent: the IAgent that uses them.
     """
 
     def __init__(self, reactor: Any, way: Way, *, kept: int, kept_seconds: int) -> None:
@@ -118,9 +137,24 @@ class HttpsConnections:
         self._pool.cachedConnectionTimeout = kept_seconds
         self._pool.maxPersistentPerHost = kept
         untyped: Any = Agent
-        self.agent: Any = untyped.usingEndpointFactory(reactor, self, self._pool)
+        self._agent: Any = untyped.usingEndpointFactory(reactor, self, self._pool)
         self._hosts: dict[Any, str] = {}
         self._closing = Waiters()
+
+    def request(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+    ) -> Deferred[Any]:
+        """Fire with the response once its head has arrived; redirects aren't followed."""
+        if _NEEDS_ESCAPING.search(url):
+            url = request_url(url).to_uri().to_text()
+        producer: Any = FileBodyProducer
+        sent: Deferred[Any] = self._agent.request(
+            method.encode(),
+            url.encode(),
+            Headers({name: [value] for name, value in headers.items()}),
+            None if body is None else producer(BytesIO(body)),
+        )
+        return sent
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         host = uri.host.decode("ascii")

@@ -33,7 +33,6 @@ class RelayMaker:
     lasting = False
 
     def make(self, reactor: IReactorFDSet, clock: IReactorTime) -> IEngine:
-        """Return the engine."""
         return UserspaceEngine(reactor, clock)
 
 

@@ -88,8 +88,8 @@ class Member:
     def stop(self) -> Deferred[None]:
         return self.service.stopService()
 
-    async def invite(self, **options: int) -> str:
-        return str(await self.channel.invitations.invite(**options))
+    async def invite(self) -> str:
+        return str(await self.channel.invitations.invite())
 
 
 async def until(condition: Callable[[], object]) -> None:

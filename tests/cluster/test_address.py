@@ -20,8 +20,14 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 import ood
 from ood.cluster.address import check, keepalived
-from ood.cluster.address.configuration import Instance, configuration
-from ood.cluster.address.placing import NoPlaceError, Place, own_interface, place
+from ood.cluster.address.configuration import (
+    Binding,
+    Instance,
+    NoInterfaceError,
+    configuration,
+    own_interface,
+    place,
+)
 from ood.errors import InvalidError
 from ood.model.addresses import FloatingAddress, parse_address
 from tests.support.machines import why_not
@@ -107,7 +113,7 @@ class KeepalivedTests(SynchronousTestCase):
     def test_killed(self) -> None:
         """It is started again at once."""
         self.run_it()
-        self.clock.advance(keepalived.LOOK_SECONDS)
+        self.clock.advance(keepalived.RETRY_SECONDS)
         self.end()
         self.assertEqual((len(self.processes), self.keepalived.trouble), (2, None))
 
@@ -117,23 +123,23 @@ class KeepalivedTests(SynchronousTestCase):
         for attempt in (1, 2, 3):
             self.assertEqual(len(self.processes), attempt)
             self.end()
-            self.clock.advance(keepalived.LOOK_SECONDS)
+            self.clock.advance(keepalived.RETRY_SECONDS)
             self.assertIn("ends as soon as it is started", str(self.keepalived.trouble))
-        self.clock.advance(keepalived.LOOK_SECONDS)
+        self.clock.advance(keepalived.RETRY_SECONDS)
         self.assertIs(self.keepalived.trouble, None)
 
 
 class PlaceTests(SynchronousTestCase):
     """Which network interface gets an address."""
 
-    def find(self, floating: FloatingAddress, **addresses: str) -> Place:
+    def find(self, floating: FloatingAddress, **addresses: str) -> Binding:
         taken = {"203.0.113.10", "203.0.113.11", "2001:db8::10"}
         return place(floating, interfaces(**addresses), taken, MEMBER)
 
     def test_its_network(self) -> None:
         """That with an address in its network, whose prefix it gets, too."""
         found = self.find(FLOATING, lan="10.0.0.1/8", wan="203.0.113.2/25")
-        self.assertEqual(found, Place("wan", "203.0.113.2", 25))
+        self.assertEqual(found, Binding("wan", "203.0.113.2", 25))
 
     def test_others(self) -> None:
         """What floats itself is no machine's own address."""
@@ -143,7 +149,7 @@ class PlaceTests(SynchronousTestCase):
     def test_no_network(self) -> None:
         """Else that to the other machines, by itself or with the prefix that was named."""
         self.assertEqual(
-            self.find(FLOATING, lan="10.0.0.1/8", wan="198.51.100.2/24"), Place("lan", MEMBER, 32)
+            self.find(FLOATING, lan="10.0.0.1/8", wan="198.51.100.2/24"), Binding("lan", MEMBER, 32)
         )
         named = FloatingAddress(address=FLOATING.address, length=28)
         self.assertEqual(self.find(named, lan="10.0.0.1/8").length, 28)
@@ -152,11 +158,11 @@ class PlaceTests(SynchronousTestCase):
         """An address of the link is enough to talk to the others."""
         floating = FloatingAddress(address="2001:db8::10")
         found = self.find(floating, lan="10.0.0.1/8 fe80::1/64", wan="fe80::2/64")
-        self.assertEqual(found, Place("lan", "fe80::1", 128))
+        self.assertEqual(found, Binding("lan", "fe80::1", 128))
         named = FloatingAddress(address=floating.address, length=64)
         found = self.find(named, wan="2001:db8::2/64")
-        self.assertEqual(found, Place("wan", "2001:db8::2", 128))
-        error = self.assertRaises(NoPlaceError, self.find, floating, lan="10.0.0.1/8")
+        self.assertEqual(found, Binding("wan", "2001:db8::2", 128))
+        error = self.assertRaises(NoInterfaceError, self.find, floating, lan="10.0.0.1/8")
         self.assertIn("lan has no IPv6 address", error.message)
 
     def test_own_interface(self) -> None:
@@ -175,7 +181,7 @@ class ConfigurationTests(SynchronousTestCase):
     def instance(self, *peers: str, address: str = "203.0.113.10", rank: int = 0) -> Instance:
         source, length = ("fe80::1", 64) if ":" in address else (MEMBER, 24)
         floating = FloatingAddress(address=address)
-        return Instance(floating, 1, Place("wan", source, length), peers, rank)
+        return Instance(floating, 1, Binding("wan", source, length), peers, rank)
 
     def test_accepted(self) -> None:
         """keepalived finds nothing wrong with it, on a network of its own."""

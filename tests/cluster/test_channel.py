@@ -18,9 +18,8 @@ from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.cluster.membership import invitations, joining
 from ood.cluster.membership.identity import new_key, pin_of
-from ood.cluster.membership.joining import Admission, join
-from ood.cluster.membership.reception import Application
-from ood.cluster.membership.token import Token
+from ood.cluster.membership.invitations import Token
+from ood.cluster.membership.joining import Admission, Application, join
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, InvalidError, NotFoundError, OodError, UnavailableError
 from ood.model.cluster import Machine
@@ -310,19 +309,18 @@ class JoinTests(ChannelCase):
         self.assertTrue(two.members.machines["two"].joined)
 
     async def test_used(self) -> None:
-        """A token is good for as many machines as was said."""
+        """A token is good for one machine."""
         (one,) = await self.start("one")
-        token = await one.invite(uses=2)
+        token = await one.invite()
         await self.join(one, token, "two")
-        await self.join(one, token, "three")
-        await self.refused("the token has already been used", one, token, name="four")
-        self.assertEqual(one.members.machines.keys(), {"one", "two", "three"})
+        await self.refused("the token has already been used", one, token, name="three")
+        self.assertEqual(one.members.machines.keys(), {"one", "two"})
 
     async def test_expired(self) -> None:
         """After its time it is refused, and that is said."""
         (one,) = await self.start("one")
-        token = await one.invite(hours=1)
-        later = wall_time() + timedelta(hours=2)
+        token = await one.invite()
+        later = wall_time() + timedelta(hours=26)
         self.patch(invitations, "wall_time", lambda: later)
         await self.refused("the token has expired", one, token, now=lambda: later)
 
@@ -415,19 +413,25 @@ class JoinTests(ChannelCase):
         """While another machine changes who is in the cluster, one that joins waits."""
         (one,) = await self.start("one")
         lease = await self.shared.alone("machines")
-        joining = Deferred.fromCoroutine(self.join(one, await one.invite()))
-        await until(lambda: one.port._joining)
+        joining = await self.begin_joining(one)
         self.assertEqual(one.members.machines.keys(), {"one"})
         lease.release()
         await joining
         self.assertEqual(one.members.machines.keys(), {"one", "two"})
 
+    async def begin_joining(self, member: Member) -> Deferred[Admission]:
+        """Return once a machine waits for the lease on the list of machines."""
+        token, asked, alone = await member.invite(), [], self.shared.alone
+        self.patch(self.shared, "alone", lambda what: asked.append(what) or alone(what))
+        joining = Deferred.fromCoroutine(self.join(member, token))
+        await until(lambda: asked)
+        return joining
+
     async def test_stopped(self) -> None:
         """A member that stops lets nobody in halfway."""
         (one,) = await self.start("one")
         lease = await self.shared.alone("machines")
-        joining = Deferred.fromCoroutine(self.join(one, await one.invite()))
-        await until(lambda: one.port._joining)
+        joining = await self.begin_joining(one)
         await one.stop()
         error = await self.fails(UnavailableError, joining)
         self.assertIn("see whether two has joined", error.hint)

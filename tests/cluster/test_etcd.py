@@ -15,15 +15,15 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import Client
+from ood.cluster.etcd.external import (
+    AUTHORITY_FILE,
+    LOGIN_FILE,
+    ExternalCredentials,
+    write_files,
+)
 from ood.cluster.etcd.files import EtcdFiles
 from ood.cluster.etcd.gateway import Credentials, NoAnswerError, RefusedError
 from ood.cluster.etcd.options import url
-from ood.cluster.features.lifecycle.outside import (
-    AUTHORITY_FILE,
-    LOGIN_FILE,
-    OutsideCredentials,
-    write_files,
-)
 from ood.cluster.membership.identity import Identity
 from ood.errors import UnavailableError
 from tests.support.etcd import ADDRESS, MISSING, Etcds, clock, patiently, run, until
@@ -63,15 +63,6 @@ class EtcdCase(TestCase):
 
 
 class OneMember(EtcdCase):
-    async def test_snapshot(self) -> None:
-        """etcd's own tool takes it for what it is."""
-        await self.client.txn([], [m.put(b"key", b"x" * 500_000)])
-        path = Path(self.mktemp())
-        with path.open("wb") as file:
-            await self.client.snapshot(file.write)
-        status = self.etcdctl("snapshot", "status", str(path), "--write-out=json")
-        self.assertIn('"revision":2,', status)
-
     async def test_revoked(self) -> None:
         """Whose certificate was revoked, is not let in any more, nor is who has none of ours."""
         authority = self.one.identity.shared_authority()
@@ -159,7 +150,7 @@ class PasswordTests(TestCase):
         directory.mkdir()
         authority = (self.files / "ca.pem").read_text()
         write_files(directory, {AUTHORITY_FILE: authority, LOGIN_FILE: login})
-        credentials = OutsideCredentials(directory)
+        credentials = ExternalCredentials(directory)
         client = Client(reactor, clock, [self.url], credentials, credentials.login)
         self.addCleanup(client.close)
         return client
@@ -236,8 +227,6 @@ class ThreeMembers(EtcdCase):
         members = {one.name: one for one in await self.client.members()}
         self.assertEqual({*members}, {*self.names})
         self.assertEqual(members["three"].peerURLs, (three.options.peer_url,))
-        status = await self.client.status(three.url)
-        self.assertIn(status.leader, [one.ID for one in members.values()])
         client = self.etcds.client("one", "two")
         await patiently(lambda: client.remove_member(members["three"].ID))
         await three.process.stopService()

@@ -11,8 +11,7 @@ from twisted.trial.unittest import TestCase
 from zope.interface.verify import verifyObject
 
 from ood.cluster.store.shared import Shared
-from ood.cluster.store.values import Values
-from ood.cluster.store.vault import Vault
+from ood.cluster.store.values import Values, Vault
 from ood.errors import UnavailableError
 from ood.interfaces import IShared
 from tests.support.cluster import SharedValues

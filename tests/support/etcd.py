@@ -15,8 +15,7 @@ from ood.cluster.etcd.gateway import Credentials
 from ood.cluster.etcd.options import Options, url
 from ood.cluster.etcd.process import EtcdProcess
 from ood.cluster.membership.identity import Authority, Identity
-from ood.cluster.store.values import Values
-from ood.cluster.store.vault import Vault
+from ood.cluster.store.values import Values, Vault
 from ood.common.clock import MonotonicClock
 from ood.common.daemons import PID_FILE
 from ood.errors import OodError

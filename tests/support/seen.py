@@ -22,8 +22,8 @@ from ood.api.metrics import MetricsResource
 from ood.api.site import Api
 from ood.cli.access import ApiError
 from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.seeing import connect
-from ood.cluster.features.view.following import AGAIN_SECONDS
+from ood.cluster.features.view.api import connect
+from ood.cluster.features.view.machines import RECONNECT_SECONDS
 from ood.errors import UnavailableError
 from ood.events import EventBus
 from ood.interfaces import IHistory, IMembers, Metric
@@ -185,7 +185,7 @@ class SeenCluster:
         self.members = [SeenMembers(one.name, self.machines) for one in self.machines]
         for machine, members in zip(self.machines, self.members, strict=True):
             machine.connect(members, self.shared)
-        self.clock.advance(AGAIN_SECONDS)  # the first have asked others that were not there yet
+        self.clock.advance(RECONNECT_SECONDS)  # the first have asked others that were not there yet
 
     def stop(self) -> None:
         for machine in self.machines:

@@ -9,8 +9,7 @@ import threading
 from contextlib import suppress
 
 from ood.cluster.address import check
-from ood.cluster.address.configuration import Instance, configuration
-from ood.cluster.address.placing import Place
+from ood.cluster.address.configuration import Binding, Instance, configuration
 from ood.model.addresses import FloatingAddress
 from tests.support.machines import Machine, Machines
 
@@ -31,7 +30,7 @@ class FloatingName:
         for rank, machine in enumerate(machines.values()):
             self._serve(machine)
             peers = [one.address for one in machines.values() if one is not machine]
-            place = Place("eth0", machine.address, 24)
+            place = Binding("eth0", machine.address, 24)
             instance = Instance(FloatingAddress(address=ADDRESS), 1, place, peers, rank)
             program = f"{sys.executable} -I -S {check.__file__}"
             text = configuration(machine.name, [instance], program, [], secure=False)

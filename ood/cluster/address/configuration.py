@@ -1,11 +1,12 @@
-"""Generates keepalived's configuration, with a VRRP instance for each address."""
+"""Selects the interface of each floating address, and generates keepalived's configuration."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 
-from ood.cluster.address.placing import Place
+from ood.errors import StartupError
 from ood.model.addresses import FloatingAddress
 
 ADVERT_SECONDS = 0.5
@@ -26,6 +27,9 @@ PRIORITY_OWNER = 255
 PRIORITY_STEP_MAX = 50
 HOPS = 255
 """Required TTL, which packets from other networks can't have."""
+Own = IPv4Interface | IPv6Interface
+Interfaces = Mapping[str, Sequence[Own]]
+"""The addresses of each network interface, with their networks."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +43,7 @@ class Instance:
 
     floating: FloatingAddress
     router: int
-    place: Place
+    place: Binding
     peers: Sequence[str]
     rank: int
 
@@ -135,3 +139,68 @@ def _peers(one: Instance) -> str:
     return "\n".join(
         f"        {peer} min_ttl {HOPS} max_ttl {HOPS}" for peer in one.peers or (nobody,)
     )
+
+
+class NoInterfaceError(StartupError):
+    """A machine can't have an address."""
+
+    code = "no_place"
+
+
+@dataclass(frozen=True)
+class Binding:
+    """Where to put an address.
+
+    :ivar interface: the network interface.
+    :ivar source: the machine's own address there, for VRRP.
+    :ivar length: prefix length of the address's network.
+    """
+
+    interface: str
+    source: str
+    length: int
+
+
+def place(
+    floating: FloatingAddress, interfaces: Interfaces, others: Collection[str], member: str
+) -> Binding:
+    """:param others: all floating addresses, which don't count as the machine's own.
+    :param member: the address at which other machines reach this one.
+    :raises NoInterfaceError: no interface fits.
+    """
+    address = ip_address(floating.address)
+    own = [
+        (name, one)
+        for name, addresses in interfaces.items()
+        for one in addresses
+        if one.version == address.version and str(one.ip) not in others and not one.ip.is_loopback
+    ]
+    if address.version == 6:  # it would share the route of the machine's own, and end it
+        length: int | None = address.max_prefixlen
+    else:
+        length = floating.length
+    for name, one in own:
+        if address in one.network:
+            return Binding(name, str(one.ip), length or one.network.prefixlen)
+    interface = next(_having(member, interfaces), "")
+    for name, one in own:
+        if name == interface:
+            return Binding(name, str(one.ip), length or address.max_prefixlen)
+    raise NoInterfaceError(
+        f"{interface or 'this machine'} has no IPv{address.version} address of its own",
+        f"the machine needs one before it can take {floating.address}",
+    )
+
+
+def _having(member: str, interfaces: Interfaces) -> Iterator[str]:
+    for name, addresses in interfaces.items():
+        if any(str(one.ip) == member for one in addresses):
+            yield name
+
+
+def own_interface(address: str, netmask: str | None) -> Own:
+    """Return an address of an interface with its network."""
+    bare = address.partition("%")[0]
+    if netmask and ":" in netmask:
+        return ip_interface(f"{bare}/{bin(int(ip_address(netmask))).count('1')}")
+    return ip_interface(f"{bare}/{netmask}" if netmask else bare)

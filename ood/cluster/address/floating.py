@@ -15,17 +15,24 @@ from typing import Any
 
 import msgspec
 import psutil
-from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.address import check
-from ood.cluster.address.configuration import Instance, configuration
+from ood.cluster.address.configuration import (
+    Binding,
+    Instance,
+    Interfaces,
+    NoInterfaceError,
+    configuration,
+    own_interface,
+    place,
+)
 from ood.cluster.address.keepalived import Keepalived, find_program, is_safe
-from ood.cluster.address.placing import Interfaces, NoPlaceError, Place, own_interface, place
-from ood.common.background import Background
+from ood.cluster.background import BackgroundService
+from ood.common.background import deferred
+from ood.common.clock import Periodic
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared
 from ood.model.addresses import ADDRESSES, FLOATING, FloatingAddress, Trouble
@@ -34,20 +41,20 @@ from ood.model.cluster import Machine
 MACHINES = f"{ADDRESSES}from/"
 """Prefix of the machines' own data."""
 LOOPBACK = "127.0.0.1"
-LOOK_SECONDS = 30.0
+CHECK_SECONDS = 30.0
 """Interval of checks whether this machine's own addresses have changed."""
 ROUTERS_MAX = 255
 """Maximum number of addresses, because VRRP has no more numbers."""
 
 
-class Kept(msgspec.Struct, frozen=True):
+class StoredAddress(msgspec.Struct, frozen=True):
     """A floating address in the shared data."""
 
     floating: FloatingAddress
     router: int
 
 
-class Share(msgspec.Struct, frozen=True):
+class Peer(msgspec.Struct, frozen=True):
     """A machine's data for the others' configuration.
 
     :ivar host: where it answers HTTP; empty: nowhere.
@@ -58,7 +65,7 @@ class Share(msgspec.Struct, frozen=True):
     sources: dict[str, str]
 
 
-class Here(msgspec.Struct, frozen=True):
+class MachineAddresses(msgspec.Struct, frozen=True):
     """State of a machine.
 
     :ivar own: all its IP addresses.
@@ -69,7 +76,7 @@ class Here(msgspec.Struct, frozen=True):
     troubles: dict[str, Trouble]
 
 
-class FloatingAddresses(Service):
+class FloatingAddresses(BackgroundService):
     """Configures keepalived on this machine.
 
     :param directory: has keepalived's files.
@@ -93,6 +100,7 @@ class FloatingAddresses(Service):
         port: int,
         belongs: Callable[[], bool],
     ) -> None:
+        super().__init__()
         self._clock = clock
         self._shared = shared
         self._members = members
@@ -102,50 +110,40 @@ class FloatingAddresses(Service):
         self._host = f"{address}:{port}" if port else ""
         self._belongs = belongs
         self._keepalived = Keepalived(reactor, clock, directory)
-        self._kept: dict[str, Kept] = {}
-        self._shares: dict[str, Share] = {}
+        self._stored: dict[str, StoredAddress] = {}
+        self._peers: dict[str, Peer] = {}
         self._known = False
         self._troubles: dict[str, OodError] = {}
-        self._ends: list[Callable[[], None]] = []
-        self._background = Background()
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         self._keepalived.start()
-        self._ends = [
+        self.on_stop(
             self._shared.watch(ADDRESSES, self._learn),
             self._members.subscribe(self.converge),
-        ]
-        self._background.run("looking at addresses", self._look())
+        )
+        periodic = Periodic(self._clock, CHECK_SECONDS, self.converge)
+        periodic.start()
+        self.on_stop(periodic.stop)
 
-    def stopService(self) -> Deferred[None]:
+    @deferred
+    async def stopService(self) -> None:
         """Stop managing the addresses; they stay, because ood may only be restarting."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        for end in self._ends:
-            end()
-        return Deferred.fromCoroutine(self._stop())
-
-    async def _stop(self) -> None:
-        if self._belongs():  # first, because visitors no longer get responses
-            await self._keepalived.stop()
-        else:
-            await self._keepalived.end()
-        await self._background.stop()
+        # keepalived first, because visitors no longer get responses
+        keepalived = self._keepalived.stop() if self._belongs() else self._keepalived.end()
+        stopping = Deferred.fromCoroutine(keepalived)
+        await super().stopService()
+        await stopping
 
     async def give_up(self) -> None:
         """Release all addresses to other machines now."""
         await self._keepalived.end()
 
-    async def _look(self) -> None:
-        while True:
-            await deferLater(self._clock, LOOK_SECONDS)
-            self.converge()
-
     def _learn(self, values: Mapping[str, bytes | None]) -> None:
         for key, value in values.items():
             name = key.rpartition("/")[2]
-            known: dict[str, Any] = self._kept if key.startswith(FLOATING) else self._shares
-            kind: Any = Kept if known is self._kept else Share
+            known: dict[str, Any] = self._stored if key.startswith(FLOATING) else self._peers
+            kind: Any = StoredAddress if known is self._stored else Peer
             if value is None:
                 known.pop(name, None)
             else:
@@ -161,10 +159,10 @@ class FloatingAddresses(Service):
         if self._machine.witness or not self._known or self._machine.name not in machines:
             return  # until the shared data is known, nothing changes
         places = self._places()
-        share = Share(self._host, {address: one.source for address, one in places.items()})
-        if share != self._shares.get(self._machine.name, Share(self._host, {})):
-            self._shares[self._machine.name] = share
-            self._background.run("telling of addresses", self._tell(share))
+        share = Peer(self._host, {address: one.source for address, one in places.items()})
+        if share != self._peers.get(self._machine.name, Peer(self._host, {})):
+            self._peers[self._machine.name] = share
+            self._background.run("telling of addresses", self._publish(share))
         instances = [self._instance(address, one) for address, one in places.items()]
         program = f"{sys.executable} -I -S {check.__file__}"
         command = f"{program} {self._keepalived.renewal_file}"
@@ -178,56 +176,56 @@ class FloatingAddresses(Service):
         """Return the other machines' hosts that could take an address."""
         return [
             share.host
-            for name, share in sorted(self._shares.items())
+            for name, share in sorted(self._peers.items())
             if name != self._machine.name and name in self._members.machines and share.host
         ]
 
-    def _places(self) -> dict[str, Place]:
+    def _places(self) -> dict[str, Binding]:
         """Return the place of each address on this machine, if it can have it."""
         interfaces, member, found = _interfaces(), self._machine.address, {}
         self._troubles = {}
-        for address, kept in sorted(self._kept.items()):
+        for address, stored in sorted(self._stored.items()):
             try:
-                found[address] = place(kept.floating, interfaces, self._kept.keys(), member)
-            except NoPlaceError as error:
+                found[address] = place(stored.floating, interfaces, self._stored.keys(), member)
+            except NoInterfaceError as error:
                 self._troubles[address] = error
         return found
 
-    def _instance(self, address: str, where: Place) -> Instance:
+    def _instance(self, address: str, where: Binding) -> Instance:
         """Return this machine's VRRP instance for an address.
 
         Removed machines remain peers: one that returns would otherwise take the address, too,
         because it hears no advertisements.
         """
-        router, me = self._kept[address].router, self._machine.name
-        machines = sorted(name for name, share in self._shares.items() if address in share.sources)
+        router, me = self._stored[address].router, self._machine.name
+        machines = sorted(name for name, share in self._peers.items() if address in share.sources)
         # the order differs by address, so that each machine gets some of them
         turn = router % len(machines)
         order = machines[turn:] + machines[:turn]
-        peers = [self._shares[name].sources[address] for name in machines if name != me]
-        return Instance(self._kept[address].floating, router, where, peers, order.index(me))
+        peers = [self._peers[name].sources[address] for name in machines if name != me]
+        return Instance(self._stored[address].floating, router, where, peers, order.index(me))
 
-    async def _tell(self, share: Share) -> None:
+    async def _publish(self, share: Peer) -> None:
         value = msgspec.msgpack.encode(share) if share.sources else None
         try:
             await self._shared.put({f"{MACHINES}{self._machine.name}": value})
         except UnavailableError:  # reported at the next check
-            self._shares.pop(self._machine.name, None)
+            self._peers.pop(self._machine.name, None)
 
     def check(self) -> None:
         """Raise :class:`~ood.errors.StartupError` if this machine couldn't take any address."""
         if not self._machine.witness:
             find_program()
 
-    def here(self) -> Here:
+    def here(self) -> MachineAddresses:
         """Return this machine's state."""
         own = {str(one.ip) for addresses in _interfaces().values() for one in addresses}
         troubles = {
             address: Trouble(code=error.code, reason=error.message, hint=error.hint)
-            for address in self._kept
+            for address in self._stored
             if (error := self._troubles.get(address) or self._keepalived.trouble)
         }
-        return Here(sorted(own), troubles)
+        return MachineAddresses(sorted(own), troubles)
 
     def troubles(self) -> Iterator[str]:
         """Yield why addresses can't come to this machine."""
@@ -241,20 +239,20 @@ class FloatingAddresses(Service):
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        return tuple(sorted(self._kept))
+        return tuple(sorted(self._stored))
 
     async def add(self, floating: FloatingAddress) -> None:
         """Add an address, or change its prefix length."""
         lease = await self._shared.alone("addresses")
         try:
             values = await self._shared.read(FLOATING)
-            kept = {
-                key.removeprefix(FLOATING): msgspec.msgpack.decode(one, type=Kept)
+            stored = {
+                key.removeprefix(FLOATING): msgspec.msgpack.decode(one, type=StoredAddress)
                 for key, one in values.items()
             }
-            known = kept.get(floating.address)
-            router = known.router if known else _free({one.router for one in kept.values()})
-            value = msgspec.msgpack.encode(Kept(floating, router))
+            known = stored.get(floating.address)
+            router = known.router if known else _free({one.router for one in stored.values()})
+            value = msgspec.msgpack.encode(StoredAddress(floating, router))
             await self._shared.put({f"{FLOATING}{floating.address}": value})
         finally:
             lease.release()

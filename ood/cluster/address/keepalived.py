@@ -31,7 +31,7 @@ LOAD_SECONDS_MAX = 60.0
 BEGIN_SECONDS_MAX = 20.0
 """Time after that until it answers visitors."""
 SEE_LOG = "see why: journalctl -t Keepalived -t Keepalived_vrrp -n 20"
-LOOK_SECONDS = 5.0
+RETRY_SECONDS = 5.0
 """Pause before another attempt to start it. If it ends sooner than that, it doesn't work here."""
 
 
@@ -100,13 +100,13 @@ class Keepalived:
             self._wanted = (self._directory / CONFIGURATION).read_text("utf-8")
         self._process = self._adopted()
         if self.renewal_file.exists():
-            self._have_patience(BEGIN_SECONDS_MAX)
+            self._allow_downtime(BEGIN_SECONDS_MAX)
         self._background.run("running keepalived", self._run())
 
     async def stop(self) -> None:
         """Stop managing it; it continues, because ood restarts in a moment."""
         if self._process is not None and self._process.running:
-            self._have_patience(LOAD_SECONDS_MAX)
+            self._allow_downtime(LOAD_SECONDS_MAX)
         await self._background.stop()
 
     @property
@@ -114,7 +114,7 @@ class Keepalived:
         """The file with the time until which another version of ood takes over."""
         return self._directory / RENEWAL_FILE
 
-    def _have_patience(self, seconds: float) -> None:
+    def _allow_downtime(self, seconds: float) -> None:
         """Keep addresses on this machine although ood doesn't answer meanwhile."""
         until = self._clock.seconds() + seconds
         replace_file(self.renewal_file, str(until).encode(), durable=False)
@@ -144,7 +144,7 @@ class Keepalived:
             if self.trouble is not None and str(before) != str(self.trouble):
                 self.log.error("no address can come here: {why}", why=str(self.trouble))
             with suppress(TimeoutError):
-                await self._changed.wait().addTimeout(LOOK_SECONDS, self._clock)
+                await self._changed.wait().addTimeout(RETRY_SECONDS, self._clock)
 
     async def _converge(self) -> None:
         """Start, reload or stop it as necessary.
@@ -198,7 +198,7 @@ class Keepalived:
         began = self._clock.seconds()
 
         def ended(_: None) -> None:
-            self._failed = self._clock.seconds() - began < LOOK_SECONDS
+            self._failed = self._clock.seconds() - began < RETRY_SECONDS
             if not self._failed:  # else wait until the next check
                 self._changed.release()
 

@@ -65,7 +65,7 @@ class Client:
 
         :raises UnavailableError: no member with a connection to the majority answers.
         """
-        return await self._read(
+        return await self._ask(
             "/v3/kv/range", {"key": key, "range_end": end, **options}, m.RangeReply
         )
 
@@ -78,7 +78,7 @@ class Client:
         wanted = {"key": prefix, "range_end": m.after_prefix(prefix), "keys_only": True}
         order = {"limit": 1, "sort_order": "DESCEND", "sort_target": "MOD"}
         only = None if endpoint is None else [endpoint]
-        return await self._read("/v3/kv/range", {**wanted, **order}, m.RangeReply, only)
+        return await self._ask("/v3/kv/range", {**wanted, **order}, m.RangeReply, endpoints=only)
 
     async def txn(
         self,
@@ -93,7 +93,7 @@ class Client:
         :raises NoAnswerError: the outcome is unknown, and may still change.
         """
         message = {"compare": compare, "success": success, "failure": failure}
-        return await self._change("/v3/kv/txn", message, m.TxnReply)
+        return await self._ask("/v3/kv/txn", message, m.TxnReply, again=False)
 
     async def watch(
         self,
@@ -119,23 +119,23 @@ class Client:
 
     async def grant(self, seconds: int) -> int:
         """Return a new lease that expires after that time unless it is kept alive."""
-        reply = await self._change("/v3/lease/grant", {"TTL": seconds}, m.LeaseReply)
+        reply = await self._ask("/v3/lease/grant", {"TTL": seconds}, m.LeaseReply, again=False)
         return reply.ID
 
     async def keep_alive(self, lease: int) -> bool:
         """Renew a lease; return False if it has expired."""
-        reply = await self._read("/v3/lease/keepalive", {"ID": lease}, m.KeptAliveReply)
+        reply = await self._ask("/v3/lease/keepalive", {"ID": lease}, m.KeptAliveReply)
         return reply.result.TTL > 0
 
     async def revoke(self, lease: int) -> None:
         """Revoke a lease, which deletes its keys."""
-        await self._change("/v3/lease/revoke", {"ID": lease}, m.LeaseReply)
+        await self._ask("/v3/lease/revoke", {"ID": lease}, m.LeaseReply, again=False)
 
     # -- members
 
     async def members(self) -> tuple[m.Member, ...]:
         """Return the members of the cluster, as an endpoint knows them, even without a majority."""
-        return (await self._read("/v3/cluster/member/list", {}, m.MembersReply)).members
+        return (await self._ask("/v3/cluster/member/list", {}, m.MembersReply)).members
 
     async def add_learner(self, peer_url: str) -> m.Member:
         """Add a member, before its etcd starts for the first time.
@@ -145,9 +145,7 @@ class Client:
         :raises RefusedError: there is one with this URL, or another learner.
         """
         message = {"peerURLs": [peer_url], "isLearner": True}
-        reply = await self._change(
-            "/v3/cluster/member/add", message, m.MembersReply, CHANGE_MEMBERS_SECONDS
-        )
+        reply = await self._change_members("/v3/cluster/member/add", message)
         assert reply.member is not None
         return reply.member
 
@@ -156,39 +154,15 @@ class Client:
 
         :raises RefusedError: it hasn't caught up yet.
         """
-        message = {"ID": number}
-        await self._change(
-            "/v3/cluster/member/promote", message, m.MembersReply, CHANGE_MEMBERS_SECONDS
-        )
+        await self._change_members("/v3/cluster/member/promote", {"ID": number})
 
     async def remove_member(self, number: int) -> None:
         """Remove a member; its etcd exits by itself."""
-        message = {"ID": number}
-        await self._change(
-            "/v3/cluster/member/remove", message, m.MembersReply, CHANGE_MEMBERS_SECONDS
-        )
+        await self._change_members("/v3/cluster/member/remove", {"ID": number})
 
-    async def status(self, endpoint: str) -> m.StatusReply:
-        """Return the state of the member at ``endpoint``.
-
-        :raises NoAnswerError: it doesn't answer.
-        """
-        answer = await self._gateway.ask(endpoint, "/v3/maintenance/status", {}, ANSWER_SECONDS)
-        return m.read(answer, m.StatusReply)
-
-    async def snapshot(self, received: Callable[[bytes], None]) -> None:
-        """Call ``received`` with each part of a copy of the whole database.
-
-        ``etcdctl snapshot restore`` (``etcdutl`` from etcd 3.6 on) creates a data directory from
-        it.
-
-        :raises NoAnswerError: the endpoint failed, perhaps after some parts.
-        """
-        await self._gateway.stream(
-            self.best(),
-            "/v3/maintenance/snapshot",
-            {},
-            lambda part: received(m.read(part, m.SnapshotReply).blob),
+    async def _change_members(self, path: str, message: Any) -> m.MembersReply:
+        return await self._ask(
+            path, message, m.MembersReply, seconds=CHANGE_MEMBERS_SECONDS, again=False
         )
 
     # -- endpoints
@@ -205,16 +179,6 @@ class Client:
         now = self._clock.seconds()
         return sorted(self.endpoints, key=lambda one: self._avoided.get(one, 0.0) > now)
 
-    async def _read(
-        self, path: str, message: Any, kind: type[T], only: Sequence[str] | None = None
-    ) -> T:
-        return await self._ask(path, message, kind, endpoints=only, again=True)
-
-    async def _change(
-        self, path: str, message: Any, kind: type[T], seconds: float = ANSWER_SECONDS
-    ) -> T:
-        return await self._ask(path, message, kind, seconds=seconds, again=False)
-
     async def _ask(
         self,
         path: str,
@@ -223,7 +187,7 @@ class Client:
         *,
         seconds: float = ANSWER_SECONDS,
         endpoints: Sequence[str] | None = None,
-        again: bool,
+        again: bool = True,
     ) -> T:
         """Ask the endpoints in turn; continue after one that may have done it only if ``again``."""
         reason = "no endpoint of etcd is known"

@@ -142,9 +142,12 @@ class EtcdFiles:
 
 
 class _Line(msgspec.Struct):
-    level: str
     msg: str
+    level: str = ""
     error: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.msg}: {self.error}" if self.error else self.msg
 
 
 def _reason(line: bytes) -> str:
@@ -155,9 +158,16 @@ def _reason(line: bytes) -> str:
         said = msgspec.json.decode(line, type=_Line)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError:
         return ""
-    if said.level not in {"fatal", "panic"}:
+    return str(said) if said.level in {"fatal", "panic"} else ""
+
+
+def last_message(directory: Path) -> str:
+    """Return the last line of the log in etcd's working directory; empty if it can't be read."""
+    try:
+        line = (directory / LOG).read_bytes().splitlines()[-1]
+        return str(msgspec.json.decode(line, type=_Line))  # noqa: TID251 - etcd wrote it
+    except (OSError, IndexError, msgspec.MsgspecError):
         return ""
-    return f"{said.msg}: {said.error}" if said.error else said.msg
 
 
 def etcd_user() -> pwd.struct_passwd:

@@ -9,20 +9,23 @@ from typing import Any
 import msgspec
 from cryptography import x509
 from OpenSSL import SSL, crypto
-from treq.client import HTTPClient
 from twisted.internet import ssl
 from twisted.internet.defer import Deferred, TimeoutError
 from twisted.internet.error import ConnectError, DNSLookupError
 from twisted.internet.interfaces import IReactorTime
-from twisted.python.failure import Failure
 from twisted.web.client import RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed
-from twisted.web.http_headers import Headers
 from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
 from ood.common.background import cancellable
 from ood.errors import OodError
-from ood.net.httpsclient import HttpsConnections, by_name, receive_body, request_url
+from ood.net.httpsclient import (
+    HttpsConnections,
+    by_name,
+    causes,
+    receive_body,
+    tls_problem,
+)
 
 CONNECT_SECONDS = 2.0
 """Timeout of a connection within a site; then the next endpoint is tried."""
@@ -34,7 +37,7 @@ KEPT_SECONDS = 60
 """Timeout of idle connections."""
 LINE_BYTES_MAX = 64 << 20
 """Longest line of a stream: far above what one transaction of etcd's 1.5 MB can change."""
-_HEADERS = {"Content-Type": ["application/json"], "Grpc-Metadata-Hasleader": ["true"]}
+_HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
 """Makes a member without a majority refuse requests at once, and end its streams."""
 
 FULL = 8
@@ -135,7 +138,6 @@ class Gateway:
         self._connections = HttpsConnections(
             reactor, way, kept=CONNECTIONS_KEPT, kept_seconds=KEPT_SECONDS
         )
-        self._http = HTTPClient(self._connections.agent)
 
     async def ask(self, endpoint: str, path: str, message: Any, seconds: float) -> bytes:
         """:raises RefusedError: etcd refuses the request.
@@ -176,9 +178,19 @@ class Gateway:
         """
         if self._token:  # etcd would only end a stream with an old one, without a reason
             await self._log_in(endpoint, LOGIN_SECONDS)
-        lines = _Lines(received)
-        await self._send(endpoint, path, message, lines)
-        lines.end()
+        rest = b""
+
+        def on_data(data: bytes) -> None:
+            nonlocal rest
+            *lines, rest = (rest + data).split(b"\n")
+            if len(rest) > LINE_BYTES_MAX:
+                raise NoAnswerError("etcd's answer is far too long")
+            for line in lines:
+                received(_result(line))
+
+        await self._send(endpoint, path, message, on_data)
+        if rest:  # an unfinished line may be an error
+            received(_result(rest))
 
     def _send(
         self, endpoint: str, path: str, message: Any, received: Callable[[bytes], None]
@@ -189,21 +201,21 @@ class Gateway:
     async def _request(
         self, endpoint: str, path: str, message: Any, received: Callable[[bytes], None]
     ) -> int:
-        token = {"Authorization": [self._token]} if self._token else {}
+        token = {"Authorization": self._token} if self._token else {}
         try:
-            response = await self._http.request(
-                "POST",
-                request_url(endpoint + path),
-                data=msgspec.json.encode(message),
-                headers=Headers(_HEADERS | token),
-                allow_redirects=False,
-                unbuffered=True,
+            body = msgspec.json.encode(message)
+            response = await self._connections.request(
+                "POST", endpoint + path, _HEADERS | token, body
             )
             await receive_body(response, received)
         except (ConnectError, DNSLookupError) as error:
             raise NoAnswerError(f"{endpoint} can't be reached: {error}", sent=False) from None
         except (RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed) as error:
-            raise _broken(endpoint, error.reasons) from None
+            if problem := tls_problem(error):
+                reason = f"{endpoint} and this machine don't agree on TLS: {problem}"
+            else:
+                reason = f"the connection to {endpoint} broke: {'; '.join(map(str, causes(error)))}"
+            raise NoAnswerError(reason) from None
         except (OSError, SSL.Error) as error:
             raise NoAnswerError(f"{endpoint} can't be asked: {error}", sent=False) from None
         code: int = response.code
@@ -212,15 +224,6 @@ class Gateway:
     def close(self) -> Deferred[None]:
         """Abort all connections; fire when that is done."""
         return Deferred.fromCoroutine(self._connections.close())
-
-
-def _broken(endpoint: str, reasons: list[Failure]) -> NoAnswerError:
-    for reason in reasons:
-        if isinstance(reason.value, SSL.Error):
-            said = "; ".join(str(one[-1]) for one in reason.value.args[0]) or "TLS failed"
-            return NoAnswerError(f"{endpoint} and this machine don't agree on TLS: {said}")
-    said = "; ".join(reason.getErrorMessage() for reason in reasons)
-    return NoAnswerError(f"the connection to {endpoint} broke: {said}")
 
 
 class _Token(msgspec.Struct):
@@ -258,30 +261,11 @@ class _Part(msgspec.Struct):
     error: msgspec.Raw = msgspec.Raw()
 
 
-class _Lines:
-    """Splits a stream into lines, each of which is a JSON object."""
-
-    def __init__(self, received: Callable[[msgspec.Raw], None]) -> None:
-        self._received = received
-        self._rest = b""
-
-    def __call__(self, data: bytes) -> None:
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        if len(self._rest) > LINE_BYTES_MAX:
-            raise NoAnswerError("etcd's answer is far too long")
-        for line in lines:
-            self._take(line)
-
-    def end(self) -> None:
-        """Process an unfinished line, which may be an error."""
-        if self._rest:
-            self._take(self._rest)
-
-    def _take(self, line: bytes) -> None:
-        try:
-            part = msgspec.json.decode(line, type=_Part)  # noqa: TID251 - etcd wrote it
-        except msgspec.MsgspecError as error:
-            raise NoAnswerError(f"etcd's answer can't be read: {error}") from None
-        if not part.result:
-            raise _refusal(part.error or line)
-        self._received(part.result)
+def _result(line: bytes) -> msgspec.Raw:
+    try:
+        part = msgspec.json.decode(line, type=_Part)  # noqa: TID251 - etcd wrote it
+    except msgspec.MsgspecError as error:
+        raise NoAnswerError(f"etcd's answer can't be read: {error}") from None
+    if not part.result:
+        raise _refusal(part.error or line)
+    return part.result

@@ -105,23 +105,6 @@ class MembersReply(msgspec.Struct, frozen=True):
     member: Member | None = None
 
 
-class StatusReply(msgspec.Struct, frozen=True, rename={"db_size": "dbSize"}):
-    """:ivar leader: the id of the leader; 0: there is no majority.
-    :ivar db_size: size of its database.
-    """
-
-    header: Header = Header()
-    version: str = ""
-    leader: int = 0
-    db_size: int = 0
-    errors: tuple[str, ...] = ()
-
-
-class SnapshotReply(msgspec.Struct, frozen=True):
-    remaining_bytes: int = 0
-    blob: bytes = b""
-
-
 class KeptAliveReply(msgspec.Struct, frozen=True):
     result: LeaseReply
 

@@ -6,17 +6,16 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred, TimeoutError
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from ood.cluster.background import BackgroundService
 from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import Client
 from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
-from ood.common.background import Background
 from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
 
@@ -36,15 +35,15 @@ Changes = Mapping[bytes, "m.KeyValue | None"]
 class _Watcher:
     """A subscriber to keys.
 
-    :ivar told: whether it has received the initial values.
+    :ivar initialized: whether it has received the initial values.
     """
 
     prefix: bytes
     changed: Callable[[Changes], None]
-    told: bool = False
+    initialized: bool = False
 
 
-class Mirror(Service):
+class Mirror(BackgroundService):
     """:param prefix: of the keys.
     :ivar values: the known keys with their values.
     :ivar cluster: the id of the etcd cluster: revisions of another one are unrelated.
@@ -54,12 +53,12 @@ class Mirror(Service):
     log = Logger()
 
     def __init__(self, client: Client, clock: IReactorTime, prefix: bytes) -> None:
+        super().__init__()
         self._client = client
         self._clock = clock
         self._prefix = prefix
         self._watchers: list[_Watcher] = []
         self._subscribers: list[Callable[[], None]] = []
-        self._background = Background()
         self._revision = 0
         """Revision of the last known change; 0 if some are missing."""
         self._progress = Waiters()
@@ -73,11 +72,6 @@ class Mirror(Service):
         super().startService()  # type: ignore[no-untyped-call]
         self._background.run("following etcd", self._follow())
 
-    def stopService(self) -> Deferred[None]:
-        """Stop watching; fire when no request is pending."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        return self._background.stop()
-
     def watch(self, prefix: bytes, changed: Callable[[Changes], None]) -> Callable[[], None]:
         """Call ``changed`` with all keys that begin with ``prefix``, then with changes.
 
@@ -88,7 +82,7 @@ class Mirror(Service):
         watcher = _Watcher(prefix, changed)
         self._watchers.append(watcher)
         if self._revision:
-            self._tell(watcher, {})
+            self._notify(watcher, {})
         return lambda: self._watchers.remove(watcher)
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
@@ -107,7 +101,7 @@ class Mirror(Service):
         while self.running:  # subscribers may stop it
             try:
                 await self._catch_up()
-                self._hear()
+                self._note_majority()
                 await self._watch(self._client.best())
             except UnavailableError as error:
                 if self._clock.seconds() - self._heard >= ELECTION_SECONDS:
@@ -119,7 +113,7 @@ class Mirror(Service):
                 self._revision = 0
             await deferLater(self._clock, PAUSE_SECONDS)
 
-    def _hear(self) -> None:
+    def _note_majority(self) -> None:
         """Record that there is a majority."""
         self._heard = self._clock.seconds()
         self._set_in_touch(True)
@@ -137,13 +131,13 @@ class Mirror(Service):
         self._revision, self.cluster = reply.header.revision, reply.header.cluster_id
         gone: Changes = dict.fromkeys(known.keys() - self.values.keys())
         new = {key: pair for key, pair in self.values.items() if known.get(key) != pair}
-        self._tell_all({**gone, **new})
+        self._notify_all({**gone, **new})
         self._progress.release()
 
     async def _watch(self, endpoint: str) -> None:
         """Process changes until the endpoint fails, loses the majority, or omits changes."""
         watching = Deferred.fromCoroutine(
-            self._client.watch(endpoint, self._prefix, self._revision + 1, self._take)
+            self._client.watch(endpoint, self._prefix, self._revision + 1, self._apply)
         )
         checking = Deferred.fromCoroutine(self._check(endpoint))
         ended: list[bool] = []
@@ -176,13 +170,13 @@ class Mirror(Service):
                 reply = await self._client.newest(self._prefix, endpoint)
             except UnavailableError:
                 return
-            self._hear()
+            self._note_majority()
             newest = max((pair.mod_revision for pair in reply.kvs), default=0)
             await deferLater(self._clock, CHECK_SECONDS)
             if self._revision < newest or reply.header.cluster_id != self.cluster:
                 return
 
-    def _take(self, reply: m.WatchReply) -> None:
+    def _apply(self, reply: m.WatchReply) -> None:
         if reply.canceled:
             if reply.compact_revision:
                 self._revision = 0
@@ -198,22 +192,22 @@ class Mirror(Service):
             else:
                 self.values[key] = pair
         self._revision = max(event.kv.mod_revision for event in reply.events)
-        self._tell_all(changes)
+        self._notify_all(changes)
         self._progress.release()
 
     # -- notifying
 
-    def _tell_all(self, changes: Changes) -> None:
+    def _notify_all(self, changes: Changes) -> None:
         for watcher in [*self._watchers]:
-            self._tell(watcher, changes)
+            self._notify(watcher, changes)
 
-    def _tell(self, watcher: _Watcher, changes: Changes) -> None:
+    def _notify(self, watcher: _Watcher, changes: Changes) -> None:
         """Pass the relevant changes to a subscriber; the first time, everything."""
-        every = self.values if not watcher.told else changes
+        every = self.values if not watcher.initialized else changes
         concerned = {key: one for key, one in every.items() if key.startswith(watcher.prefix)}
-        if watcher.told and not concerned:
+        if watcher.initialized and not concerned:
             return
-        watcher.told = True
+        watcher.initialized = True
         try:
             watcher.changed(concerned)
         except Exception:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +19,8 @@ from ood.cluster.etcd.files import CONFIGURATION, EtcdFiles
 from ood.cluster.etcd.options import Options, environment
 from ood.common.background import Background
 from ood.common.daemons import RunningProcess, running_in, start_program
-from ood.errors import OodError, StartupError
+from ood.common.programs import run_program
+from ood.errors import ConflictError, OodError, StartupError
 
 PROGRAM = "etcd"
 FIRST_PAUSE_SECONDS = 0.5
@@ -29,6 +32,11 @@ BEGIN_SECONDS = 5.0
 """Uptime after which it is believed to run."""
 TEND_SECONDS = 60.0
 """Interval of updating its log and certificates."""
+OLDEST = (3, 4)
+"""The first version with learners."""
+VERSION_SECONDS = 20.0
+"""Timeout of determining the version on a busy machine."""
+_VERSION = re.compile(r"(\d+)\.(\d+)")
 
 
 class NoEtcdError(StartupError):
@@ -43,6 +51,23 @@ def find_program() -> str:
     if program is None:
         raise NoEtcdError(f"there is no program {PROGRAM}", "install it: apt install etcd-server")
     return program
+
+
+def check_version(program: str) -> None:
+    """Check that an etcd is new enough; blocks.
+
+    :raises ConflictError: it isn't.
+    """
+    try:
+        done = run_program([program, "--version"], timeout=VERSION_SECONDS)
+    except subprocess.TimeoutExpired:
+        raise ConflictError(f"{program} doesn't report its version", "is it really etcd?") from None
+    found = _VERSION.search(done.stdout)
+    if found and tuple(map(int, found.groups())) < OLDEST:
+        raise ConflictError(
+            f"this machine's etcd is {found[0]}, and ood needs 3.4 or newer",
+            "install a newer one; Debian 12 and Ubuntu 24.04 have it",
+        )
 
 
 class EtcdProcess(Service):

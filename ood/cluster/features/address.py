@@ -13,18 +13,19 @@ from zope.interface import implementer
 
 from ood.api.problems import WebRequest, answer
 from ood.api.router import Route, Router
-from ood.cluster.address.floating import FloatingAddresses, Here
+from ood.cluster.address.floating import FloatingAddresses, MachineAddresses
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.memberfile import read_membership
+from ood.common.background import deferred
 from ood.common.paths import KEEPALIVED_DIRECTORY, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.interfaces import IFloatingAddresses, IMembers
-from ood.model.addresses import AddressStatus, FloatingAddress, parse_address
+from ood.model.addresses import AddressStatus, parse_address
 
 TOPIC = "addresses"
 SETTLED_SECONDS = 15.0
 """Time until an address is assigned or released: machines agree within 3 s."""
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 """Interval between checks."""
 ANSWER_SECONDS = 2.0
 """Timeout of another machine's state."""
@@ -69,7 +70,6 @@ class Addresses:
         return self._floating.addresses
 
     def addresses(self) -> Deferred[list[AddressStatus]]:
-        """Fire with all of them, and their machines."""
         return Deferred.fromCoroutine(self._statuses(self._floating.addresses))
 
     async def _statuses(self, addresses: Iterable[str]) -> list[AddressStatus]:
@@ -80,18 +80,16 @@ class Addresses:
         ]
         answers: Any = await DeferredList(asked, consumeErrors=True)
         found = {
-            name: msgspec.convert(here, Here)
+            name: msgspec.convert(here, MachineAddresses)
             for name, (answered, here) in zip(others, answers, strict=True)
             if answered
         }
         found[self._members.me] = self._floating.here()
         return [_status(address, found) for address in addresses]
 
-    def add_address(self, address: str) -> Deferred[AddressStatus]:
-        """Add an address; fire when a machine has it."""
-        return Deferred.fromCoroutine(self._add(parse_address(address)))
-
-    async def _add(self, floating: FloatingAddress) -> AddressStatus:
+    @deferred
+    async def add_address(self, address: str) -> AddressStatus:
+        floating = parse_address(address)
         address = floating.address
         for machine in self._members.machines.values():
             if machine.address == address:
@@ -109,11 +107,9 @@ class Addresses:
             )
         return status
 
-    def remove_address(self, address: str) -> Deferred[None]:
-        """Remove an address; fire when no machine has it."""
-        return Deferred.fromCoroutine(self._remove(parse_address(address).address))
-
-    async def _remove(self, address: str) -> None:
+    @deferred
+    async def remove_address(self, address: str) -> None:
+        address = parse_address(address).address
         if address not in self._floating.addresses:
             raise NotFoundError(
                 f"{address} isn't an address of the cluster", "see: ood cluster address"
@@ -130,10 +126,10 @@ class Addresses:
             (status,) = await self._statuses([address])
             if done(status) or self._clock.seconds() > deadline:
                 return status
-            await deferLater(self._clock, LOOK_SECONDS)
+            await deferLater(self._clock, POLL_SECONDS)
 
 
-def _status(address: str, found: Mapping[str, Here]) -> AddressStatus:
+def _status(address: str, found: Mapping[str, MachineAddresses]) -> AddressStatus:
     machines = tuple(name for name, here in sorted(found.items()) if address in here.own)
     troubles = {
         name: here.troubles[address]

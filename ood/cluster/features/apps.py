@@ -1,41 +1,48 @@
 """Executes commands on all machines of a cluster, and returns when they have taken effect
 everywhere.
 
-Machines that don't answer are left out; they catch up later.
+Machines that don't answer are left out; they catch up later. A restart or purge that one has
+missed is stored as ``later/MACHINE/VERB/APP`` until it has executed it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from shlex import quote
 from typing import Any
 
 from msgspec import structs
-from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
+from ood.api.problems import WebRequest, answer
+from ood.api.requests import json_body
+from ood.api.router import Route, Router
 from ood.api.types import PREFIX
-from ood.cluster.features.approutes import TOPIC, AppRequests
-from ood.cluster.features.later import Later
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.members import is_gone
-from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
 from ood.control.machines import RemoteRequest
 from ood.errors import ConflictError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster import runs_on
 from ood.model.document import App, Document, to_plain
+from ood.model.schema import check_app
 
+TOPIC = "apps"
+VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
+"""Commands that a machine sends to another: see :meth:`.LocalApps.execute`."""
+PENDING = "later/"
 WORK_SECONDS_MAX = 3600.0
 """Timeout of a machine's work, such as copying a large release over a slow line."""
-HEARD_SECONDS = 3.0
+EXTEND_SECONDS = 3.0
 """Interval at which trials are extended: several times in
-:data:`ood.cluster.features.trials.TRIAL_SECONDS`.
+:data:`ood.cluster.features.local.TRIAL_SECONDS`.
 """
 NEW = timedelta(minutes=10)
 """Time from an app's first release to its first start, unless its user waits with that."""
@@ -45,7 +52,7 @@ etcd, which may have to elect a leader because a machine has just died.
 """
 
 
-class ClusterApps(Service):
+class ClusterApps(BackgroundService):
     """Executes commands on all machines; see :class:`~ood.control.machines.Cluster`.
 
     :param local: executes them on this one.
@@ -53,30 +60,26 @@ class ClusterApps(Service):
 
     log = Logger()
 
-    def __init__(self, cluster: Cluster, parts: Parts, local: LocalApps, later: Later) -> None:
+    def __init__(self, cluster: Cluster, parts: Parts, local: LocalApps) -> None:
+        super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._clock = parts.clock
         self._store = parts.store
         self._data = parts.data
         self._local = local
-        self._later = later
-        self._background = Background()
         self._remarks: dict[str, str] = {}
 
-    def stopService(self) -> Deferred[None]:
-        """Fire when no request to another machine is pending."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        return self._background.stop()
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self.on_stop(self._shared.watch(f"{PENDING}{self._members.me}/", self._pending_changed))
 
     # -- who runs what
 
     def pinned(self, app: App) -> App:
-        """Restrict a new app to this machine, unless it specifies machines."""
         return app if app.machines else structs.replace(app, machines=(self._members.me,))
 
     def runs_here(self, app: App) -> bool:
-        """Whether this machine should run an app."""
         return self._local.runs_here(app)
 
     def _machines(self, app: App) -> list[str]:
@@ -93,7 +96,6 @@ class ClusterApps(Service):
         return machine not in {self._members.me, *self._members.answering}
 
     def deputy(self, name: str, app: App) -> str | None:
-        """Return the machine that has to execute a command; None if this one can."""
         here = self.runs_here(app)
         if here and not self._local.lacks(name):
             return None
@@ -106,7 +108,6 @@ class ClusterApps(Service):
         raise UnavailableError(reason, f"to run it on this one: {command}")
 
     async def ask(self, machine: str, verb: RemoteRequest) -> Any:
-        """Execute a command on another machine; return its response."""
         return await self._ask(machine, verb.method, f"{PREFIX}{verb.path}", verb.body)
 
     async def _ask(self, machine: str, method: str, path: str, body: Any) -> Any:
@@ -128,10 +129,15 @@ class ClusterApps(Service):
         finally:
             end()
 
-    async def _tell(self, machine: str, name: str, verb: str, **body: Any) -> Any:
-        """Execute a command for an app on another machine."""
-        path = f"/cluster/{TOPIC}/{name}/{verb}"
-        return await self._ask(machine, "POST", path, {"machine": self._members.me, **body})
+    async def _on(
+        self, machine: str, name: str, verb: str, app: App | None = None, **more: Any
+    ) -> Any:
+        """Execute one of :data:`VERBS` on a machine, which may be this one."""
+        body = {"machine": self._members.me, **more}
+        if machine == self._members.me:
+            return await self._local.execute(verb, name, app, body)
+        body["app"] = None if app is None else to_plain(app)
+        return await self._ask(machine, "POST", f"/cluster/{TOPIC}/{name}/{verb}", body)
 
     async def _each(self, app: App, do: Callable[[str], Awaitable[Any]]) -> dict[str, Any]:
         """Do something on all answering machines that run an app, concurrently.
@@ -165,7 +171,6 @@ class ClusterApps(Service):
     # -- the verbs
 
     async def lock(self, name: str) -> Callable[[], None]:
-        """Lock an app's releases on all machines; return a function that unlocks them."""
         if not self._shared.majority:
             reason = "this machine is cut off from the majority of the cluster"
             raise UnavailableError(f"{reason}, so nothing can be changed", "see: ood cluster")
@@ -184,10 +189,9 @@ class ClusterApps(Service):
         return lease.release
 
     async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
-        """Provide what ``app`` needs on every machine that runs it."""
         if app.release is not None:
             await self._local.releases.offer(name, app, app.release)
-        found = await self._each(app, lambda machine: self._prepare(machine, name, app))
+        found = await self._each(app, lambda machine: self._on(machine, name, "prepare", app))
         obstacles = {one: answer["obstacle"] for one, answer in found.items() if answer}
         for machine, obstacle in obstacles.items():
             if obstacle:
@@ -198,26 +202,13 @@ class ClusterApps(Service):
         written = (path for answer in found.values() if answer for path in answer["written"])
         return tuple(dict.fromkeys(written))
 
-    async def _prepare(self, machine: str, name: str, app: App) -> Any:
-        if machine != self._members.me:
-            return await self._tell(machine, name, "prepare", app=to_plain(app))
-        obstacle = self._local.obstacle(name, app)
-        written = () if obstacle else await self._local.prepare(name, app, machine)
-        return {"obstacle": obstacle, "written": written}
-
     async def settled(self, name: str, *, again: bool, now: bool) -> None:
         """Wait until an app runs as in the document on every answering machine."""
         app = self._store.document.apps.get(name)
         if app is None:
             return
 
-        async def settle(machine: str) -> None:
-            if machine == self._members.me:
-                await self._local.settle(name, app, again=again, now=now)
-            else:
-                await self._tell(machine, name, "settle", app=to_plain(app), again=again, now=now)
-
-        await self._each(app, settle)
+        await self._each(app, lambda one: self._on(one, name, "settle", app, again=again, now=now))
         if now and not again:
             await self._keep_together(name)
 
@@ -256,59 +247,49 @@ class ClusterApps(Service):
     async def notify(self, name: str, signal: str) -> None:
         """Send a signal to an app's program on every answering machine that runs it."""
 
-        async def notify(machine: str) -> None:
-            if machine == self._members.me:
-                await self._local.notify(name, signal)
-            else:
-                await self._tell(machine, name, "notify", signal=signal)
-
-        await self._each(self._store.document.apps[name], notify)
+        app = self._store.document.apps[name]
+        await self._each(app, lambda one: self._on(one, name, "notify", signal=signal))
 
     async def restart(self, name: str, candidate: App | None) -> None:
         """Replace an app's workers machine by machine; after a failure restore all of them."""
         app = self._store.document.apps[name]
         machines = self._answering(app)
         done: list[str] = []
-        telling = LoopingCall(self._hear_all, name, done)
-        telling.clock = self._clock
-        _ = telling.start(HEARD_SECONDS, now=False)
+        extending = LoopingCall(self._extend_trials, name, done)
+        extending.clock = self._clock
+        _ = extending.start(EXTEND_SECONDS, now=False)
         try:
             for machine in machines:
                 try:
-                    await self._unless_gone(machine, lambda one: self._run(one, name, candidate))
+                    await self._unless_gone(
+                        machine, lambda one: self._on(one, name, "run", candidate)
+                    )
                 except OodError as error:
                     if candidate is not None:  # else they run the document's release
-                        await self._go_back(name, done)
+                        await self._roll_back(name, done)
                     raise self._named(machine, error, machines) from None
                 done.append(machine)
         finally:
-            telling.stop()
-        self._hear_all(name, done)  # the document will contain it in a moment
+            extending.stop()
+        self._extend_trials(name, done)  # the document will contain it in a moment
         if candidate is None or candidate.release == app.release:
-            await self._leave("restart", name, self._machines(app))
+            await self._postpone("restart", name, self._machines(app))
 
-    async def _run(self, machine: str, name: str, candidate: App | None) -> None:
-        if machine == self._members.me:
-            await self._local.run(name, candidate, machine)
-        else:
-            plain = None if candidate is None else to_plain(candidate)
-            await self._tell(machine, name, "run", app=plain)
-
-    def _hear_all(self, name: str, machines: Sequence[str]) -> None:
+    def _extend_trials(self, name: str, machines: Sequence[str]) -> None:
         """Extend the trials on machines that run a candidate."""
         for machine in machines:
             if machine != self._members.me:
-                self._background.run(f"telling {machine}", self._hear(machine, name))
+                self._background.run(f"telling {machine}", self._extend_trial(machine, name))
 
-    async def _hear(self, machine: str, name: str) -> None:
+    async def _extend_trial(self, machine: str, name: str) -> None:
         with suppress(UnavailableError):  # the trial ends by itself
-            await self._tell(machine, name, "hear")
+            await self._on(machine, name, "hear")
 
-    async def _go_back(self, name: str, machines: Sequence[str]) -> None:
+    async def _roll_back(self, name: str, machines: Sequence[str]) -> None:
         """Make machines follow the document."""
         for machine in reversed(machines):
             try:
-                await self._run(machine, name, None)
+                await self._on(machine, name, "run")
             except OodError as error:
                 self.log.warn(
                     "{machine} does not go back to what {name} ran: {error}",
@@ -318,37 +299,51 @@ class ClusterApps(Service):
                 )
 
     async def clear_cache(self, name: str, path: str) -> None:
-        """Forget an app's responses on the other machines that answer."""
         others = [one for one in self._members.machines if one != self._members.me]
-        telling = [
-            Deferred.fromCoroutine(self._tell(one, name, "clear_cache", path=path))
+        requests = [
+            Deferred.fromCoroutine(self._on(one, name, "clear_cache", path=path))
             for one in others
             if not self._is_away(one)
         ]
-        await DeferredList(telling, consumeErrors=True)
+        await DeferredList(requests, consumeErrors=True)
 
     async def purge(self, name: str) -> None:
-        """Remove everything of a deleted app on other machines."""
         others = [one for one in self._members.machines if one != self._members.me]
 
         async def purge(machine: str) -> None:
-            await self._unless_gone(machine, lambda one: self._tell(one, name, "purge"))
+            await self._unless_gone(machine, lambda one: self._on(one, name, "purge"))
 
         await gatherResults(
             [Deferred.fromCoroutine(purge(one)) for one in others if not self._is_away(one)],
             consumeErrors=True,
         )
-        await self._leave("purge", name, others)
+        await self._postpone("purge", name, others)
 
-    async def _leave(self, verb: str, name: str, machines: Iterable[str]) -> None:
-        """Leave a command for those of ``machines`` that are away."""
-        with suppress(UnavailableError):  # there is no majority to store it
-            await self._later.leave(verb, name, filter(self._is_away, machines))
+    # -- commands for machines that are away
+
+    async def _postpone(self, verb: str, name: str, machines: Iterable[str]) -> None:
+        """Store a command for those of ``machines`` that are away."""
+        keys = [f"{PENDING}{one}/{verb}/{name}" for one in machines if self._is_away(one)]
+        if keys:
+            with suppress(UnavailableError):  # there is no majority to store it
+                await self._shared.put(dict.fromkeys(keys, b""))
+
+    def _pending_changed(self, values: Mapping[str, bytes | None]) -> None:
+        for key, value in values.items():
+            if value is not None:
+                self._background.run(key, self._run_pending(key))
+
+    async def _run_pending(self, key: str) -> None:
+        verb, name = key.split("/")[-2:]
+        try:
+            await {"restart": self._local.restart, "purge": self._local.purge}[verb](name)
+        except OodError as error:
+            self.log.warn("{verb} {app}: {error}", verb=verb, app=name, error=str(error))
+        await self._shared.put({key: None})
 
     # -- status
 
     def trouble(self, name: str) -> Sequence[str]:
-        """Return why an app doesn't run on this machine."""
         app = self._store.document.apps.get(name)
         if app is None or not self.runs_here(app):
             return ()
@@ -372,11 +367,17 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     """Connect commands and releases with all machines."""
     machines = parts.controller.machines
     local = LocalApps(cluster, parts, machines)
-    later = Later(cluster.members, cluster.shared, {"restart": local.restart, "purge": local.purge})
-    apps = ClusterApps(cluster, parts, local, later)
-    for service in (local.releases, local, later, apps):
+    apps = ClusterApps(cluster, parts, local)
+    for service in (local.releases, local, apps):
         service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
-    cluster.routes.mount(TOPIC, AppRequests(local).router())
+
+    async def handle(verb: str, request: WebRequest, app: str) -> bytes:
+        body = json_body(request)
+        settings = None if body.get("app") is None else check_app(app, body["app"])
+        return answer(request, 200, await local.execute(verb, app, settings, body))
+
+    routes = ((Route("POST", f"/{{app}}/{verb}"), partial(handle, verb)) for verb in VERBS)
+    cluster.routes.mount(TOPIC, Router(routes))
     parts.releases.others = local.releases
     parts.apps.adapt(local.here)
     machines.cluster = apps

@@ -6,8 +6,7 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
-from twisted.application.service import Service as TwistedService
-
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.memberfile import read_membership
 from ood.model.services import Service
@@ -22,29 +21,24 @@ def connect(cluster: Cluster, parts: Parts) -> None:  # noqa: ARG001 - all is in
         LocalServices(parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
 
-class LocalServices(TwistedService):
+class LocalServices(BackgroundService):
     """Updates the services when addresses change."""
 
     name = "local-services"
 
     def __init__(self, parts: Parts) -> None:
+        super().__init__()
         self._reactor = parts.reactor
         self._balancer = parts.balancer
-        self._watch: AddressWatch | None = None
         self._own: frozenset[str] = frozenset()
-        self._look()
+        self._update()
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._watch = AddressWatch(self._reactor, self._look)
-        self._look()
+        self.on_stop(AddressWatch(self._reactor, self._update).stop)
+        self._update()
 
-    def stopService(self) -> None:
-        super().stopService()  # type: ignore[no-untyped-call]
-        if self._watch is not None:
-            self._watch.stop()
-
-    def _look(self) -> None:
+    def _update(self) -> None:
         own = frozenset(str(ip_address(one)) for one in addresses())
         if own != self._own:
             self._own = own

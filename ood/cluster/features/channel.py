@@ -20,8 +20,8 @@ from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.cluster.membership.identity import Identity
 from ood.cluster.membership.invitations import Invitations
+from ood.cluster.membership.joining import JOIN_PATH, Admission, Application, Reception, Welcome
 from ood.cluster.membership.members import Members
-from ood.cluster.membership.reception import JOIN_PATH, Admission, Application, Reception, Welcome
 from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import ServerTls, pin_of_peer
 from ood.errors import Fault, InvalidError
@@ -92,27 +92,26 @@ class _MembersPort(ApiService):
         self._reception = reception
         self._pins = self._roster.pins
         self._joining: set[Deferred[Admission]] = set()
-        self._unsubscribe: Callable[[], None] = lambda: None
-        self._entrance = Router(
+        self._unsubscribe: list[Callable[[], None]] = []
+        self._join_routes = Router(
             [(Route("GET", JOIN_PATH), self._greet), (Route("POST", JOIN_PATH), self._join)]
         )
-        root = MembersRoot(api.root, channel.routes, self._entrance_of)
+        root = MembersRoot(api.root, channel.routes, self._resource_for_guest)
         me = self._roster.me
         sock = bind(me.address, me.port, what="the port for other machines", early=True)
         keep_alive(sock, SILENT_SECONDS)  # connections inherit it
         super().__init__(ApiSite(api, clock, root=root), sock, reactor, clock, tls=tls)
 
     def startService(self) -> None:
-        self._invitations.start()
-        self._unsubscribe = self._members.subscribe(self._cut_removed)
+        self._unsubscribe = [self._invitations.follow(), self._members.subscribe(self._cut_removed)]
         super().startService()
 
     def stopService(self) -> Deferred[None]:
         """Stop listening, abort connections; fire when all are closed."""
         for joining in tuple(self._joining):
             joining.cancel()
-        self._unsubscribe()
-        self._invitations.stop()
+        for unsubscribe in self._unsubscribe:
+            unsubscribe()
         return super().stopService()
 
     def _cut_removed(self) -> None:
@@ -122,10 +121,10 @@ class _MembersPort(ApiService):
         if gone:
             self.review(lambda connection: pin_of_peer(connection) not in gone)
 
-    def _entrance_of(self, request: WebRequest) -> IResource | None:
+    def _resource_for_guest(self, request: WebRequest) -> IResource | None:
         """Return the resource for a client that is no member."""
         is_member = self._roster.is_member(pin_of_peer(request.channel.transport))
-        return None if is_member else self._entrance
+        return None if is_member else self._join_routes
 
     async def _greet(self, request: WebRequest) -> bytes:
         return answer(request, 200, self._reception.greet())

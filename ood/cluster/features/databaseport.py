@@ -33,7 +33,7 @@ class SiteSide(WaitingSide):
 
     def connectionMade(self) -> None:
         super().connectionMade()
-        self._port.came(self)
+        self._port.accept(self)
 
 
 class DatabasePort(Factory):
@@ -72,7 +72,7 @@ class DatabasePort(Factory):
             return None
         return SiteSide(self)
 
-    def came(self, site: SiteSide) -> None:
+    def accept(self, site: SiteSide) -> None:
         """Connect a site with its database, if it is the site."""
         transport: Any = site.transport
         peer, own = transport.getPeer(), transport.getHost()
@@ -93,7 +93,7 @@ class DatabasePort(Factory):
         except OodError:  # problems are reported elsewhere
             site.abort()
 
-    def cut(self) -> None:
+    def abort_all(self) -> None:
         """End all connections: the database is on another machine from now on."""
         for site in tuple(self.open):
             site.abort()
@@ -102,4 +102,4 @@ class DatabasePort(Factory):
         """Stop listening, and end all connections."""
         await self._listening.stopListening()
         await self._background.stop()
-        self.cut()
+        self.abort_all()

@@ -7,14 +7,13 @@ to a port on loopback, which ood passes on to the database by the port for membe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from shlex import quote
 from typing import Any
 
 import msgspec
-from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.error import CannotListenError, ConnectError
@@ -24,11 +23,11 @@ from twisted.logger import Logger
 
 from ood.api.problems import WebRequest, answer
 from ood.api.router import Route, Router
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.databaseport import DatabasePort
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.upgrade import accept
 from ood.common.atomic import replace_file
-from ood.common.background import Background
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.data.databases import RemoteDatabase
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
@@ -44,13 +43,13 @@ TOPIC = "databases"
 FILE = "databases.json"
 PORTS = range(20200, 30000)
 """Ports for sites; below Linux' range for outgoing connections."""
-PASSED_ON_MAX = 1000
+FORWARDED_MAX = 1000
 """Maximum number of connections of other machines to this machine's databases; each takes two
 descriptors.
 """
 CONNECT_SECONDS = 5.0
 """Timeout of a connection to a database's server."""
-LOOK_SECONDS = 5.0
+RETRY_SECONDS = 5.0
 """Retry interval for a database that was not reached."""
 
 Key = tuple[str, str]
@@ -64,7 +63,7 @@ class SharedDatabase(msgspec.Struct, frozen=True):
     login: Login
 
 
-class _Kept(msgspec.Struct, frozen=True):
+class _Record(msgspec.Struct, frozen=True):
     """:ivar databases: databases by ``APP/ENGINE``.
     :ivar ports: ports of this machine through which its sites reach them.
     """
@@ -80,13 +79,14 @@ def is_local(login: Login) -> bool:
     return login.host == "localhost"
 
 
-class SharedDatabases(Service):
+class SharedDatabases(BackgroundService):
     """See :class:`~ood.data.databases.RemoteDatabases`."""
 
     name = "shared databases"
     log = Logger()
 
     def __init__(self, cluster: Cluster, parts: Parts) -> None:
+        super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._store = parts.store
@@ -94,35 +94,30 @@ class SharedDatabases(Service):
         self._reactor = parts.reactor
         self._clock = parts.clock
         self._path = parts.home.path / CLUSTER_DIRECTORY / FILE
-        self._kept = _Kept()
+        self._record = _Record()
         with suppress(OSError, msgspec.MsgspecError):
-            self._kept = msgspec.json.decode(self._path.read_bytes(), type=_Kept)  # noqa: TID251 - ood's own
-        self._known = {_key(name): one for name, one in self._kept.databases.items()}
+            self._record = msgspec.json.decode(self._path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own
+        self._known = {_key(name): one for name, one in self._record.databases.items()}
         self._complete = False
         self._ports: dict[Key, DatabasePort] = {}
         self._faults: dict[Key, str] = {}
-        self._passed_on: set[Side] = set()
-        self._background = Background()
-        self._ends: list[Callable[[], None]] = []
+        self._forwarded: set[Side] = set()
 
     def startService(self) -> None:
         """Open the ports for sites, and follow changes of other machines."""
         super().startService()  # type: ignore[no-untyped-call]
         self._open_ports()
-        self._ends = [
+        self.on_stop(
             self._shared.watch(KEYS, self._learn),
-            self._shared.subscribe(self._look),
-        ]
+            self._shared.subscribe(self._share_soon),
+        )
 
     def stopService(self) -> Deferred[None]:
         """Fire when all connections have ended."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        for end in self._ends:
-            end()
-        for side in tuple(self._passed_on):
+        for side in tuple(self._forwarded):
             side.end()
         closing = [Deferred.fromCoroutine(port.close()) for port in self._ports.values()]
-        return DeferredList([*closing, self._background.stop()]).addCallback(lambda _: None)
+        return DeferredList([*closing, super().stopService()]).addCallback(lambda _: None)
 
     # -- the cluster's state
 
@@ -138,11 +133,11 @@ class SharedDatabases(Service):
                 self._known[key] = msgspec.json.decode(value, type=SharedDatabase)  # noqa: TID251 - ood's own
         for key, port in self._ports.items():
             if self._known.get(key) != before.get(key):
-                port.cut()
+                port.abort_all()
         self._open_ports()
-        self._look()
+        self._share_soon()
 
-    def _look(self) -> None:
+    def _share_soon(self) -> None:
         """Announce databases that are older than the cluster."""
         if self._complete and self._shared.majority and not len(self._background):
             self._background.run("sharing databases", self._share())
@@ -173,7 +168,6 @@ class SharedDatabases(Service):
         return msgspec.structs.replace(login, host=LOOPBACK, port=self._port(key))
 
     def names(self) -> Iterable[str]:
-        """Return the sites that have databases on other machines."""
         return {app for (app, _), one in self._known.items() if one.machine != self._members.me}
 
     def check_free(self, app: str, engine: str) -> None:
@@ -186,7 +180,6 @@ class SharedDatabases(Service):
             raise ConflictError(reason, f"repeat the command there; {gone}")
 
     async def announce(self, app: str, engine: str) -> None:
-        """Announce that a site's database is on this machine, or no longer is."""
         me, found = self._members.me, self._known.get((app, engine))
         login = next((one for one in self._databases.stored(app) if one.engine == engine), None)
         own = None if login is None else SharedDatabase(me, login)
@@ -199,18 +192,18 @@ class SharedDatabases(Service):
     def _port(self, key: Key) -> int:
         """Return the port through which sites reach a database; it stays the same."""
         name = "/".join(key)
-        if name not in self._kept.ports:
-            taken = {*self._kept.ports.values()}
+        if name not in self._record.ports:
+            taken = {*self._record.ports.values()}
             port = next(one for one in PORTS if one not in taken and port_is_free(one))
-            self._keep({**self._kept.ports, name: port})
-        return self._kept.ports[name]
+            self._save({**self._record.ports, name: port})
+        return self._record.ports[name]
 
-    def _keep(self, ports: Mapping[str, int]) -> None:
+    def _save(self, ports: Mapping[str, int]) -> None:
         databases = {"/".join(key): one for key, one in self._known.items()}
-        kept = _Kept(databases, ports)
-        if kept == self._kept:
+        kept = _Record(databases, ports)
+        if kept == self._record:
             return
-        self._kept = kept
+        self._record = kept
         try:
             replace_file(self._path, msgspec.json.encode(kept))
         except OSError as error:
@@ -228,7 +221,7 @@ class SharedDatabases(Service):
         for key in wanted - self._ports.keys():
             self._ports[key] = self._listen(key)
         names = {"/".join(key) for key in wanted}
-        self._keep({name: port for name, port in self._kept.ports.items() if name in names})
+        self._save({name: port for name, port in self._record.ports.items() if name in names})
 
     def _listen(self, key: Key) -> DatabasePort:
         port = self._port(key)
@@ -236,7 +229,7 @@ class SharedDatabases(Service):
             return self._listen_on(port, key)
         except CannotListenError:  # another program has taken it while ood was stopped
             name = "/".join(key)
-            self._keep({one: kept for one, kept in self._kept.ports.items() if one != name})
+            self._save({one: kept for one, kept in self._record.ports.items() if one != name})
             self.log.warn(
                 "port {port} is taken, so {app} has another one for its database: "
                 "ood restart {typed}",
@@ -268,19 +261,19 @@ class SharedDatabases(Service):
         except OodError as error:
             if key not in self._faults:
                 self._faults[key] = error.message
-                self._background.run("trying a database", self._try(key, machine, path))
+                self._background.run("trying a database", self._diagnose(key, machine, path))
             raise
         self._faults.pop(key, None)
         return side
 
-    async def _try(self, key: Key, machine: str, path: str) -> None:
+    async def _diagnose(self, key: Key, machine: str, path: str) -> None:
         """Determine why a database can't be reached, until it can."""
         while key in self._faults:
             try:
                 await self._members.ask(machine, "GET", path)
             except OodError as error:
                 self._faults[key] = error.message
-                await deferLater(self._clock, LOOK_SECONDS)
+                await deferLater(self._clock, RETRY_SECONDS)
             else:
                 self._faults.pop(key, None)
 
@@ -313,16 +306,16 @@ class SharedDatabases(Service):
 
     # -- for the other machines
 
-    async def pass_on(self, request: WebRequest, app: str, engine: str) -> bytes | None:
+    async def forward(self, request: WebRequest, app: str, engine: str) -> bytes | None:
         """Connect another machine with a database; without an upgrade, only test the connection."""
         login = next((one for one in self._databases.of(app) if one.engine == engine), None)
         if login is None:
             raise NotFoundError(f"{app} has no database in {engine} on {self._members.me}")
-        if len(self._passed_on) >= PASSED_ON_MAX:
-            raise UnavailableError(f"{self._members.me} has {PASSED_ON_MAX} connections already")
+        if len(self._forwarded) >= FORWARDED_MAX:
+            raise UnavailableError(f"{self._members.me} has {FORWARDED_MAX} connections already")
         endpoint = HostnameEndpoint(self._reactor, login.host, login.port, timeout=CONNECT_SECONDS)
         title = self._databases.engine(engine).title
-        database = WaitingSide(self._passed_on)
+        database = WaitingSide(self._forwarded)
         try:
             await endpoint.connect(Factory.forProtocol(lambda: database))
         except ConnectError:
@@ -349,5 +342,5 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     databases = SharedDatabases(cluster, parts)
     parts.databases.others = databases
     cluster.troubles.append(databases.troubles)
-    cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{engine}"), databases.pass_on)]))
+    cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{engine}"), databases.forward)]))
     databases.setServiceParent(parts.service)  # type: ignore[no-untyped-call]

@@ -6,45 +6,63 @@ with what it has.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
 
 from msgspec import structs
-from twisted.application.service import Service
-from twisted.internet.defer import Deferred, DeferredLock, DeferredSemaphore
+from twisted.internet.defer import DeferredLock, DeferredSemaphore
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.cluster.features.needs import AppNeeds
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.releases import SharedReleases
-from ood.cluster.features.trials import Trials
-from ood.common.background import Background
+from ood.cluster.features.releases import Provisioner, SharedReleases
 from ood.common.clock import Condition
 from ood.control.machines import Machines
 from ood.errors import NotFoundError, OodError
 from ood.model.apptypes import PROXY
 from ood.model.cluster import Machine, runs_on
 from ood.model.document import App, to_plain
+from ood.procmon.baseapp import needs_new_workers
 
 AT_ONCE = 3
 """Releases to pack or fetch concurrently in the background: a machine that joins lacks all, and has
 visitors.
 """
-AGAIN_SECONDS = 30.0
+RETRY_SECONDS = 30.0
 """Pause before a failed transfer is tried again."""
 DOCUMENT_SECONDS_MAX = 10.0
 """Time until another machine's document arrives here: usually milliseconds."""
+TRIAL_SECONDS = 10.0
+"""Time for which a trial continues after the last message of the machine that requested it."""
+TRIAL_CHECK_SECONDS = 0.5
+"""Interval of checks whether a document contains the candidate."""
 
 
-class LocalApps(Service):
+@dataclass(eq=False)
+class _Trial:
+    """A candidate that runs before a document contains it.
+
+    :ivar machine: the one that requested it.
+    :ivar until: when it ends without another message.
+    """
+
+    candidate: App
+    machine: str
+    until: float
+
+
+class LocalApps(BackgroundService):
     """:ivar releases: the releases of the cluster.
-    :ivar trials: candidates that run here.
     :ivar trouble: why an app doesn't run here as in the document, by its name.
     """
 
     log = Logger()
 
     def __init__(self, cluster: Cluster, parts: Parts, machines: Machines) -> None:
+        super().__init__()
         self._members = cluster.members
         self._clock = parts.clock
         self._store = parts.store
@@ -59,43 +77,31 @@ class LocalApps(Service):
             parts,
             runs_elsewhere=self.runs_elsewhere,
             running=self._release,
-            changed=self._look_again,
+            changed=self._recheck,
             removed=parts.controller.prune_nodes,
         )
         self.trouble: dict[str, str] = {}
-        self._needs = AppNeeds(parts, self.releases)
-        self._background = Background()
-        self.trials = Trials(
-            self._members, parts.store, parts.clock, self._background, self._go_back
-        )
+        self._provisioner = Provisioner(parts, self.releases)
+        self._trials: dict[str, _Trial] = {}
         self._changes = Condition(parts.clock)
-        self._news = 0
+        self._generation = 0
         self._locks: dict[str, DeferredLock] = {}
-        self._shown: dict[str, App] = {}
+        self._active: dict[str, App] = {}
         self._ready: dict[str, str] = {}
         self._busy: set[str] = set()
-        self._places = DeferredSemaphore(AT_ONCE)
-        self._ends: list[Callable[[], None]] = []
+        self._transfers = DeferredSemaphore(AT_ONCE)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._ends = [
+        self.on_stop(
             self._store.subscribe(lambda _: self._follow()),
-            self._members.subscribe(self._look_again),
-        ]
+            self._members.subscribe(self._recheck),
+        )
         self._follow()
-
-    def stopService(self) -> Deferred[None]:
-        """Fire when no transfer is in progress."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        for end in self._ends:
-            end()
-        return self._background.stop()
 
     # -- who runs what
 
     def runs_here(self, app: App) -> bool:
-        """Whether this machine should run an app."""
         me = self._members.me  # it continues even if the others have removed it
         return runs_on(app, self._members.machines.get(me) or Machine(name=me, address=""))
 
@@ -106,23 +112,23 @@ class LocalApps(Service):
 
     def _release(self, name: str) -> str | None:
         """Return the active release of an app on this machine, if any."""
-        shown = self._shown.get(name)
-        return None if shown is None else shown.release
+        active = self._active.get(name)
+        return None if active is None else active.release
 
     def here(self, name: str, app: App) -> App:
         """Return an app of the document as this machine can run it now."""
         if app.type == PROXY:
             return app
         if not self.runs_here(app):
-            self._shown.pop(name, None)
+            self._active.pop(name, None)
             return structs.replace(app, running=False)
-        before = self._shown.get(name)
+        before = self._active.get(name)
         if self._has_what_it_needs(name, app, before):
-            self._shown[name] = app
-            return self._needs.with_node(name, app)
+            self._active[name] = app
+            return self._provisioner.with_node(name, app)
         if before is None or self.obstacle(name, app):
             return structs.replace(app, running=False)
-        return self._needs.with_node(name, structs.replace(before, running=app.running))
+        return self._provisioner.with_node(name, structs.replace(before, running=app.running))
 
     def _has_what_it_needs(self, name: str, app: App, before: App | None) -> bool:
         if app.release is None or app.release == self._ready.get(name):
@@ -138,14 +144,14 @@ class LocalApps(Service):
 
     # -- from the document
 
-    def _look_again(self) -> None:
+    def _recheck(self) -> None:
         """Check again after changes of machines or releases."""
         self._apps.look_again()
         self._follow()
 
     def _follow(self) -> None:
         """Fetch releases that this machine lacks; offer those that others lack."""
-        self._news += 1
+        self._generation += 1
         self._changes.notify()
         for name, app in self._store.document.apps.items():
             if name in self._busy or app.release is None:
@@ -162,13 +168,13 @@ class LocalApps(Service):
         app = self._store.document.apps.get(name)
         if app is None or app.release is None or app.type == PROXY or not self.runs_here(app):
             return False
-        shown = self._shown.get(name)
-        return (shown is None or shown.release != app.release) and not self.obstacle(name, app)
+        active = self._active.get(name)
+        return (active is None or active.release != app.release) and not self.obstacle(name, app)
 
     async def _offer(self, name: str, app: App, release: str) -> None:
         """Offer a release that was created before the other machines joined."""
         try:
-            async with self._places:
+            async with self._transfers:
                 await self.releases.offer(name, app, release)
         except OodError as error:  # it is tried again with the next change
             self.log.warn("{name} can't be copied: {error}", name=name, error=str(error))
@@ -180,14 +186,14 @@ class LocalApps(Service):
     async def _keep_up(self, name: str) -> None:
         try:
             while self.lacks(name):
-                news = self._news
+                generation = self._generation
                 try:
-                    async with self._places:
+                    async with self._transfers:
                         await self.catch_up(name)
                 except OodError as error:
                     self.trouble[name] = error.message
-                    deadline = self._clock.seconds() + AGAIN_SECONDS
-                    await self._changes.until(lambda: self._news != news, deadline)  # noqa: B023
+                    deadline = self._clock.seconds() + RETRY_SECONDS
+                    await self._changes.until(lambda: self._generation != generation, deadline)  # noqa: B023
         finally:
             self._busy.discard(name)
 
@@ -201,7 +207,7 @@ class LocalApps(Service):
             if app is None or not self.lacks(name):
                 return
             await self._get(name, app)
-            await self._needs.bring_data(name, app, self._shown.get(name))
+            await self._provisioner.bring_data(name, app, self._active.get(name))
             self._ready[name] = str(app.release)
         self._apps.look_again()
         status = self._apps.find(name).status()
@@ -214,7 +220,7 @@ class LocalApps(Service):
         if app.release is not None and not self.releases.has(name, app.release):
             self.trouble[name] = f"its release {app.release} is being copied to this machine"
         try:
-            await self._needs.get(name, app)
+            await self._provisioner.get(name, app)
         finally:
             self.trouble.pop(name, None)
 
@@ -223,7 +229,35 @@ class LocalApps(Service):
 
     # -- commands on this machine
 
-    async def prepare(self, name: str, app: App, machine: str) -> tuple[str, ...]:
+    async def execute(
+        self, verb: str, name: str, app: App | None, body: Mapping[str, Any]
+    ) -> Mapping[str, Any]:
+        """Execute a command of any machine; return the response.
+
+        :param app: as in the present or future document.
+        :param body: the command's arguments; ``machine`` is its sender.
+        """
+        match verb:
+            case "prepare":
+                assert app is not None, "there is nothing to prepare for a deleted app"
+                obstacle = self.obstacle(name, app)
+                written = () if obstacle else await self._prepare(name, app, body["machine"])
+                return {"obstacle": obstacle, "written": written}
+            case "settle":
+                await self._settle(name, app, again=body["again"], now=body["now"])
+            case "run":
+                await self._run(name, app, body["machine"])
+            case "hear":
+                self._extend_trial(name, body["machine"])
+            case "notify":
+                await self._machines.notify_here(name, body["signal"])
+            case "clear_cache":
+                await self._caches.clear(name, body["path"])
+            case "purge":
+                await self.purge(name)
+        return {}
+
+    async def _prepare(self, name: str, app: App, machine: str) -> tuple[str, ...]:
         """Provide what ``app`` needs; return the paths that it has written here and its releases
         share.
 
@@ -234,18 +268,18 @@ class LocalApps(Service):
             await self._get(name, app)
             new: tuple[str, ...] = ()
             if machine != self._members.me:
-                new = await self._needs.bring_data(name, app, self._shown.get(name))
+                new = await self._provisioner.bring_data(name, app, self._active.get(name))
             if app.release is not None:
                 self._ready[name] = app.release
         self.trouble.pop(name, None)
         return new
 
-    async def settle(self, name: str, expected: App | None, *, again: bool, now: bool) -> None:
+    async def _settle(self, name: str, expected: App | None, *, again: bool, now: bool) -> None:
         """Wait until an app runs here as in another machine's document.
 
         :raises OodError: it can't.
         """
-        await self._hear_of(name, expected)
+        await self._wait_for_document(name, expected)
         app = self._store.document.apps.get(name)
         if app is None or not self.runs_here(app):
             return
@@ -254,7 +288,7 @@ class LocalApps(Service):
         with suppress(NotFoundError):  # it was deleted meanwhile
             await self._machines.settled_here(name, again=again, now=now)
 
-    async def _hear_of(self, name: str, expected: App | None) -> None:
+    async def _wait_for_document(self, name: str, expected: App | None) -> None:
         wanted = None if expected is None else to_plain(expected)
 
         def known() -> bool:
@@ -264,14 +298,14 @@ class LocalApps(Service):
         deadline = self._clock.seconds() + DOCUMENT_SECONDS_MAX
         await self._changes.until(known, deadline)
 
-    async def run(self, name: str, candidate: App | None, machine: str) -> None:
+    async def _run(self, name: str, candidate: App | None, machine: str) -> None:
         """Replace an app's workers.
 
         :param candidate: used while ``machine`` is there, or until a document contains it; None: as
             in the document.
         :raises OodError: a new worker doesn't start; the old ones continue.
         """
-        self.trials.end(name)
+        self._trials.pop(name, None)
         if not self._apps.find(name).status().running:
             return
         if candidate is None:
@@ -281,26 +315,20 @@ class LocalApps(Service):
             return
         if self.obstacle(name, candidate):
             return  # it will be stopped here once the document contains that
-        await self._machines.restart_here(name, self._needs.with_node(name, candidate))
+        await self._machines.restart_here(name, self._provisioner.with_node(name, candidate))
         if machine != self._members.me:
-            self.trials.begin(name, candidate, machine)
-
-    async def notify(self, name: str, signal: str) -> None:
-        """Send a signal to the app's program in each worker."""
-        await self._machines.notify_here(name, signal)
-
-    async def clear_cache(self, name: str, path: str) -> None:
-        """Forget an app's responses, or those to a path and all below it."""
-        await self._caches.clear(name, path)
+            trial = _Trial(candidate, machine, self._clock.seconds() + TRIAL_SECONDS)
+            self._trials[name] = trial
+            self._background.run(f"trying {name}", self._watch_trial(name, trial))
 
     async def restart(self, name: str) -> None:
         """Replace an app's workers, as requested while this machine was away."""
         with suppress(NotFoundError):  # it was deleted since
-            await self.run(name, None, self._members.me)
+            await self._run(name, None, self._members.me)
 
     async def purge(self, name: str) -> None:
         """Remove everything of a deleted app on this machine."""
-        await self._hear_of(name, None)
+        await self._wait_for_document(name, None)
         if name in self._store.document.apps:
             return  # there is a new one of that name
         await self._databases.remove(name)
@@ -309,9 +337,24 @@ class LocalApps(Service):
         if user:
             await self._data.remove_user(name, user)
 
-    async def _go_back(self, name: str) -> None:
-        """Make an app follow the document."""
-        try:
-            await self.run(name, None, self._members.me)
-        except OodError as error:
-            self.trouble[name] = error.message
+    # -- trials
+
+    def _extend_trial(self, name: str, machine: str) -> None:
+        trial = self._trials.get(name)
+        if trial is not None and trial.machine == machine:
+            trial.until = self._clock.seconds() + TRIAL_SECONDS
+
+    async def _watch_trial(self, name: str, trial: _Trial) -> None:
+        """End a trial once the document has its candidate; roll back if its machine is gone."""
+        while self._trials.get(name) is trial:
+            app, answering = self._store.document.apps.get(name), self._members.answering
+            gone = self._members.me in answering and trial.machine not in answering
+            if app is None or not needs_new_workers(app, trial.candidate):
+                del self._trials[name]
+            elif gone or self._clock.seconds() > trial.until:
+                try:
+                    await self._run(name, None, self._members.me)  # this ends the trial
+                except OodError as error:
+                    self.trouble[name] = error.message
+            else:
+                await deferLater(self._clock, TRIAL_CHECK_SECONDS)

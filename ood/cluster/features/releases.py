@@ -13,24 +13,27 @@ from pathlib import Path
 
 import msgspec
 from msgspec import structs
-from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.threads import deferToThread
 from twisted.protocols.basic import FileSender
 
 from ood.api.problems import WebRequest
 from ood.api.router import Route, Router
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
-from ood.common.background import Background
 from ood.errors import NotFoundError, ReleaseError, UnavailableError
 from ood.model.document import App
 from ood.model.nodeversions import SYSTEM, NodeChoice
 from ood.model.release import Release
+from ood.model.written import Written
+from ood.procmon.appdata.users import home_of
 from ood.procmon.core.releases import newest_first, superfluous
+from ood.procmon.core.usernames import PREFIX as OWN_USERS
 from ood.procmon.releases.archive import Packed, platform, sha256_of
 from ood.procmon.releases.copies import ReleaseCopies
 from ood.procmon.releases.files import PARTIAL
 from ood.procmon.releases.steps import Told
+from ood.procmon.system.accounts import find
 
 KEYS = "releases/"
 TOPIC = "releases"
@@ -55,7 +58,7 @@ class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return f"release {name} has programs for {made_for}, and this machine is {platform()}"
 
 
-class SharedReleases(Service):
+class SharedReleases(BackgroundService):
     """The releases of the cluster, and the copies on this machine.
 
     :param runs_elsewhere: whether other machines run an app.
@@ -75,35 +78,28 @@ class SharedReleases(Service):
         changed: Callable[[], None],
         removed: Callable[[], Awaitable[None]],
     ) -> None:
+        super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._store = parts.store
         self._nodes = parts.nodes
         self._runs_elsewhere = runs_elsewhere
         self._running = running
-        self._told = changed
+        self._on_change = changed
         self._removed = removed
-        self._background = Background()
         self._copies = ReleaseCopies(parts.reactor, parts.clock, parts.home.apps, deferToThread)
         self._copies.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         self._files = self._copies.files
         self._chance = random.Random()  # noqa: S311 - spreads the load
         self._known: dict[str, dict[str, SharedRelease]] = {}
         self._nodes_here: dict[tuple[str, str], NodeChoice | None] = {}
-        self._end: Callable[[], None] = lambda: None
         self.ready = False
         cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{release}/{start}"), self.send)]))
 
     def startService(self) -> None:
         """Follow the cluster's releases."""
         super().startService()  # type: ignore[no-untyped-call]
-        self._end = self._shared.watch(KEYS, self._changed)
-
-    def stopService(self) -> Deferred[None]:
-        """Fire when no copy or removal is in progress."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        self._end()
-        return self._background.stop()
+        self.on_stop(self._shared.watch(KEYS, self._changed))
 
     # -- present state
 
@@ -120,7 +116,7 @@ class SharedReleases(Service):
             self.ready, gone = True, [*self._strays()]
         for name, release in gone:
             self._background.run(f"removing release {release}", self._discard(name, release))
-        self._told()
+        self._on_change()
 
     def _strays(self) -> Iterable[tuple[str, str]]:
         """Yield releases on this machine that were pruned on the others."""
@@ -253,7 +249,7 @@ class SharedReleases(Service):
         reasons = []
         for machine in machines:
             try:
-                await self._take(machine, name, release, unfinished)
+                await self._append(machine, name, release, unfinished)
             except (UnavailableError, NotFoundError) as error:
                 reasons.append(f"{machine}: {error.message}")
                 continue  # the next one goes on where this one ended
@@ -265,7 +261,7 @@ class SharedReleases(Service):
         why = "; ".join(reasons) or "no other machine answers"
         raise UnavailableError(f"release {release} of {name} can't be copied: {why}")
 
-    async def _take(self, machine: str, name: str, release: str, unfinished: Path) -> None:
+    async def _append(self, machine: str, name: str, release: str, unfinished: Path) -> None:
         """Append the missing part to an archive."""
         with unfinished.open("ab") as file:
             os.fchmod(file.fileno(), 0o600)
@@ -314,3 +310,55 @@ class SharedReleases(Service):
                 # The other machine has disconnected, or wants no more.
                 raise CancelledError from None
         request.finish()
+
+
+class Provisioner:
+    """Provides what an app needs on this machine besides its release: user, Node and data."""
+
+    def __init__(self, parts: Parts, releases: SharedReleases) -> None:
+        self._data = parts.data
+        self._nodes = parts.nodes
+        self._releases = releases
+
+    def with_node(self, name: str, app: App) -> App:
+        """Return an app with the Node for its release on this machine."""
+        if app.release is None or app.node_version() != SYSTEM:
+            return app
+        node = self._releases.node_of(name, app.release)
+        return app if node is None else structs.replace(app, node_choice=node)
+
+    async def get(self, name: str, app: App) -> None:
+        """Provide the release of an app, its user, and its Node.
+
+        :raises OodError: something isn't available.
+        """
+        if app.release is not None and not self._releases.has(name, app.release):
+            await self._make_user(name, app)
+            await self._releases.fetch(name, app, app.release)
+        version = app.node_version()
+        if app.is_program and version not in {SYSTEM, *self._nodes.present()}:
+            _ = await self._nodes.choose(structs.replace(app, node=version, node_args=()))
+
+    async def _make_user(self, name: str, app: App) -> None:
+        """Create the user of an app, as ``ood init`` does.
+
+        :raises WorkerError: an administrator has to create it.
+        """
+        if app.user and app.user.startswith(OWN_USERS) and home_of(app.user) is None:
+            _ = await self._data.make_user(name, app.user)
+        _ = find(app.user, app.group)
+
+    async def bring_data(self, name: str, app: App, before: App | None) -> tuple[str, ...]:
+        """Make data on this machine available to a release; return what else is shared.
+
+        :param before: the app as it runs here now, if it does.
+        """
+        if not app.is_program or app.release is None:
+            return ()
+        if before is not None and not (before.release and self._releases.has(name, before.release)):
+            before = None
+        wrote = Written() if before is None else await self._data.written(name, before)
+        new = tuple(path for path in wrote.shared if path not in app.shared)
+        app = structs.replace(app, shared=(*app.shared, *new))
+        await self._data.share(name, app, before, wrote.along)
+        return new

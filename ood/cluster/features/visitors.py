@@ -10,26 +10,30 @@ Each machine publishes changes of its own state, so nobody is asked while a visi
 
 from __future__ import annotations
 
+import secrets
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping, Set
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import msgspec
-from twisted.application.service import Service
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from ood.cluster.features.machinekeys import Keys, keys_for
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
-from ood.common.background import Background
 from ood.common.clock import wall_time
+from ood.common.signing import key_pem, unsigned
 from ood.errors import StartupError, UnavailableError
 from ood.model.apptypes import PROXY, STATIC
 from ood.model.cluster import VISITORS_PORT, runs_on
 from ood.model.document import App
 from ood.net.listen import bind
-from ood.proxy.state import ClusterState, MachineState
+from ood.proxy.state import ClusterState, MachinesCertificate, MachineState
 
 PREFIX = "visitors/"
 KEYS = f"{PREFIX}keys"
@@ -38,6 +42,51 @@ PAUSE_SECONDS = 0.2
 """Delay that combines successive changes, as when workers are replaced."""
 RETRY_SECONDS = 2.0
 """Pause before retrying to listen, publish, or find files."""
+LIFETIME = timedelta(days=36_500)
+"""It is replaced when a machine leaves, not at a certain time, so that nobody can be too late
+for it.
+"""
+NAMING_BYTES = 32
+NAME = "ood: machines of a cluster"
+
+
+class Keys(msgspec.Struct, frozen=True):
+    """The certificate, and the machines that have had it."""
+
+    certificate: MachinesCertificate
+    machines: frozenset[str]
+
+    def fit(self, machines: Set[str], gone: Set[str]) -> bool:
+        """Whether all ``machines`` have it, and no removed one has."""
+        return machines <= self.machines and not self.machines & gone
+
+
+def keys_for(
+    known: Keys | None, machines: Set[str], gone: Set[str], naming: bytes, now: datetime
+) -> Keys:
+    """Return the present or a new certificate for these machines.
+
+    :param gone: machines that have left the cluster, whose knowledge must become worthless.
+    :param naming: determines the names of cookies in a new cluster.
+    """
+    if known is None:
+        return Keys(new_certificate(now, naming), frozenset(machines))
+    if known.machines & gone:
+        certificate = new_certificate(now, known.certificate.naming)
+        return Keys(certificate, frozenset(known.machines - gone | machines))
+    return Keys(known.certificate, known.machines | machines)
+
+
+def new_certificate(now: datetime, naming: bytes = b"") -> MachinesCertificate:
+    """Return a new certificate.
+
+    :param naming: determines the names of cookies; random if absent.
+    """
+    key = ec.generate_private_key(ec.SECP256R1())
+    constraints = x509.BasicConstraints(ca=False, path_length=None)
+    builder = unsigned(NAME, NAME, key, now, LIFETIME).add_extension(constraints, critical=True)
+    made = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    return MachinesCertificate(made, key_pem(key), naming or secrets.token_bytes(NAMING_BYTES))
 
 
 def connect(cluster: Cluster, parts: Parts) -> None:
@@ -45,22 +94,21 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     Visitors(cluster, parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
 
-class Visitors(Service):
+class Visitors(BackgroundService):
     """:param port: the port for forwarded requests."""
 
     name = "visitors"
     log = Logger()
 
     def __init__(self, cluster: Cluster, parts: Parts, port: int = VISITORS_PORT) -> None:
+        super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._parts = parts
         self._port = port
         self._sock: socket.socket | None = None
-        self._background = Background()
         self._timer: IDelayedCall | None = None
         self._is_due = False
-        self._ends: list[Callable[[], None]] = []
         self._keys: Keys | None = None
         self._states: dict[str, MachineState] = {}
         self._known = False
@@ -69,23 +117,20 @@ class Visitors(Service):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._parts.edges.on_available(self._look_soon)
-        self._ends = [
+        self._parts.edges.on_available(self._update_soon)
+        self.on_stop(
             self._shared.watch(PREFIX, self._learn),
-            self._shared.subscribe(self._look_soon),
+            self._shared.subscribe(self._update_soon),
             self._members.subscribe(self._members_changed),
-            self._parts.store.subscribe(lambda _: self._look_soon()),
-        ]
+            self._parts.store.subscribe(lambda _: self._update_soon()),
+        )
 
     def stopService(self) -> Deferred[None]:
         """Stop publishing; the edges close the port with all others."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
         self._parts.edges.on_available(lambda: None)
-        for end in self._ends:
-            end()
         if self._timer is not None:
             self._timer.cancel()
-        return self._background.stop()
+        return super().stopService()
 
     # -- known state
 
@@ -99,22 +144,22 @@ class Visitors(Service):
             else:
                 found = msgspec.msgpack.decode(value, type=MachineState)
                 self._states[key.removeprefix(AT)] = found
-        self._tell()
-        self._look_soon()
+        self._update_edges()
+        self._update_soon()
 
     def _members_changed(self) -> None:
         names = frozenset(self._members.machines)
         self._gone = (self._gone | self._names) - names
         self._names = names
-        self._tell()
-        self._look_soon()
+        self._update_edges()
+        self._update_soon()
 
     def _answering(self) -> dict[str, MachineState]:
         """Return the answering machines; without a majority that is unknown, and all may answer."""
         there = self._members.answering if self._shared.majority else self._names
         return {name: one for name, one in self._states.items() if name in there & self._names}
 
-    def _tell(self) -> None:
+    def _update_edges(self) -> None:
         """Send the state of the others to the edges."""
         if self._keys is None or self._members.me not in self._names:
             return
@@ -123,39 +168,39 @@ class Visitors(Service):
 
     # -- this machine
 
-    def _look_soon(self) -> None:
+    def _update_soon(self) -> None:
         """Schedule an update soon."""
         if self._is_due or not self.running:
             return
         if self._timer is not None:
             self._timer.cancel()
         self._is_due = True
-        self._timer = self._parts.clock.callLater(PAUSE_SECONDS, self._look)
+        self._timer = self._parts.clock.callLater(PAUSE_SECONDS, self._begin_update)
 
-    def _look_later(self) -> None:
+    def _retry_later(self) -> None:
         """Schedule a retry."""
         if self._timer is None and self.running:
-            self._timer = self._parts.clock.callLater(RETRY_SECONDS, self._look)
+            self._timer = self._parts.clock.callLater(RETRY_SECONDS, self._begin_update)
 
-    def _look(self) -> None:
+    def _begin_update(self) -> None:
         self._timer, self._is_due = None, False
         if len(self._background):
-            self._look_soon()
+            self._update_soon()
         elif self._members.me in self._names:  # else it was removed
             self._background.run("announcing this machine's apps", self._update())
 
     async def _update(self) -> None:
         """Publish this machine's state and the certificate; schedule a retry after a failure."""
         self._listen()
-        self._tell()
+        self._update_edges()
         try:
             await self._agree_on_keys()
             await self._announce()
         except UnavailableError:  # no majority
-            self._look_later()
+            self._retry_later()
         apps = self._parts.store.document.apps
-        if self._sock is None or any(self._is_meant(apps[name]) for name in self._absent()):
-            self._look_later()
+        if self._sock is None or any(self._runs_here(apps[name]) for name in self._absent()):
+            self._retry_later()
 
     def _listen(self) -> None:
         if self._sock is None:
@@ -215,10 +260,10 @@ class Visitors(Service):
         return frozenset(
             name
             for name, app in files.items()
-            if not (self._is_meant(app) and self._has(name, app))
+            if not (self._runs_here(app) and self._has(name, app))
         )
 
-    def _is_meant(self, app: App) -> bool:
+    def _runs_here(self, app: App) -> bool:
         machine = self._members.machines.get(self._members.me)
         return machine is not None and runs_on(app, machine)
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
-from io import BytesIO
+from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote
 
@@ -19,14 +18,32 @@ from twisted.internet.interfaces import (
 )
 from twisted.internet.protocol import Factory
 from twisted.protocols.tls import TLSMemoryBIOFactory
-from twisted.web.client import FileBodyProducer, RequestTransmissionFailed, ResponseFailed
-from twisted.web.http_headers import Headers
+from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 
-from ood.cluster.membership.answers import value_of
 from ood.cluster.membership.upgrade import Upgrade
 from ood.common.background import cancellable
-from ood.errors import UnavailableError
-from ood.net.httpsclient import HttpsConnections, Received, TooLongError, receive_body, whole_body
+from ood.errors import (
+    Choice,
+    ConflictError,
+    Fault,
+    InvalidError,
+    NoReleaseError,
+    NotFoundError,
+    OodError,
+    QuestionError,
+    ReleaseError,
+    StoreError,
+    UnavailableError,
+    WorkerError,
+)
+from ood.net.httpsclient import (
+    HttpsConnections,
+    Received,
+    TooLongError,
+    receive_body,
+    tls_problem,
+    whole_body,
+)
 from ood.net.passing import Side
 
 REQUESTS_AT_ONCE = 32
@@ -43,13 +60,12 @@ ANSWER_BYTES_MAX = 64 << 20
 URL_CHARACTERS = "/?:@!$&'()*+,;=%~"
 """Characters that aren't escaped in paths and queries, besides letters, digits, and ``-._``."""
 
-_BROKEN = (
-    ConnectionClosed,
-    RequestTransmissionFailed,
-    ResponseFailed,
-    SSL.Error,
-)
+_BROKEN = (ConnectionClosed, RequestTransmissionFailed, ResponseFailed, SSL.Error)
 """Errors of an established connection."""
+_PLAIN: Mapping[str, type[OodError]] = {
+    one.code: one for one in (NotFoundError, ConflictError, StoreError, UnavailableError)
+}
+"""Errors with only a message and a hint, by their code."""
 
 
 class UnreachableError(UnavailableError):
@@ -88,7 +104,7 @@ class Client:
         async def exchange() -> Any:
             async with places:
                 response = await self._send(machine, method, path, body)
-                return value_of(machine, response.code, await _whole_body(response))
+                return _decode(machine, response.code, await _whole_body(response))
 
         return await self._limited(machine, exchange, seconds)
 
@@ -101,7 +117,7 @@ class Client:
         async def begin() -> Any:
             response = await self._send(machine, "GET", path, None)
             if response.code >= 400:
-                value_of(machine, response.code, await _whole_body(response))
+                _decode(machine, response.code, await _whole_body(response))
             return response
 
         response = await self._limited(machine, begin, HEAD_SECONDS)
@@ -129,15 +145,11 @@ class Client:
 
     def _send(self, machine: str, method: str, path: str, body: Any) -> Deferred[Any]:
         host = f"[{machine}]" if ":" in machine else machine
-        headers = None if body is None else Headers({"Content-Type": ["application/json"]})
-        producer: Any = FileBodyProducer
-        sent: Deferred[Any] = self._connections.agent.request(
-            method.encode(),
-            f"https://{host}{quote(path, safe=URL_CHARACTERS)}".encode(),
-            headers,
-            None if body is None else producer(BytesIO(msgspec.json.encode(body))),
-        )
-        return sent
+        url = f"https://{host}{quote(path, safe=URL_CHARACTERS)}"
+        if body is None:
+            return self._connections.request(method, url, {})
+        headers = {"Content-Type": "application/json"}
+        return self._connections.request(method, url, headers, msgspec.json.encode(body))
 
     async def _limited(self, machine: str, begin: Callable[[], Any], seconds: float) -> Any:
         """Run ``begin`` with a timeout; translate errors."""
@@ -172,8 +184,7 @@ async def _whole_body(response: Any) -> bytes:
 
 def _unreachable(machine: str, error: Exception) -> UnreachableError:
     """Return the error for a missing response."""
-    causes = [error, *(reason.value for reason in getattr(error, "reasons", ()))]
-    if any(isinstance(one, SSL.Error) for one in causes):
+    if tls_problem(error):
         return BrokenError(
             f"{machine} and this machine don't accept each other's certificates",
             "was one of them removed from the cluster?",
@@ -184,3 +195,51 @@ def _unreachable(machine: str, error: Exception) -> UnreachableError:
     return BrokenError(
         f"the connection to {machine} broke", "ood may just restart there; try again"
     )
+
+
+class _Error(msgspec.Struct, kw_only=True):
+    code: str
+    message: str
+    hint: str = ""
+    faults: tuple[Fault, ...] | None = None
+    log: tuple[str, ...] | None = None
+    option: str | None = None
+    choices: tuple[Choice, ...] = ()
+
+
+class _Problem(msgspec.Struct):
+    error: _Error
+
+
+def _decode(machine: str, status: int, content: bytes) -> Any:
+    """Return the content of a response.
+
+    :raises OodError: the other machine's error, which can be passed on.
+    """
+    try:
+        if status >= 400:
+            raise _error_of(status, msgspec.json.decode(content, type=_Problem).error)  # noqa: TID251 - ood's own answer
+        return msgspec.json.decode(content) if content else None  # noqa: TID251 - ood's own answer
+    except msgspec.DecodeError:
+        raise UnavailableError(
+            f"{machine} sent an invalid response (status {status})",
+            "do all machines run the same version?",
+        ) from None
+
+
+def _error_of(status: int, remote: _Error) -> OodError:
+    error: OodError
+    if remote.faults is not None:
+        error = InvalidError(list(remote.faults), remote.hint)
+    elif remote.option is not None:
+        error = QuestionError(remote.message, remote.option, remote.choices)
+        error.hint = remote.hint
+    elif remote.log is not None:
+        kind = WorkerError
+        if remote.code == ReleaseError.code:
+            kind = NoReleaseError if status == NoReleaseError.http_status else ReleaseError
+        error = kind(remote.message, remote.hint, remote.log)
+    else:
+        error = _PLAIN.get(remote.code, OodError)(remote.message, remote.hint)
+    error.code, error.http_status = remote.code, status
+    return error

@@ -1,35 +1,114 @@
-"""Invitations: the members' data about tokens with which machines may join.
+"""Tokens with which machines join a cluster, and the members' records of them.
+
+A token is one word that a person copies. It contains a secret, its expiry, and a hash of both with
+the public key of the cluster's CA. The machine derives a key from the secret and uses it for its
+certificate; members know its pin, and accept nobody else. By the hash the machine recognizes the
+CA, so nobody in between can impersonate the cluster.
 
 ``invitations/PIN`` exists while a machine may join with the key of this pin.
 """
 
 from __future__ import annotations
 
+import base64
+import binascii
+import hashlib
+import secrets
 from collections.abc import Callable, Mapping
-from datetime import timedelta
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
 
 import msgspec
+from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from ood.cluster.membership.identity import Identity, pin_of
-from ood.cluster.membership.token import Token
 from ood.common.clock import stamp, wall_time
 from ood.errors import Fault, InvalidError
 from ood.interfaces import IShared
 
+SECRET_BYTES = 16
+"""128 bits can't be guessed."""
+HASH_BYTES = 16
+"""128 bits prevent finding a CA with the same hash."""
+END_BYTES = 3
+"""The expiry in whole hours since 1970, which lasts until the year 3883."""
+HOUR_SECONDS = 3600
 INVITATIONS = "invitations/"
-HOURS_DEFAULT = 24
-HOURS_MAX = 24 * 365
-USES_MAX = 100
-"""More machines than a cluster can have."""
+LIFETIME = timedelta(hours=24)
+
+
+@dataclass(frozen=True)
+class Token:
+    """:ivar ends: time of expiry.
+    :ivar check: the hash that identifies the cluster's CA.
+    """
+
+    secret: bytes = field(repr=False)
+    ends: datetime
+    check: bytes
+
+    @classmethod
+    def make(cls, authority_pin: str, ends: datetime) -> Token:
+        """Return a new token for the cluster whose CA has this pin; it expires at a full hour."""
+        hours = -(-int(ends.timestamp()) // HOUR_SECONDS)
+        secret = secrets.token_bytes(SECRET_BYTES)
+        return cls(secret, _time(hours), _check(secret, hours, authority_pin))
+
+    @classmethod
+    def parse(cls, text: str) -> Token:
+        """Parse a user's input.
+
+        :raises InvalidError: it is no token.
+        """
+        word = "".join(text.split()).upper()
+        try:
+            content = base64.b32decode(word)
+        except (binascii.Error, ValueError):
+            content = b""
+        if len(content) != SECRET_BYTES + END_BYTES + HASH_BYTES:
+            whole = "the whole word that the cluster has shown"
+            raise InvalidError([Fault("token", "is not a complete token", whole)])
+        secret, rest = content[:SECRET_BYTES], content[SECRET_BYTES:]
+        hours = int.from_bytes(rest[:END_BYTES], "big")
+        return cls(secret, _time(hours), rest[END_BYTES:])
+
+    def __str__(self) -> str:
+        end = _hours(self.ends).to_bytes(END_BYTES, "big")
+        return base64.b32encode(self.secret + end + self.check).decode().lower()
+
+    def is_of(self, authority_pin: str) -> bool:
+        """Whether it is for the cluster whose CA has this pin, and was copied correctly."""
+        expected = _check(self.secret, _hours(self.ends), authority_pin)
+        return secrets.compare_digest(expected, self.check)
+
+    def key(self) -> ed25519.Ed25519PrivateKey:
+        """Return the key that proves possession of this token."""
+        seed = hashlib.sha256(b"ood cluster join\0" + self.secret).digest()
+        return ed25519.Ed25519PrivateKey.from_private_bytes(seed)
+
+    @property
+    def pin(self) -> str:
+        """The pin of that key, with which nobody can join."""
+        return pin_of(self.key().public_key())
+
+
+def _hours(moment: datetime) -> int:
+    return int(moment.timestamp()) // HOUR_SECONDS
+
+
+def _time(hours: int) -> datetime:
+    return datetime(1970, 1, 1, tzinfo=timezone.utc) + timedelta(hours=hours)
+
+
+def _check(secret: bytes, hours: int, authority_pin: str) -> bytes:
+    content = secret + hours.to_bytes(END_BYTES, "big") + bytes.fromhex(authority_pin)
+    return hashlib.sha256(content).digest()[:HASH_BYTES]
 
 
 class OpenInvitation(msgspec.Struct, frozen=True):
-    """:ivar ends: time of expiry: RFC 3339 in UTC.
-    :ivar uses: how many machines may still join with it.
-    """
+    """:ivar ends: time of expiry: RFC 3339 in UTC."""
 
     ends: str
-    uses: int = 1
 
 
 class Invitations:
@@ -37,42 +116,29 @@ class Invitations:
         self._shared = shared
         self._identity = identity
         self._known: dict[str, OpenInvitation] = {}
-        self._end: Callable[[], None] = lambda: None
 
-    def start(self) -> None:
-        self._end = self._shared.watch(INVITATIONS, self._changed)
-
-    def stop(self) -> None:
-        self._end()
+    def follow(self) -> Callable[[], None]:
+        """Follow the cluster's invitations; return a function that ends that."""
+        return self._shared.watch(INVITATIONS, self._changed)
 
     def is_open(self, pin: str) -> bool:
         """Whether a machine with this key may join."""
         found = self._known.get(pin)
         return found is not None and self._is_good(found)
 
-    async def invite(self, *, hours: int = HOURS_DEFAULT, uses: int = 1) -> Token:
-        """Return a new token; ``str(token)`` is for the user.
+    async def invite(self) -> Token:
+        """Return a new token for one machine; ``str(token)`` is for the user.
 
-        :param hours: time until it expires.
-        :param uses: how many machines may join with it.
-        :raises InvalidError: a value is out of range.
         :raises UnavailableError: there is no majority.
         """
-        faults = [
-            Fault(name, "is not right", f"a whole number from 1 to {most}")
-            for name, value, most in (("hours", hours, HOURS_MAX), ("uses", uses, USES_MAX))
-            if not 1 <= value <= most
-        ]
-        if faults:
-            raise InvalidError(faults)
         authority_pin = pin_of(self._identity.authority.public_key())
-        token = Token.make(authority_pin, wall_time() + timedelta(hours=hours))
+        token = Token.make(authority_pin, wall_time() + LIFETIME)
         ended = {pin: None for pin, one in self._known.items() if not self._is_good(one)}
-        await self._put({**ended, token.pin: OpenInvitation(stamp(token.ends), uses)})
+        await self._put({**ended, token.pin: OpenInvitation(stamp(token.ends))})
         return token
 
     async def used(self, pin: str) -> OpenInvitation | None:
-        """Use up an invitation once; return its previous state, None if it is invalid.
+        """Use up an invitation and return it; None if it is invalid.
 
         Only one machine at a time may do so.
         """
@@ -80,8 +146,7 @@ class Invitations:
         found = _read(values).get(pin)
         if found is None or not self._is_good(found):
             return None
-        left = msgspec.structs.replace(found, uses=found.uses - 1)
-        await self._put({pin: left if left.uses else None})
+        await self._put({pin: None})
         return found
 
     async def give_back(self, pin: str, invitation: OpenInvitation) -> None:

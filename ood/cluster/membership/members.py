@@ -5,10 +5,9 @@ The value ``alive/NAME`` exists while a machine is connected to the majority.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, TypeVar
+from collections.abc import Callable, Mapping
+from typing import Any
 
-from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.interfaces import (
@@ -24,6 +23,7 @@ from ood.cluster.membership.client import Client
 from ood.cluster.membership.identity import Identity
 from ood.cluster.membership.roster import Entry, Roster
 from ood.cluster.membership.tls import ClientTls
+from ood.common.background import TaskService, deferred
 from ood.common.clock import Periodic
 from ood.errors import NotFoundError
 from ood.interfaces import IMembers, IShared
@@ -36,12 +36,10 @@ CONNECT_SECONDS = 5.0
 """Timeout of a connection to another machine."""
 GONE_SECONDS_MAX = 20.0
 """Time until all machines know that an unreachable one is gone: its lease has to end."""
-LOOK_SECONDS = 0.5
+POLL_SECONDS = 0.5
 """Interval of checks whether they do."""
 RENEWAL_SECONDS = 12 * 3600.0
 """Interval of checks whether certificates are due for renewal."""
-
-T = TypeVar("T")
 
 
 async def is_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
@@ -50,12 +48,12 @@ async def is_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
     while machine in members.answering:
         if clock.seconds() > deadline:
             return False
-        await deferLater(clock, LOOK_SECONDS)
+        await deferLater(clock, POLL_SECONDS)
     return True
 
 
 @implementer(IMembers)
-class Members(Service):
+class Members(TaskService):
     """:param reactor: an IReactorTCP and IReactorTime.
     :param roster: the list of machines; followed while this service runs.
     """
@@ -65,12 +63,12 @@ class Members(Service):
     def __init__(
         self, reactor: Any, clock: IReactorTime, shared: IShared, identity: Identity, roster: Roster
     ) -> None:
+        super().__init__()
         self._reactor = reactor
         self._shared = shared
         self._identity = identity
         self._roster = roster
         self._client = Client(reactor, clock, self._way)
-        self._asking: set[Deferred[Any]] = set()
         self._alive: frozenset[str] = frozenset()
         self._subscribers: list[Callable[[], None]] = []
         self._ends: list[Callable[[], None]] = []
@@ -79,7 +77,6 @@ class Members(Service):
 
     @property
     def me(self) -> str:
-        """The name of this machine."""
         return self._roster.me.name
 
     @property
@@ -93,9 +90,6 @@ class Members(Service):
         return self._alive & self._roster.entries.keys() if self._shared.majority else frozenset()
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` when machines come, go, or stop answering; return a function that
-        ends that.
-        """
         self._subscribers.append(changed)
         return lambda: self._subscribers.remove(changed)
 
@@ -104,23 +98,19 @@ class Members(Service):
         self._roster.start(self._machines_changed)
         self._ends = [
             self._shared.watch(ALIVE, self._alive_changed),
-            self._shared.subscribe(self._tell),
+            self._shared.subscribe(self._notify),
             self._shared.announce(f"{ALIVE}{self.me}", b""),
         ]
         self._renewal.now()
 
-    def stopService(self) -> Deferred[None]:
+    @deferred
+    async def stopService(self) -> None:
         """Cancel all requests; fire when all connections are closed."""
-        self.running = False
-        return Deferred.fromCoroutine(self._stop())
-
-    async def _stop(self) -> None:
         self._renewal.stop()
         for end in self._ends:
             end()
+        await super().stopService()
         await self._roster.stop()
-        for asking in tuple(self._asking):
-            asking.cancel()
         await self._client.close()
 
     # -- requests
@@ -128,26 +118,13 @@ class Members(Service):
     def ask(
         self, machine: str, method: str, path: str, body: Any = None, *, seconds: float = 10.0
     ) -> Deferred[Any]:
-        """Send a request to another machine's API; fire with the JSON, or fail with an OodError."""
-        return self._begin(self._client.ask(machine, method, path, body, seconds))
+        return self.tracked(lambda: self._client.ask(machine, method, path, body, seconds))
 
     def receive(self, machine: str, path: str, received: Received) -> Deferred[None]:
-        """Receive a stream from another machine's API until it ends; cancel it to end it sooner."""
-        return self._begin(self._client.receive(machine, path, received))
+        return self.tracked(lambda: self._client.receive(machine, path, received))
 
     def upgrade(self, machine: str, path: str) -> Deferred[Side]:
-        """Fire with a connection that a route of another machine has handed over."""
-        return self._begin(self._client.upgrade(machine, path))
-
-    def _begin(self, request: Coroutine[Deferred[Any], Any, T]) -> Deferred[T]:
-        asking = Deferred.fromCoroutine(request)
-        self._asking.add(asking)
-
-        def ended(result: T) -> T:
-            self._asking.discard(asking)
-            return result
-
-        return asking.addBoth(ended)
+        return self.tracked(lambda: self._client.upgrade(machine, path))
 
     def _way(self, host: str) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         entry = self._roster.entries.get(host)
@@ -167,15 +144,15 @@ class Members(Service):
             now = self._known.get(name)
             if now is None or now.pin != entry.pin:
                 self._client.cut(name)
-        self._tell()
+        self._notify()
 
     def _alive_changed(self, values: Mapping[str, bytes | None]) -> None:
         names = {key.removeprefix(ALIVE): value is not None for key, value in values.items()}
         come = {name for name, there in names.items() if there}
         self._alive = (self._alive - names.keys()) | come
-        self._tell()
+        self._notify()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         for changed in tuple(self._subscribers):
             changed()
 

@@ -121,7 +121,7 @@ class Roster:
         :raises ConflictError: another machine has its name or its address.
         :raises UnavailableError: there is no majority.
         """
-        known = _entries(await self._shared.read(MACHINES))
+        known = read_entries(await self._shared.read(MACHINES))
         for entry in known.values():
             if entry.pin == pin:
                 continue  # it repeats its request, because the first response was lost
@@ -145,7 +145,7 @@ class Roster:
 
         :raises UnavailableError: there is no majority.
         """
-        known = _entries(await self._shared.read(MACHINES)).get(machine.name)
+        known = read_entries(await self._shared.read(MACHINES)).get(machine.name)
         if known is not None and known.pin == pin:
             await self._shared.put({f"{MACHINES}{machine.name}": None})
 
@@ -156,7 +156,7 @@ class Roster:
         :raises UnavailableError: there is no majority.
         """
         async with self.changing():
-            entry = _entries(await self._shared.read(MACHINES)).get(name)
+            entry = read_entries(await self._shared.read(MACHINES)).get(name)
             if entry is None:
                 raise NotFoundError(f"the cluster has no machine {name}", "see: ood cluster")
             now = stamp(self._now()).encode()
@@ -174,7 +174,7 @@ class Roster:
     async def _update_own(self) -> None:
         try:
             async with self.changing():
-                entry = self._own_entry(_entries(await self._shared.read(MACHINES)))
+                entry = self._own_entry(read_entries(await self._shared.read(MACHINES)))
                 if entry is not None:
                     await self._put(entry)
         except UnavailableError:
@@ -208,7 +208,7 @@ class Roster:
         self._known = True
         gone = {key.removeprefix(MACHINES) for key in values}
         kept = {name: entry for name, entry in before.items() if name not in gone}
-        self._replace({**kept, **_entries(values)})
+        self._replace({**kept, **read_entries(values)})
         if was_listed and self.entries and self.me.name not in self.entries:
             self.log.warn(
                 "this machine was removed from the cluster; "
@@ -251,7 +251,7 @@ class Roster:
             self._changed()  # once more, because the file is complete now
 
 
-def _entries(values: Mapping[str, bytes | None]) -> dict[str, Entry]:
+def read_entries(values: Mapping[str, bytes | None]) -> dict[str, Entry]:
     """Decode the machines in the cluster's values."""
     return {
         key.removeprefix(MACHINES): msgspec.json.decode(value, type=Entry)  # noqa: TID251 - ood's own record

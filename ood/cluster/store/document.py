@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from twisted.application.service import Service
+import msgspec
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from ood.cluster.background import BackgroundService
 from ood.cluster.etcd.writer import CHANGE_SECONDS, NoMajorityError
 from ood.cluster.store.codec import DocumentCodec
-from ood.cluster.store.lastshared import LastShared
 from ood.cluster.store.values import Value, Values
-from ood.common.background import Background, InThread, Pending
+from ood.common.atomic import replace_file
+from ood.common.background import InThread, Pending
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings
 from ood.model.merge import merged, on_machine, shared_part
+from ood.model.schema import parse_document
 from ood.model.together import check_together
 from ood.store.file import FileStore
 
@@ -35,6 +38,7 @@ UNKNOWN = -1
 """A revision that no value in etcd has."""
 
 Change = Callable[[Document], Document]
+LAST_SHARED_FILE = "last-shared.json"
 
 
 @dataclass(frozen=True)
@@ -59,7 +63,7 @@ def decode(content: bytes) -> Document:
 
 
 @implementer(IStore)
-class ClusterStore(Service):
+class ClusterStore(BackgroundService):
     """Keeps the document of a cluster; runs with ``values``.
 
     The content of ``config.json`` applies until the cluster is reached, and without a majority.
@@ -74,6 +78,7 @@ class ClusterStore(Service):
     def __init__(
         self, file: FileStore, values: Values, directory: Path, in_thread: InThread
     ) -> None:
+        super().__init__()
         self._file = file
         self._values = values
         self._last = LastShared(directory, in_thread)
@@ -84,7 +89,6 @@ class ClusterStore(Service):
         """The document in effect."""
         self._lock = DeferredLock()
         self._pending = Pending()
-        self._background = Background()
         self._behind = self._following = False
         self.setServiceParent(values)  # type: ignore[no-untyped-call]
 
@@ -112,19 +116,16 @@ class ClusterStore(Service):
         return self._file.unsaved
 
     def subscribe(self, callback: Callable[[Document], None]) -> Callable[[], None]:
-        """Call ``callback`` with every new document; return a function that ends that."""
         return self._file.subscribe(callback)
 
     def startService(self) -> None:
         """Start following changes of other machines."""
         super().startService()  # type: ignore[no-untyped-call]
-        self._stop_watch = self._values.mirror.watch(self._values.key(DOCUMENT), self._changed)
+        self.on_stop(self._values.mirror.watch(self._values.key(DOCUMENT), self._changed))
 
     def stopService(self) -> Deferred[None]:
         """Stop following changes; fire when no change is in progress."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        self._stop_watch()
-        return self._background.stop().addCallback(lambda _: self._pending.ended())
+        return super().stopService().addCallback(lambda _: self._pending.ended())
 
     # -- changes made here
 
@@ -141,21 +142,18 @@ class ClusterStore(Service):
 
     async def _update(self, change: Change, *, must_last: bool) -> Document:
         end = self._values.clock.seconds() + CHANGE_SECONDS
-        await self._lock.acquire()
-        try:
+        async with self._lock:
             edited = self._file.edited()
             edit = edited or self._edited_before
             # Writing the present document needs disk space, but no majority.
             if self.unsaved and edit is None:
-                await self._put_in_force(self._shared, self.document.settings, None)
+                await self._apply(self._shared, self.document.settings, None)
             new, shared = await self._agree(change, edit, self._shared, end)
             if shared is self._shared and not self.unsaved:
                 await self._set_own(new, edited, must_last=must_last)
             else:
-                await self._put_in_force(shared, new.settings, edited)
+                await self._apply(shared, new.settings, edited)
             return self.document
-        finally:
-            self._lock.release()
 
     async def _agree(
         self, change: Change, edited: Document | None, shared: Shared, end: float
@@ -219,7 +217,7 @@ class ClusterStore(Service):
             return Shared(0, shared_part(self.document))
         return Shared(value.revision, self._codec.decode(value.content))
 
-    async def _put_in_force(
+    async def _apply(
         self, shared: Shared, own: Settings, edited: Document | None, *, save: bool = True
     ) -> None:
         """Apply the agreed document on this machine.
@@ -257,8 +255,7 @@ class ClusterStore(Service):
 
     async def _catch_up(self) -> None:
         """Apply etcd's document, with local edits."""
-        await self._lock.acquire()
-        try:
+        async with self._lock:
             now = self._values.clock.seconds()
             value = await self._read(now)
             if value.revision == self._shared.revision:
@@ -277,11 +274,70 @@ class ClusterStore(Service):
             except OodError as error:
                 self.log.warn("{path} was edited: {error}", path=self._file.path, error=str(error))
                 save = False
-            await self._put_in_force(shared, own, edited, save=save)
-        finally:
-            self._lock.release()
+            await self._apply(shared, own, edited, save=save)
 
 
 def _own(document: Document) -> Settings:
     """Return a document's settings that belong to this machine."""
     return on_machine(Document(), document.settings).settings
+
+
+class _Content(msgspec.Struct):
+    """:ivar written: digests of the last two documents, of which ``config.json`` has one, even
+        after a crash while it was written.
+    :ivar document: the last one.
+    """
+
+    written: tuple[str, ...] = ()
+    document: msgspec.Raw = msgspec.Raw(b"{}")
+
+
+class LastShared:
+    """The cluster's document as ood last wrote it to ``config.json``.
+
+    With it a start can tell edits of the file from an old version.
+    """
+
+    log = Logger()
+
+    def __init__(self, directory: Path, in_thread: InThread) -> None:
+        self._path = directory / LAST_SHARED_FILE
+        self._in_thread = in_thread
+        try:
+            content = self._path.read_bytes()
+            self._content = msgspec.json.decode(content, type=_Content)  # noqa: TID251 - ood's own
+        except (OSError, msgspec.MsgspecError):
+            self._content = _Content()
+
+    def edited_from(self, document: Document) -> Document | None:
+        """Return the base of somebody's edits in ``document``; None if there are none, or it is
+        unknown.
+        """
+        if not self._content.written or _digest(document) in self._content.written:
+            return None
+        try:
+            return parse_document(msgspec.json.decode(self._content.document))  # noqa: TID251 - the same
+        except InvalidError:
+            return None
+
+    async def keep(self, before: Document, now: Document) -> bool:
+        """Record that ``config.json`` is about to change from ``before`` to ``now``.
+
+        Return whether that is on disk; otherwise the file must not be changed.
+        """
+        digest = _digest(now)
+        if digest in self._content.written[:1]:
+            return True
+        document = msgspec.Raw(msgspec.json.encode(now))
+        content = _Content((digest, _digest(before)), document)
+        try:
+            await self._in_thread(replace_file, self._path, msgspec.json.encode(content))
+        except OSError as error:
+            self.log.warn("can't write {path}: {error}", path=self._path, error=error.strerror)
+            return False
+        self._content = content
+        return True
+
+
+def _digest(document: Document) -> str:
+    return hashlib.sha256(msgspec.json.encode(document)).hexdigest()

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from typing import Any, TypeVar
 
 from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.cluster.etcd import messages as m
+from ood.cluster.etcd.client import Client
+from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
 from ood.cluster.etcd.writer import CHANGE_SECONDS
-from ood.cluster.store.leases import KeptLease, set_with_lease
 from ood.cluster.store.values import Value, Values
 from ood.common.background import Pending
+from ood.errors import UnavailableError
 from ood.interfaces import IShared, Lease
 
 SHARED = "shared/"
@@ -26,6 +29,12 @@ PAUSE_SECONDS = 1.0
 """Pause after a failed attempt."""
 
 T = TypeVar("T")
+LEASE_SECONDS = 9
+"""Time after a machine's failure until such a key is deleted."""
+KEPT_ALIVE_SECONDS = 3.0
+"""Interval of renewals: one may fail before the lease expires."""
+
+FAILURES = (UnavailableError, NoAnswerError, RefusedError)
 
 
 @implementer(IShared)
@@ -61,7 +70,7 @@ class Shared(Service):
 
         return self._pending.wait_for(running.addBoth(ended))
 
-    def _run_alone(self, work: Coroutine[Deferred[Any], Any, None]) -> Callable[[], None]:
+    def _run_detached(self, work: Coroutine[Deferred[Any], Any, None]) -> Callable[[], None]:
         """Run a coroutine in the background; return a function that ends it."""
 
         def failed(failure: Failure) -> None:
@@ -74,15 +83,12 @@ class Shared(Service):
 
     @property
     def majority(self) -> bool:
-        """Whether this machine is connected to a majority now."""
         return self._values.mirror.in_touch
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` when :attr:`majority` changes; return a function that ends that."""
         return self._values.mirror.subscribe(changed)
 
     def read(self, prefix: str) -> Deferred[Mapping[str, bytes]]:
-        """Fire with the values whose keys begin with ``prefix``, as a majority has them now."""
         return self._run(self._read(prefix))
 
     async def _read(self, prefix: str) -> Mapping[str, bytes]:
@@ -93,9 +99,8 @@ class Shared(Service):
     def watch(
         self, prefix: str, changed: Callable[[Mapping[str, bytes | None]], None]
     ) -> Callable[[], None]:
-        """Call ``changed`` with present values, then with changes; see the interface."""
 
-        def told(values: Mapping[str, Value | None]) -> None:
+        def decoded(values: Mapping[str, Value | None]) -> None:
             changed(
                 {
                     name.removeprefix(SHARED): None if value is None else value.content
@@ -103,7 +108,7 @@ class Shared(Service):
                 }
             )
 
-        return self._values.watch(SHARED + prefix, told)
+        return self._values.watch(SHARED + prefix, decoded)
 
     def put(self, values: Mapping[str, bytes | None]) -> Deferred[None]:
         """Set all these values, or none of them; local watchers know them when it fires."""
@@ -118,8 +123,7 @@ class Shared(Service):
     # -- what ends with this machine
 
     def announce(self, key: str, value: bytes) -> Callable[[], None]:
-        """Set a value while this machine is connected; return a function that removes it."""
-        return self._run_alone(self._announce(SHARED + key, value))
+        return self._run_detached(self._announce(SHARED + key, value))
 
     async def _announce(self, name: str, value: bytes) -> None:
         while True:
@@ -134,7 +138,6 @@ class Shared(Service):
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
     def alone(self, what: str) -> Deferred[Lease]:
-        """Acquire the cluster-wide lease for a task."""
         return self._run(self._alone(LOCKS + what))
 
     async def _alone(self, name: str) -> Lease:
@@ -142,14 +145,14 @@ class Shared(Service):
             await self._until_free(self._values.key(name))
             lease = await self._set(name, b"", m.is_at(self._values.key(name), 0))
             if lease is not None:
-                _ = self._run_alone(lease.keep())
+                _ = self._run_detached(lease.keep())
                 return lease
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
-    async def _set(self, name: str, value: bytes, *conditions: dict[str, Any]) -> KeptLease | None:
+    async def _set(self, name: str, value: bytes, *conditions: dict[str, Any]) -> EtcdLease | None:
         values, key = self._values, self._values.key(name)
         sealed = values.sealed(name, value)
-        return await set_with_lease(values.client, values.clock, key, sealed, conditions)
+        return await _set_with_lease(values.client, values.clock, key, sealed, conditions)
 
     async def _until_free(self, key: bytes) -> None:
         free: Deferred[None] = Deferred()
@@ -163,3 +166,83 @@ class Shared(Service):
             await free
         finally:
             stop()
+
+
+class EtcdLease:
+    """A lease that is kept alive; a :class:`~ood.interfaces.Lease`.
+
+    :param number: etcd's id of it.
+    :param asked: when it was requested, on the monotonic clock: it expires here no later than in
+        etcd.
+    """
+
+    def __init__(self, client: Client, clock: IReactorTime, number: int, asked: float) -> None:
+        self._client = client
+        self._clock = clock
+        self._number = number
+        self._ends = asked + LEASE_SECONDS
+        self._pause: Deferred[None] | None = None
+
+    @property
+    def held(self) -> bool:
+        """Whether its keys certainly exist."""
+        return self._clock.seconds() < self._ends
+
+    def release(self) -> None:
+        """Revoke the lease, which deletes its keys."""
+        self._ends = 0.0
+        if self._pause is not None:
+            self._pause.cancel()
+
+    async def keep(self) -> None:
+        """Keep it alive until it is released or lost, or this is cancelled."""
+        try:
+            while self.held:
+                self._pause = deferLater(self._clock, KEPT_ALIVE_SECONDS)
+                await self._pause
+                await self._keep_alive(self._clock.seconds())
+        finally:
+            self._ends = 0.0
+            await self.end()
+
+    async def _keep_alive(self, now: float) -> None:
+        try:
+            alive = await self._client.keep_alive(self._number)
+        except FAILURES:
+            return  # there is time for another attempt, or the lease ends
+        if self.held:  # else it was released meanwhile
+            self._ends = now + LEASE_SECONDS if alive else 0.0
+
+    async def end(self) -> None:
+        """Revoke it in etcd; if that fails, it expires by itself."""
+        try:
+            await self._client.revoke(self._number)
+        except FAILURES:
+            return
+
+
+async def _set_with_lease(
+    client: Client,
+    clock: IReactorTime,
+    key: bytes,
+    value: bytes,
+    conditions: Collection[dict[str, Any]] = (),
+) -> EtcdLease | None:
+    """Set ``key`` with a lease; return the lease, None if the key can't be set now.
+
+    :param conditions: have to hold for it.
+    """
+    asked = clock.seconds()
+    try:
+        number = await client.grant(LEASE_SECONDS)
+    except FAILURES:
+        return None
+    lease, done = EtcdLease(client, clock, number, asked), False
+    try:
+        done = (await client.txn(conditions, [m.put(key, value, number)])).succeeded
+    except FAILURES:
+        pass  # if it was set nevertheless, the end of the lease removes it
+    finally:
+        if not done:
+            await lease.end()
+    return lease if done else None

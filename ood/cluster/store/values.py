@@ -1,23 +1,18 @@
 """The cluster's values in etcd: encrypted, with transactions and subscriptions.
 
-The objects of a machine are connected like this::
-
-    credentials = Credentials(identity.authority_file, identity.machine_file)
-    client = Client(reactor, clock, member.etcd, credentials)
-    values = Values(client, clock, Vault(member.secret), member.prefix, member.machine.name)
-    shared = Shared(values)
-    store = ClusterStore(file_store, values, home / "cluster", deferToThread)
-
-``values`` is the service to start; the other two run with it. If ood runs etcd itself, there is an
-:class:`~ood.cluster.etcd.process.EtcdProcess` too, which is started before and stopped after it.
+The services that use them, :class:`.Shared` and :class:`.ClusterStore`, run as children of
+:class:`Values`. If ood runs etcd itself, that is started before and stopped after it.
 """
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -28,7 +23,6 @@ from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import Client
 from ood.cluster.etcd.mirror import Changes, Mirror
 from ood.cluster.etcd.writer import PAUSE_SECONDS, Writer, no_majority
-from ood.cluster.store.vault import Vault
 from ood.errors import StoreError, UnavailableError
 
 CHANGE_BYTES_MAX = 1_500_000
@@ -39,6 +33,48 @@ CHANGE_VALUES_MAX = 120
 """Maximum number of values in a change: etcd accepts 128 operations (``--max-txn-ops``), one of
 which is the writer's.
 """
+KEY_BYTES = 32
+NONCE_BYTES = 12
+"""Random nonces may be used for 2**32 values with one key (NIST SP 800-38D)."""
+FORM = b"\x01"
+"""Version of the format, at the beginning of every value."""
+
+
+class Vault:
+    """Encrypts values with AES-256-GCM.
+
+    :param key: the members' secret, of :data:`KEY_BYTES`.
+    """
+
+    def __init__(self, key: bytes) -> None:
+        self._cipher = AESGCM(key)
+
+    def seal(self, name: bytes, value: bytes) -> bytes:
+        """Encrypt ``value``; it can only be decrypted with the same ``name``."""
+        nonce = secrets.token_bytes(NONCE_BYTES)
+        return FORM + nonce + self._cipher.encrypt(nonce, value, name)
+
+    def open(self, name: bytes, sealed: bytes) -> bytes:
+        """Decrypt a value.
+
+        :raises StoreError: it was encrypted with another key, or another name.
+        """
+        nonce = sealed[1 : 1 + NONCE_BYTES]
+        if sealed[:1] == FORM and len(nonce) == NONCE_BYTES:
+            try:
+                return self._cipher.decrypt(nonce, sealed[1 + NONCE_BYTES :], name)
+            except InvalidTag:
+                pass
+        shown = name.decode("utf-8", "replace")
+        raise StoreError(
+            f"{shown} in etcd can't be read with this cluster's key",
+            "was it written by another cluster? Each needs a prefix of its own",
+        )
+
+
+def new_key() -> bytes:
+    """Return the secret of a new cluster."""
+    return secrets.token_bytes(KEY_BYTES)
 
 
 @dataclass(frozen=True)

@@ -8,9 +8,8 @@ from typing import Any, cast
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
-from ood.cluster.features.needs import AppNeeds
 from ood.cluster.features.parts import Parts
-from ood.cluster.features.releases import SharedReleases
+from ood.cluster.features.releases import Provisioner, SharedReleases
 from ood.errors import ConflictError, UnavailableError, WorkerError
 from ood.model.document import App
 from ood.model.release import Order, Step
@@ -252,7 +251,7 @@ class PlaceTests(AppsCase):
         data = MemoryAppData()
         parts = SimpleNamespace(data=data, nodes=MemoryNodeVersions())
         releases = SimpleNamespace(has=lambda _name, _release: False)
-        needs = AppNeeds(cast(Parts, parts), cast(SharedReleases, releases))
+        needs = Provisioner(cast(Parts, parts), cast(SharedReleases, releases))
         for user in ("ood-nobody-has-this", "nobody-has-this"):
             app = App(user=user, release="20260102-030405-0001")
             await self.fails(WorkerError, needs.get("shop", app))

@@ -9,8 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.view.following import AGAIN_SECONDS, Following
-from ood.cluster.features.view.machines import OtherMachines
+from ood.cluster.features.view.machines import RECONNECT_SECONDS, OtherMachines, StreamFollower
 from ood.common.background import Background
 
 
@@ -44,7 +43,7 @@ class FollowingTests(SynchronousTestCase):
         self.others, self.clock, self.background = Others(), Clock(), Background()
         self.gone: list[str] = []
         others = cast(OtherMachines, self.others)
-        following = Following(
+        following = StreamFollower(
             others, self.clock, "server2", "/x", print, gone=lambda: self.gone.append("")
         )
         self.background.run("following", following.run())
@@ -54,10 +53,10 @@ class FollowingTests(SynchronousTestCase):
         self.others.there = False
         self.others.changed()
         self.assertEqual(self.gone, [])  # it may just start anew
-        self.clock.advance(AGAIN_SECONDS)
+        self.clock.advance(RECONNECT_SECONDS)
         self.assertEqual((len(self.gone), len(self.others.begun)), (1, 1))
         self.others.there = True
-        self.clock.advance(AGAIN_SECONDS)
+        self.clock.advance(RECONNECT_SECONDS)
         self.assertEqual((len(self.gone), len(self.others.begun)), (1, 2))
 
     def test_end(self) -> None:

@@ -65,5 +65,5 @@ class RolloverTests(ChannelCase):
         late, _ = self.add(back)
         back.start()
         self.assertEqual(await back.members.ask("two", "GET", "/api/v1/apps"), {"apps": []})
-        late._look()
+        late.check()
         await until(lambda: back.identity.shared_authority() == new)

@@ -12,7 +12,7 @@ from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
-from ood.cluster.features.machinekeys import new_certificate
+from ood.cluster.features.visitors import new_certificate
 from ood.common.clock import reactor_clock
 from ood.interfaces import Backend
 from ood.model.document import App, Document

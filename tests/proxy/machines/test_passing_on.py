@@ -14,7 +14,7 @@ import msgspec
 from twisted.internet import reactor
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.machinekeys import new_certificate
+from ood.cluster.features.visitors import new_certificate
 from ood.common.clock import wall_time
 from ood.interfaces import Refused
 from ood.model.document import App, Document

@@ -2,35 +2,36 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import msgspec
 from twisted.internet.defer import Deferred, maybeDeferred
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 from zope.interface import implementer
 
 import ood
 from ood.api.types import PREFIX
-from ood.cluster.etcd.client import Client
+from ood.certs.sharing.files import keep_shared_files
 from ood.cluster.etcd.messages import after_prefix
 from ood.cluster.features.channel import Channel
-from ood.cluster.features.lifecycle.entrance import patiently, remove_vote
-from ood.cluster.features.lifecycle.leaving import stand_alone
-from ood.cluster.features.lifecycle.link import change_document
-from ood.cluster.features.lifecycle.own import left_alone, without_machine
+from ood.cluster.features.lifecycle.admission import remove_vote
+from ood.cluster.features.lifecycle.documents import standalone_document, without_machine
+from ood.cluster.features.lifecycle.link import Link, change_document
 from ood.cluster.features.lifecycle.rollover import PRESENT, Rollover
 from ood.cluster.features.visitors import AT
 from ood.cluster.membership.invitations import INVITATIONS
-from ood.cluster.membership.memberfile import Membership
 from ood.cluster.membership.members import is_gone
 from ood.cluster.membership.roster import MACHINES, REMOVED
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.store.shared import SHARED
-from ood.cluster.store.values import Values
+from ood.common.atomic import replace_file
+from ood.common.background import deferred
 from ood.common.clock import stamp, wall_time
 from ood.common.home import Home
+from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IClusterAdmin
 from ood.model.cluster import (
@@ -41,14 +42,17 @@ from ood.model.cluster import (
     Machine,
     MachineStatus,
 )
-from ood.model.document import to_plain
+from ood.model.document import Document, to_plain
 from ood.model.merge import shared_part
+from ood.store.file import encode
 
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0
 """Timeout of a machine that is being removed."""
 OF_MACHINES = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT)
 """Values about this cluster's machines, which are useless for another one."""
+
+log = Logger()
 
 
 @implementer(IClusterAdmin)
@@ -61,28 +65,21 @@ class Admin:
     :ivar leaving: whether this machine is about to leave, for which it needs the others' etcd.
     """
 
-    log = Logger()
-
     def __init__(
         self,
-        clock: IReactorTime,
         home: Home,
-        client: Client,
+        link: Link,
         channel: Channel,
-        membership: Membership,
         *,
-        values: Values,
         store: ClusterStore,
         rollover: Rollover | None,
         close: Callable[[], Awaitable[None]],
         renew: Callable[[], Deferred[None]],
     ) -> None:
-        self._clock = clock
         self._home = home
-        self._client = client
+        self._link = link
         self._channel = channel
-        self._membership = membership
-        self._values = values
+        self._me = link.membership.machine
         self._store = store
         self._rollover = rollover
         self._close = close
@@ -92,20 +89,18 @@ class Admin:
     @property
     def _machines(self) -> dict[str, Machine]:
         """All machines, including this one even if the others have removed it."""
-        me = self._membership.machine
-        return {me.name: me, **self._channel.members.machines}
+        return {self._me.name: self._me, **self._channel.members.machines}
 
     @property
     def _removed(self) -> bool:
         """Whether the others are known to have removed this machine."""
         machines = self._channel.members.machines
-        return bool(machines) and self._membership.machine.name not in machines
+        return bool(machines) and self._me.name not in machines
 
     def status(self) -> ClusterStatus:
-        """Return the present state of all machines."""
-        answering, here = self._channel.members.answering, self._membership.machine.name
+        answering, here = self._channel.members.answering, self._me.name
         return ClusterStatus(
-            majority=self._values.mirror.in_touch,
+            majority=self._link.values.mirror.in_touch,
             removed=self._removed,
             machines=tuple(
                 MachineStatus(
@@ -117,32 +112,26 @@ class Admin:
             ),
         )
 
-    def invite(self) -> Deferred[Invitation]:
-        """Create an invitation for another machine."""
-        return Deferred.fromCoroutine(self._invite())
-
-    async def _invite(self) -> Invitation:
+    @deferred
+    async def invite(self) -> Invitation:
         await self._replace_authority()  # which the token names
         token = await self._channel.invitations.invite()
-        machine = self._membership.machine
+        machine = self._me
         address = f"[{machine.address}]" if ":" in machine.address else machine.address
         host = address if machine.port == MEMBERS_PORT else f"{address}:{machine.port}"
         return Invitation(host=host, token=str(token), expires=stamp(token.ends))
 
     # -- machines that leave
 
-    def remove(self, machine: str) -> Deferred[None]:
-        """Remove a machine that doesn't answer."""
-        return Deferred.fromCoroutine(self._remove(machine))
-
-    async def _remove(self, name: str) -> None:
+    @deferred
+    async def remove(self, name: str) -> None:
         if name not in self._machines:
             raise NotFoundError(f"there is no machine {name} in this cluster", SEE)
-        if name == self._membership.machine.name:
+        if name == self._me.name:
             raise ConflictError(f"{name} is this machine", "to take it out: ood cluster leave")
         if await self._responds(name):
             raise ConflictError(f"{name} still responds", "run on it: sudo ood cluster leave")
-        if not self._values.mirror.in_touch:
+        if not self._link.values.mirror.in_touch:
             raise UnavailableError(
                 f"{name} can't be removed while no majority of the machines responds",
                 "if the others are gone for good, start anew here: sudo ood cluster leave --force",
@@ -158,7 +147,7 @@ class Admin:
         with suppress(UnavailableError):
             await members.ask(name, "GET", f"{PREFIX}/version", seconds=ANSWER_SECONDS)
             return True
-        return not await is_gone(self._clock, members, name)
+        return not await is_gone(self._link.clock, members, name)
 
     async def _replace_authority(self) -> None:
         """Replace the CA if a removed machine knows it."""
@@ -166,13 +155,13 @@ class Admin:
             try:
                 await self._rollover.replace()
             except OodError as error:
-                self.log.warn("the cluster's CA is replaced later: {error}", error=str(error))
+                log.warn("the cluster's CA is replaced later: {error}", error=str(error))
 
     async def _take_out(self, machine: Machine) -> None:
         """Remove a machine from etcd, then from the list of members."""
-        if self._membership.runs_etcd:
-            await patiently(self._clock, lambda: remove_vote(self._client, machine))
-        if machine.name == self._membership.machine.name:
+        if self._link.membership.runs_etcd:
+            await remove_vote(self._link, machine)
+        if machine.name == self._me.name:
             await self._take_apps(machine)
         await self._channel.roster.remove(machine.name)
 
@@ -181,45 +170,42 @@ class Admin:
         await maybeDeferred(self._store.disownServiceParent)
         try:
             await change_document(
-                self._values, lambda document: without_machine(document, machine.name)
+                self._link.values, lambda document: without_machine(document, machine.name)
             )
         except OodError as error:
-            self.log.warn("apps of {name} stay listed: {error}", name=machine.name, error=error)
+            log.warn("apps of {name} stay listed: {error}", name=machine.name, error=error)
 
-    def leave(self, *, force: bool) -> Deferred[bool]:
-        return Deferred.fromCoroutine(self._leave(force=force))
-
-    async def _leave(self, *, force: bool) -> bool:
-        machine = self._membership.machine
+    @deferred
+    async def leave(self, *, force: bool) -> bool:
+        machine = self._me
         removed = self._removed
-        in_touch = self._values.mirror.in_touch and not removed
+        in_touch = self._link.values.mirror.in_touch and not removed
         if not (in_touch or removed or force):
             raise UnavailableError(
                 "no majority of the machines can be reached, which would go on counting this one",
                 "if they are gone for good: ood cluster leave --force",
             )
-        document = left_alone(self._store.document, machine)
+        document = standalone_document(self._store.document, machine)
         if in_touch and len(self._machines) > 1:
             self.leaving = True
-            self._client.endpoints = self._client.endpoints[1:] or self._client.endpoints
+            self._link.client.endpoints = (
+                self._link.client.endpoints[1:] or self._link.client.endpoints
+            )
             try:
                 await self._take_out(machine)
             except OodError:
                 self.leaving = False
                 raise
-        return await stand_alone(
+        return await become_standalone(
             self._home, machine.name, document, close=self._close, renew=self._renew
         )
 
     # -- shared
 
-    def backup(self) -> Deferred[Backup]:
-        """Fire with all shared data."""
-        return Deferred.fromCoroutine(self._backup())
-
-    async def _backup(self) -> Backup:
-        values, prefix = self._values, self._values.key(SHARED)
-        reply = await self._client.range(prefix, after_prefix(prefix))
+    @deferred
+    async def backup(self) -> Backup:
+        values, prefix = self._link.values, self._link.values.key(SHARED)
+        reply = await self._link.client.range(prefix, after_prefix(prefix))
         # values with a lease are useless for another cluster, too
         kept = {pair.key[len(prefix) :].decode(): pair for pair in reply.kvs if not pair.lease}
         document = shared_part(self._store.document)
@@ -233,3 +219,32 @@ class Admin:
                 if not name.startswith(OF_MACHINES)
             },
         )
+
+
+async def become_standalone(
+    home: Home,
+    machine: str,
+    document: Document,
+    *,
+    close: Callable[[], Awaitable[None]],
+    renew: Callable[[], Deferred[None]],
+) -> bool:
+    """Continue without a cluster; return whether ood restarts itself for that.
+
+    :param machine: the name of this machine.
+    :param document: its future configuration.
+    :param close: stops this machine's etcd.
+    :param renew: restarts this ood in place.
+    """
+    await deferToThread(keep_shared_files, home.path / CERTS_DIRECTORY, machine)
+    await deferToThread(replace_file, home.path / DOCUMENT_FILE, encode(document))
+    await deferToThread((home.path / MEMBER_FILE).unlink)
+    await close()
+    await deferToThread(shutil.rmtree, home.path / CLUSTER_DIRECTORY, ignore_errors=True)
+    log.info("this machine is no longer in a cluster")
+    try:
+        await renew()
+    except UnavailableError as error:
+        log.warn("{error}", error=str(error))
+        return False
+    return True

@@ -16,8 +16,8 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.certs.sharing.files import keep_shared_files
-from ood.cluster.features.lifecycle.leaving import stand_alone
-from ood.cluster.features.lifecycle.own import left_alone
+from ood.cluster.features.lifecycle.admin import become_standalone
+from ood.cluster.features.lifecycle.documents import standalone_document
 from ood.cluster.features.parts import Parts
 from ood.cluster.membership.identity import MACHINE_FILE, pin_of
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY
@@ -95,7 +95,9 @@ class DamagedCluster:
         self._name = machine.name if machine else ""
         if machine:
             keep_shared_files(home.path / CERTS_DIRECTORY, machine.name)
-        self.store = FixedStore(left_alone(known, machine) if machine else known, self._error)
+        self.store = FixedStore(
+            standalone_document(known, machine) if machine else known, self._error
+        )
         self.log.error("{fault}. Sites go on without the other machines", fault=str(fault))
 
     @property
@@ -131,7 +133,7 @@ class DamagedCluster:
         """Leave the cluster; the others count this machine until they remove it."""
         if not force:
             return fail(self._error)
-        alone = stand_alone(
+        alone = become_standalone(
             self._home, self._name, self.store.document, close=self.close, renew=self._renew
         )
         return Deferred.fromCoroutine(alone)

@@ -4,53 +4,69 @@ from __future__ import annotations
 
 import os
 import secrets
+import shutil
 import socket
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from contextlib import asynccontextmanager
 from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 from zope.interface import implementer
 
 import ood
-from ood.cluster.etcd.options import url
-from ood.cluster.features.lifecycle.entrance import Entrance, patiently, remove_vote
-from ood.cluster.features.lifecycle.link import Link, change_document
-from ood.cluster.features.lifecycle.outside import (
+from ood.cluster.etcd.external import (
     AUTHORITY_FILE,
     CLIENT_FILE,
     LOGIN_FILE,
     endpoints,
+    write_files,
 )
-from ood.cluster.features.lifecycle.own import KEEP, brought, check_own, first_of_all, without
-from ood.cluster.features.lifecycle.place import (
+from ood.cluster.etcd.files import last_message
+from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
+from ood.cluster.etcd.options import url
+from ood.cluster.etcd.process import EtcdProcess, check_version, find_program
+from ood.cluster.features.lifecycle.admission import JoinData, remove_vote
+from ood.cluster.features.lifecycle.documents import (
+    KEEP,
+    check_apps_choice,
+    founding_document,
+    with_own_apps,
+    without,
+)
+from ood.cluster.features.lifecycle.link import Link, change_document, own_etcd
+from ood.cluster.features.lifecycle.machine import (
     address_towards,
     machine_address,
     machine_name,
     own_addresses,
     parse_member,
 )
-from ood.cluster.features.lifecycle.preparation import Preparation, Renew
-from ood.cluster.membership.identity import new_key, pin_of
-from ood.cluster.membership.invitations import Invitations, OpenInvitation
+from ood.cluster.membership.identity import Authority, Identity, new_key, pin_of
+from ood.cluster.membership.invitations import Invitations, OpenInvitation, Token
 from ood.cluster.membership.joining import join
-from ood.cluster.membership.memberfile import Membership
-from ood.cluster.membership.roster import Entry, Roster
-from ood.cluster.membership.token import Token
+from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership, write_membership
+from ood.cluster.membership.roster import MACHINES_FILE, Entry, Roster
 from ood.cluster.store.document import DOCUMENT, encode
 from ood.cluster.store.shared import SHARED
-from ood.cluster.store.vault import new_key as new_secret
+from ood.cluster.store.values import new_key as new_secret
+from ood.common.atomic import replace_file
+from ood.common.background import deferred
 from ood.common.clock import stamp
+from ood.common.daemons import running_in
 from ood.common.home import Home
-from ood.errors import InvalidError, OodError, StoreError
+from ood.common.paths import CLUSTER_DIRECTORY
+from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IAppData, IClusterFounder, IStore
 from ood.model.addresses import ADDRESSES
 from ood.model.cluster import (
     ETCD_CLIENTS_PORT,
     ETCD_PEERS_PORT,
+    MEMBERS_PORT,
     Backup,
     Machine,
     NewCluster,
@@ -61,6 +77,14 @@ from ood.model.cluster import (
 from ood.model.document import App, Document
 from ood.model.merge import shared_part
 from ood.model.schema import parse_document
+from ood.net.listen import port_is_free
+from ood.succession import NewVersionError, check_next
+
+READY_SECONDS = 30.0
+"""Time for etcd to answer, or to catch up: a second or two are usual."""
+POLL_SECONDS = 0.2
+
+Renew = Callable[[], "Deferred[None]"]
 
 
 @implementer(IClusterFounder)
@@ -91,14 +115,14 @@ class Founder:
         self._store = store
         self._placed = placed
         self._data = data
-        self._preparation = Preparation(reactor, clock, home, renew)
+        self._home = home
+        self._directory = home.path / CLUSTER_DIRECTORY
+        self._renew = renew
 
     # -- a new cluster
 
-    def create(self, order: NewCluster) -> Deferred[bool]:
-        return Deferred.fromCoroutine(self._begin(order))
-
-    async def _begin(self, order: NewCluster) -> bool:
+    @deferred
+    async def create(self, order: NewCluster) -> bool:
         machine, document = _machine(order), self._store.document
         writing = [name for name, app in document.apps.items() if await self._writes(name, app)]
         return await self._create(order, machine, document, {}, writing)
@@ -109,11 +133,8 @@ class Founder:
             return False
         return bool(app.shared or (await self._data.written(name, app)).shared)
 
-    def restore(self, place: Newcomer, backup: Backup) -> Deferred[bool]:
-        """Create a cluster of this machine, from a backup."""
-        return Deferred.fromCoroutine(self._restore(place, backup))
-
-    async def _restore(self, place: Newcomer, backup: Backup) -> bool:
+    @deferred
+    async def restore(self, place: Newcomer, backup: Backup) -> bool:
         try:
             document = parse_document(backup.document)
         except InvalidError as error:
@@ -123,9 +144,9 @@ class Founder:
             ) from None
         machine = _machine(place)
         own = without(self._store.document, document.apps)
-        check_own(own, place.apps)
+        check_apps_choice(own, place.apps)
         if place.apps == KEEP:
-            document = brought(document, own, machine, root=os.geteuid() == 0)
+            document = with_own_apps(document, own, machine, root=os.geteuid() == 0)
         values = {
             f"{SHARED}{name}": content
             for name, content in backup.values.items()
@@ -143,11 +164,10 @@ class Founder:
     ) -> bool:
         """Create a cluster with ``document`` and other shared values.
 
-        :param writing: as in :func:`.first_of_all`.
+        :param writing: as in :func:`.founding_document`.
         """
-        preparation = self._preparation
-        await preparation.check(runs_etcd=not order.etcd)
-        document = await deferToThread(first_of_all, document, machine, self._placed, writing)
+        await self._check(runs_etcd=not order.etcd)
+        document = await deferToThread(founding_document, document, machine, self._placed, writing)
         membership = Membership(
             machine=machine,
             etcd=endpoints(order.etcd) or (url(machine.address, ETCD_CLIENTS_PORT),),
@@ -155,38 +175,35 @@ class Founder:
             prefix=f"/ood/{secrets.token_hex(4)}/",
             secret=new_secret(),
         )
-        outside = {
+        external = {
             AUTHORITY_FILE: order.etcd_ca,
             CLIENT_FILE: order.etcd_cert,
             LOGIN_FILE: order.etcd_login,
         }
-        outside = {name: content for name, content in outside.items() if content}
+        external = {name: content for name, content in external.items() if content}
         async with (
-            preparation.files(machine, outside=outside),
-            preparation.etcd(membership, {}) as etcd,
-            preparation.link(membership) as link,
+            self._files(machine, external=external),
+            self._etcd(membership, {}) as etcd,
+            self._link(membership) as link,
         ):
-            await preparation.until(etcd, lambda: link.client.range(membership.prefix.encode()))
+            await self._wait_for_etcd(etcd, lambda: link.client.range(membership.prefix.encode()))
             for name, content in values.items():
                 await link.values.change({name: content})
             await link.values.change({DOCUMENT: encode(shared_part(document))})
             machines = {machine.name: Entry(machine, link.identity.pin)}
-            return await preparation.go_on(membership, machines)
+            return await self._become_member(membership, machines)
 
-    # -- one that is there
+    # -- an existing cluster
 
-    def join(self, order: NewMember) -> Deferred[bool]:
-        return Deferred.fromCoroutine(self._join(order))
-
-    async def _join(self, order: NewMember) -> bool:
+    @deferred
+    async def join(self, order: NewMember) -> bool:
         own = self._store.document
-        check_own(own, order.apps, witness=order.witness)
+        check_apps_choice(own, order.apps, witness=order.witness)
         host, port = parse_member(order.host)
         address = order.address or await deferToThread(address_towards, host, port)
         machine = _machine(msgspec.structs.replace(order, address=address))
         machine = msgspec.structs.replace(machine, witness=order.witness)
-        preparation = self._preparation
-        await preparation.check(runs_etcd=True)
+        await self._check(runs_etcd=True)
         key = new_key()
         pin = pin_of(key.public_key())
         admission = await join(
@@ -198,29 +215,29 @@ class Founder:
             machine=machine,
             pin=pin,
         )
-        entrance = msgspec.convert(admission.more, Entrance)
-        here = (url(machine.address, ETCD_CLIENTS_PORT),) if entrance.peers else ()
+        data = msgspec.convert(admission.more, JoinData)
+        here = (url(machine.address, ETCD_CLIENTS_PORT),) if data.peers else ()
         membership = Membership(
             machine=admission.machine,
-            etcd=(*here, *entrance.etcd),
-            runs_etcd=bool(entrance.peers),
-            prefix=entrance.prefix,
-            secret=entrance.secret,
+            etcd=(*here, *data.etcd),
+            runs_etcd=bool(data.peers),
+            prefix=data.prefix,
+            secret=data.secret,
         )
-        others = msgspec.structs.replace(membership, etcd=entrance.etcd)
+        others = msgspec.structs.replace(membership, etcd=data.etcd)
         async with (
-            preparation.files(machine, admission.authority, key, outside=entrance.files),
-            preparation.etcd(membership, entrance.peers) as etcd,
-            preparation.link(others) as link,
+            self._files(machine, admission.authority, key, external=data.files),
+            self._etcd(membership, data.peers) as etcd,
+            self._link(others) as link,
         ):
             try:
-                await preparation.until(etcd, lambda: self._promote(link, machine))
+                await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
                 if order.apps == KEEP:
                     root = os.geteuid() == 0
                     await change_document(
-                        link.values, lambda shared: brought(shared, own, machine, root=root)
+                        link.values, lambda shared: with_own_apps(shared, own, machine, root=root)
                     )
-                return await preparation.go_on(membership, entrance.machines)
+                return await self._become_member(membership, data.machines)
             except BaseException:
                 await self._withdraw(link, machine, pin, Token.parse(order.token))
                 raise
@@ -234,10 +251,10 @@ class Founder:
 
     async def _withdraw(self, link: Link, machine: Machine, pin: str, token: Token) -> None:
         """Undo an unfinished admission, and restore the invitation."""
-        roster = Roster(self._preparation.directory, link.shared, link.identity, machine)
+        roster = Roster(self._directory, link.shared, link.identity, machine)
         invitations = Invitations(link.shared, link.identity)
         try:
-            await patiently(self._clock, lambda: remove_vote(link.client, machine))
+            await remove_vote(link, machine)
             await invitations.give_back(token.pin, OpenInvitation(stamp(token.ends)))
             await roster.take_back(machine, pin)
         except OodError as error:
@@ -247,6 +264,122 @@ class Founder:
                 name=machine.name,
                 error=str(error),
             )
+
+    # -- steps, each of which is undone after a failure
+
+    async def _check(self, *, runs_etcd: bool) -> None:
+        """Check that this machine has the required programs.
+
+        :raises OodError: something is missing.
+        """
+        left = running_in(self._reactor, self._directory / ETCD_DIRECTORY)
+        if left is not None:  # of an interrupted attempt
+            await left.end(self._clock)
+        ports = [MEMBERS_PORT]
+        if runs_etcd:
+            await deferToThread(check_version, find_program())
+            ports += [ETCD_CLIENTS_PORT, ETCD_PEERS_PORT]
+        for port in ports:
+            if not port_is_free(port):
+                raise ConflictError(
+                    f"port {port} is in use on this machine, and the cluster needs it",
+                    f"see who listens there: sudo ss -ltnp sport = :{port:d}",
+                )
+        await deferToThread(check_next, str(self._home.path))
+
+    @asynccontextmanager
+    async def _files(
+        self,
+        machine: Machine,
+        authority: Authority | None = None,
+        key: Any = None,
+        *,
+        external: Mapping[str, str],
+    ) -> AsyncIterator[None]:
+        """Create the certificates of a member.
+
+        :param authority: the cluster's CA; a new one if absent.
+        :param key: the machine's key; a new one if absent.
+        :param external: credentials for an external etcd, see :mod:`ood.cluster.etcd.external`.
+        """
+        await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
+        try:
+            Identity.establish(
+                self._directory, machine.name, machine.address, authority=authority, key=key
+            )
+            write_files(self._directory, external)
+            yield
+        except BaseException:
+            await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
+            raise
+
+    @asynccontextmanager
+    async def _etcd(
+        self, membership: Membership, peers: Mapping[str, str]
+    ) -> AsyncIterator[EtcdProcess | None]:
+        """Run an etcd, if necessary.
+
+        :param peers: its members, including this one; empty if it is the first.
+        """
+        if not membership.runs_etcd:
+            yield None
+            return
+        own = {membership.machine.name: url(membership.machine.address, ETCD_PEERS_PORT)}
+        etcd = own_etcd(self._reactor, self._clock, self._home, membership, peers or own)
+        etcd.startService()
+        try:
+            yield etcd
+        except BaseException:
+            await etcd.stopService()
+            raise
+
+    @asynccontextmanager
+    async def _link(self, membership: Membership) -> AsyncIterator[Link]:
+        """Connect to the cluster's shared data temporarily."""
+        link = Link(self._reactor, self._clock, self._home, membership)
+        try:
+            yield link
+        finally:
+            await link.client.close()
+
+    async def _wait_for_etcd(
+        self, etcd: EtcdProcess | None, work: Callable[[], Awaitable[object]]
+    ) -> None:
+        """Repeat ``work`` until it succeeds, because etcd needs a moment.
+
+        :raises UnavailableError: etcd has ended, or it takes too long.
+        """
+        end = self._clock.seconds() + READY_SECONDS
+        while True:
+            try:
+                await work()
+                return
+            except (UnavailableError, NoAnswerError, RefusedError) as error:
+                trouble = etcd.trouble if etcd else ""
+                if trouble or self._clock.seconds() > end:
+                    said = trouble and (last_message(self._directory / ETCD_DIRECTORY) or trouble)
+                    raise UnavailableError(
+                        f"etcd can't be used: {said or error.message}",
+                        "the machines need TCP ports 2017 to 2019 of one another: check firewalls",
+                    ) from None
+            await deferLater(self._clock, POLL_SECONDS)
+
+    async def _become_member(self, membership: Membership, machines: Mapping[str, Entry]) -> bool:
+        """Continue as a member; return whether ood restarts itself for that.
+
+        :param machines: all members, including this one.
+        """
+        content = msgspec.json.encode(machines)
+        await deferToThread(replace_file, self._directory / MACHINES_FILE, content)
+        await deferToThread(write_membership, self._directory, membership)
+        try:
+            await self._renew()
+        except NewVersionError:
+            raise
+        except UnavailableError as error:
+            self.log.warn("{error}", error=str(error))
+            return False
+        return True
 
 
 def _machine(place: Place) -> Machine:

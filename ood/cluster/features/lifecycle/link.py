@@ -1,54 +1,52 @@
-"""A machine's connection to the shared data."""
+"""A machine's etcd, and its connection to the shared data."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
-from pathlib import Path
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
 from ood.cluster.etcd.client import Client
+from ood.cluster.etcd.external import ExternalCredentials
 from ood.cluster.etcd.gateway import Credentials
+from ood.cluster.etcd.options import Options, url
+from ood.cluster.etcd.process import EtcdProcess
 from ood.cluster.etcd.writer import CHANGE_SECONDS
-from ood.cluster.features.lifecycle.outside import OutsideCredentials
 from ood.cluster.membership.identity import Identity
-from ood.cluster.membership.memberfile import Membership
+from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership
 from ood.cluster.store.document import DOCUMENT, decode, encode
 from ood.cluster.store.shared import Shared
-from ood.cluster.store.values import Values
-from ood.cluster.store.vault import Vault
+from ood.cluster.store.values import Values, Vault
+from ood.common.home import Home
+from ood.common.paths import CLUSTER_DIRECTORY
+from ood.model.cluster import ETCD_CLIENTS_PORT, Machine
 from ood.model.document import Document
 
 
-@dataclass(frozen=True)
 class Link:
-    """:ivar identity: this machine's certificate.
-    :ivar client: etcd's client.
+    """:ivar directory: ``$OOD_HOME/cluster``, with the identity's files.
     :ivar values: the encrypted values; a service.
-    :ivar shared: the interface for features.
+    :ivar shared: the same for features.
     """
 
-    identity: Identity
-    client: Client
-    values: Values
-    shared: Shared
-
-    @classmethod
-    def of(cls, reactor: Any, clock: IReactorTime, directory: Path, membership: Membership) -> Link:
-        """:param directory: ``$OOD_HOME/cluster``, with the identity's files."""
+    def __init__(
+        self, reactor: Any, clock: IReactorTime, home: Home, membership: Membership
+    ) -> None:
+        self.clock = clock
+        self.membership = membership
+        self.directory = home.path / CLUSTER_DIRECTORY
         machine = membership.machine
-        identity = Identity(directory, machine.name, machine.address)
+        self.identity = Identity(self.directory, machine.name, machine.address)
         if membership.runs_etcd:
-            own = Credentials(identity.authority_file, identity.machine_file)
-            client = Client(reactor, clock, membership.etcd, own)
+            own = Credentials(self.identity.authority_file, self.identity.machine_file)
+            self.client = Client(reactor, clock, membership.etcd, own)
         else:
-            outside = OutsideCredentials(directory)
-            client = Client(reactor, clock, membership.etcd, outside, outside.login)
+            external = ExternalCredentials(self.directory)
+            self.client = Client(reactor, clock, membership.etcd, external, external.login)
         vault = Vault(membership.secret)
-        values = Values(client, clock, vault, membership.prefix, machine.name)
-        return cls(identity, client, values, Shared(values))
+        self.values = Values(self.client, clock, vault, membership.prefix, machine.name)
+        self.shared = Shared(self.values)
 
 
 async def change_document(values: Values, change: Callable[[Document], Document]) -> None:
@@ -62,3 +60,25 @@ async def change_document(values: Values, change: Callable[[Document], Document]
         shared = found[DOCUMENT]
         new = change(decode(shared.content))
         written = await values.change({DOCUMENT: encode(new)}, {DOCUMENT: shared.revision})
+
+
+def own_etcd(
+    reactor: Any,
+    clock: IReactorTime,
+    home: Home,
+    membership: Membership,
+    peers: Mapping[str, str] | None = None,
+) -> EtcdProcess:
+    """:param peers: the members for etcd's first start, including this one."""
+    directory, machine = home.path / CLUSTER_DIRECTORY, membership.machine
+    options = Options(machine.name, machine.address, members=peers or {})
+    return EtcdProcess(reactor, clock, directory, directory / ETCD_DIRECTORY, options)
+
+
+def endpoints(own: Machine, machines: Mapping[str, Machine]) -> tuple[str, ...]:
+    """Return etcd's URLs for the machine ``own``: its own first, then the others.
+
+    :param machines: the cluster's; if they have removed ``own``, only its own URL is returned.
+    """
+    others = [one for one in machines.values() if own.name in machines and one.name != own.name]
+    return tuple(url(one.address, ETCD_CLIENTS_PORT) for one in (own, *others))

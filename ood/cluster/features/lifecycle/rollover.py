@@ -7,13 +7,11 @@ etcd reads its CAs only when it starts, so it is restarted on one machine after 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 
 import msgspec
 from cryptography import x509
-from twisted.application.service import Service
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -22,11 +20,11 @@ from ood.api.members import MemberRoutes
 from ood.api.problems import WebRequest, answer
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
+from ood.cluster.background import BackgroundService
 from ood.cluster.etcd.client import Client
 from ood.cluster.etcd.process import EtcdProcess
 from ood.cluster.membership.identity import Authority, Identity, new_authority, pin_of
 from ood.cluster.membership.roster import REMOVED, Roster
-from ood.common.background import Background
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared
@@ -34,7 +32,7 @@ from ood.interfaces import IMembers, IShared
 TOPIC = "authority"
 PRESENT = "authority"
 """Name of the shared value with the pin of the present CA, once an earlier one was replaced."""
-LOOK_SECONDS = 10.0
+CHECK_SECONDS = 10.0
 """Interval of checks whether the CA has to be replaced, or was replaced without this machine."""
 READY_SECONDS = 30.0
 """Time for etcd to restart and to reach a majority: one or two seconds are usual."""
@@ -66,7 +64,7 @@ def steps(old: Authority, new: Authority, others: Iterable[str]) -> Iterator[Aut
     yield new
 
 
-class Rollover(Service):
+class Rollover(BackgroundService):
     """:param etcd: this machine's.
     :param endpoint: its URL for clients.
     """
@@ -85,6 +83,7 @@ class Rollover(Service):
         etcd: EtcdProcess,
         endpoint: str,
     ) -> None:
+        super().__init__()
         self._clock = clock
         self._identity = identity
         self._roster = roster
@@ -93,31 +92,25 @@ class Rollover(Service):
         self._client = client
         self._etcd = etcd
         self._endpoint = endpoint
-        self._background = Background()
-        self._periodic = Periodic(clock, LOOK_SECONDS, self._look)
+        self._periodic = Periodic(clock, CHECK_SECONDS, self.check)
         self._present_pin = ""
-        self._unwatch: Callable[[], None] = lambda: None
 
     def mount(self, routes: MemberRoutes) -> None:
         """Add the requests of other machines."""
-        requests = ((Route("GET", "/"), self._tell), (Route("PUT", "/"), self._take))
+        requests = ((Route("GET", "/"), self._get), (Route("PUT", "/"), self._put))
         routes.mount(TOPIC, Router(requests))
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._unwatch = self._shared.watch(PRESENT, self._replaced)
+        self.on_stop(self._shared.watch(PRESENT, self._replaced))
         self._periodic.start()
-
-    def stopService(self) -> Deferred[None]:
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        self._periodic.stop()
-        self._unwatch()
-        return self._background.stop()
+        self.on_stop(self._periodic.stop)
 
     def _replaced(self, values: Mapping[str, bytes | None]) -> None:
         self._present_pin = (values.get(PRESENT) or b"").decode()
 
-    def _look(self) -> None:
+    def check(self) -> None:
+        """Replace the CA, or fetch the others' CA, if that is due."""
         if self._background:
             return
         if not self._shared.majority:
@@ -258,10 +251,10 @@ class Rollover(Service):
                     raise
             await deferLater(self._clock, PAUSE_SECONDS)
 
-    async def _tell(self, request: WebRequest) -> bytes:
+    async def _get(self, request: WebRequest) -> bytes:
         return answer(request, 200, msgspec.to_builtins(self._known()))
 
-    async def _take(self, request: WebRequest) -> bytes:
+    async def _put(self, request: WebRequest) -> bytes:
         await self._adopt(msgspec.convert(json_body(request), Authority))
         return answer(request, 200, {})
 

@@ -55,10 +55,10 @@ class Checkup:
         """Answer with the state of every machine that answers."""
         names = self._others.all_names()
         asked = [Deferred.fromCoroutine(self.compared(name)) for name in names]
-        told = dict(zip(names, await gatherResults(asked), strict=True))
-        told[self._others.me] = {**self._here(), "clockAheadMs": 0}
-        known = self._others.told()
-        machines = [{**one, **told.get(one["name"], {})} for one in known["machines"]]
+        reports = dict(zip(names, await gatherResults(asked), strict=True))
+        reports[self._others.me] = {**self._here(), "clockAheadMs": 0}
+        known = self._others.summary()
+        machines = [{**one, **reports.get(one["name"], {})} for one in known["machines"]]
         return answer(request, 200, {**known, "machines": machines})
 
     async def refreshed(self, status: ClusterStatus) -> ClusterStatus:

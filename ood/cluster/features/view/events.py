@@ -5,13 +5,10 @@ from __future__ import annotations
 from functools import partial
 
 import msgspec
-from twisted.application.service import Service
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from ood.cluster.features.view.following import Following
-from ood.cluster.features.view.machines import OtherMachines
-from ood.common.background import Background
+from ood.cluster.background import BackgroundService
+from ood.cluster.features.view.machines import OtherMachines, StreamFollower
 from ood.events import KINDS, Event, EventBus
 
 LAST_EVENTS = 200
@@ -23,31 +20,25 @@ machine.
 DATA = b"data: "
 
 
-class ClusterEvents(Service):
+class ClusterEvents(BackgroundService):
     """:param here: this machine's events.
     :ivar bus: all events; their data includes the machine.
     """
 
     def __init__(self, here: EventBus, others: OtherMachines, clock: IReactorTime) -> None:
+        super().__init__()
         self.bus = EventBus()
         self._others = others
         self._clock = clock
-        self._background = Background()
         self._followed: set[str] = set()
         self._last: dict[str, tuple[str, int]] = {}
-        self._unsubscribe = [here.subscribe(partial(self._tell, others.me))]
+        self.on_stop(here.subscribe(partial(self._publish, others.me)))
 
     def startService(self) -> None:
         """Follow the other machines, including new ones."""
         self.running = True
-        self._unsubscribe.append(self._others.subscribe(self._machines_changed))
+        self.on_stop(self._others.subscribe(self._machines_changed))
         self._machines_changed()
-
-    def stopService(self) -> Deferred[None]:
-        self.running = False
-        for unsubscribe in self._unsubscribe:
-            unsubscribe()
-        return self._background.stop()
 
     def _machines_changed(self) -> None:
         for name in {*self._others.names()} - self._followed:
@@ -57,13 +48,13 @@ class ClusterEvents(Service):
     async def _follow(self, name: str) -> None:
         kinds = ",".join(kind for kind in KINDS if kind != COMMON)
         path = f"/events?kinds={kinds}&last={LAST_EVENTS}"
-        told = partial(self._told, name)
+        received = partial(self._received, name)
         try:
-            await Following(self._others, self._clock, name, path, told).run()
+            await StreamFollower(self._others, self._clock, name, path, received).run()
         finally:
             self._followed.discard(name)
 
-    def _told(self, name: str, line: bytes) -> None:
+    def _received(self, name: str, line: bytes) -> None:
         """Process a line of another machine's stream, which starts with past events after each
         connection.
         """
@@ -73,8 +64,8 @@ class ClusterEvents(Service):
         position = (event.time, event.id)
         if event.kind in KINDS and position > self._last.get(name, ("", 0)):
             self._last[name] = position
-            self._tell(name, event)
+            self._publish(name, event)
 
-    def _tell(self, name: str, event: Event) -> None:
+    def _publish(self, name: str, event: Event) -> None:
         where = {} if event.kind == COMMON else {"machine": name}
         self.bus.repeat(msgspec.structs.replace(event, data={**event.data, **where}))

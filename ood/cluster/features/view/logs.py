@@ -14,8 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.api.problems import WebRequest, answer
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX, app_path
-from ood.cluster.features.view.following import Following
-from ood.cluster.features.view.machines import OtherMachines
+from ood.cluster.features.view.machines import OtherMachines, StreamFollower
 from ood.cluster.features.view.merging import Plain
 from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
@@ -130,7 +129,7 @@ class ClusterLogs:
             tell(line)
         background = Background()
         for name in self._others.names():
-            following = self._following(app, stream, name, tails.get(name), told)
+            following = self._follower(app, stream, name, tails.get(name), told)
             background.run(f"the log of {app} on {name}", following.run())
 
         def end() -> None:
@@ -139,9 +138,9 @@ class ClusterLogs:
 
         return end
 
-    def _following(
+    def _follower(
         self, app: str, stream: str | None, name: str, tail: list[Plain] | None, told: Told
-    ) -> Following:
+    ) -> StreamFollower:
         seen = _Seen(tail)
 
         def line(text: bytes) -> None:
@@ -150,7 +149,7 @@ class ClusterLogs:
                 told({**plain, "machine": name})
 
         path = f"{_path(app, AGAIN_LINES, stream)}&follow=true"
-        return Following(
+        return StreamFollower(
             self._others,
             self._clock,
             name,

@@ -1,4 +1,4 @@
-"""Concurrent requests to all other machines, with short timeouts."""
+"""Requests to all other machines, with short timeouts, and streams that reconnect."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import msgspec
-from twisted.internet.defer import Deferred, DeferredList, FirstError
+from twisted.internet.defer import CancelledError, Deferred, DeferredList, FirstError
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 
 from ood.api.types import PREFIX
-from ood.cluster.features.troubles import TROUBLES
 from ood.cluster.features.view.merging import Plain
+from ood.cluster.features.view.problems import TROUBLES
+from ood.common.lines import Lines, TooLongError
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared, Metric
 
@@ -19,10 +21,16 @@ TOPIC = "seeing"
 """Prefix below ``/cluster/`` for the API's routes about a single machine."""
 ANSWER_SECONDS = 3.0
 """Timeout, because a user waits; answers usually take milliseconds."""
-UNASKED_SECONDS = 5.0
+BACKOFF_SECONDS = 5.0
 """Time for which a machine that didn't answer isn't asked again, so that 300 requests wait only
 once.
 """
+RECONNECT_SECONDS = 2.0
+"""Pause before reconnecting."""
+MISSES_MAX = 2
+"""Failed attempts before a machine counts as gone, which is longer than a restart of ood."""
+LINE_BYTES_MAX = 4 << 20
+"""Longer than any line of a log or any event."""
 
 
 class OtherMachines:
@@ -73,7 +81,7 @@ class OtherMachines:
         """Return a machine's problems, except those of its apps."""
         return self._troubles.get(name, ())
 
-    def told(self) -> Plain:
+    def summary(self) -> Plain:
         """Return the cluster's state for the API's list of apps."""
         machines = [
             {
@@ -127,7 +135,7 @@ class OtherMachines:
         try:
             answer = await self._members.ask(name, "GET", _whole(path), seconds=seconds)
         except UnavailableError:
-            self._silent[name] = self._clock.seconds() + UNASKED_SECONDS
+            self._silent[name] = self._clock.seconds() + BACKOFF_SECONDS
             return None
         except OodError:
             return None  # it doesn't have this app yet, or any more
@@ -147,3 +155,80 @@ class OtherMachines:
 
 def _whole(path: str) -> str:
     return f"/cluster/{TOPIC}{PREFIX}{path}"
+
+
+class StreamFollower:
+    """Reads the lines of another machine's API path.
+
+    :param name: the machine.
+    :param line: called with each line.
+    :param begins: called before each request.
+    :param gone: called when the machine doesn't answer; not again until it has.
+    """
+
+    def __init__(
+        self,
+        others: OtherMachines,
+        clock: IReactorTime,
+        name: str,
+        path: str,
+        line: Callable[[bytes], None],
+        *,
+        begins: Callable[[], None] = lambda: None,
+        gone: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._others = others
+        self._clock = clock
+        self._name = name
+        self._path = path
+        self._line = line
+        self._begins = begins
+        self._gone = gone
+        self._reading: Deferred[None] | None = None
+        self._cut = False
+        self._misses = 0
+
+    async def run(self) -> None:
+        """Read until this is cancelled, or the machine has left the cluster."""
+        unsubscribe = self._others.subscribe(self._changed)
+        try:
+            while self._name in self._others.names():
+                ended = self._others.answers(self._name) and await self._read()
+                self._misses += not ended
+                if not ended and self._misses == MISSES_MAX:
+                    self._gone()
+                await deferLater(self._clock, RECONNECT_SECONDS)
+        finally:
+            unsubscribe()
+
+    async def _read(self) -> bool:
+        """Read to the end; return whether the stream ended regularly."""
+        lines = Lines(LINE_BYTES_MAX)
+
+        def received(data: bytes) -> None:
+            self._misses = 0
+            for one in lines.feed(data):
+                self._line(one)
+
+        self._begins()
+        self._cut = False
+        self._reading = self._others.receive(self._name, self._path, received)
+        try:
+            await self._reading
+        except UnavailableError:
+            return False
+        except (OodError, TooLongError):
+            return True
+        except CancelledError:
+            if not self._cut:
+                raise
+            return False
+        finally:
+            self._reading = None
+        return True
+
+    def _changed(self) -> None:
+        """Abort the connection to a machine that hangs, which might stay open for ever."""
+        if self._reading is not None and not self._others.answers(self._name):
+            self._cut = True
+            self._reading.cancel()

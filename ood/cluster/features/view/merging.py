@@ -26,15 +26,15 @@ DEATHS_MAX = 20
 """Maximum number of deaths, as on a single machine."""
 
 
-def _merged_app(here: Plain, told: Mapping[str, Plain], silent: Iterable[str]) -> Plain:
+def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]) -> Plain:
     """Return an app's state on all machines.
 
     :param here: this machine's state, for values that are equal everywhere.
-    :param told: the states of machines that run the app, by name.
+    :param reports: the states of machines that run the app, by name.
     :param silent: machines that should run it and don't answer.
     """
-    parts = list(told.values())
-    machines = [_on_machine(name, part) for name, part in told.items()]
+    parts = list(reports.values())
+    machines = [_on_machine(name, part) for name, part in reports.items()]
     unknown = [{"name": name, "state": UNKNOWN, "online": 0, "wanted": 0} for name in silent]
     first = parts[0] if parts else {**here, "state": UNKNOWN if unknown else "stopped"}
     return {
@@ -45,10 +45,12 @@ def _merged_app(here: Plain, told: Mapping[str, Plain], silent: Iterable[str]) -
         **{key: _each_once(part[key] for part in parts) for key in LISTS},
         "running": any(part["running"] for part in parts),
         "pendingRestart": any(part["pendingRestart"] for part in parts),
-        "trouble": _troubles(told),
+        "trouble": _troubles(reports),
         "upstreams": _upstreams([part["upstreams"] for part in parts]),
         "workers": [
-            {**worker, "machine": name} for name in sorted(told) for worker in told[name]["workers"]
+            {**worker, "machine": name}
+            for name in sorted(reports)
+            for worker in reports[name]["workers"]
         ],
         "job": _latest_job([part["job"] for part in parts if part["job"]]),
         "machines": sorted([*machines, *unknown], key=lambda one: str(one["name"])),
@@ -80,11 +82,11 @@ def _each_once(lists: Iterable[Sequence[Any]]) -> list[Any]:
     return found
 
 
-def _troubles(told: Mapping[str, Plain]) -> list[str]:
+def _troubles(reports: Mapping[str, Plain]) -> list[str]:
     """Return the problems, with the machines' names unless all have them."""
-    texts = _each_once(part["trouble"] for part in told.values())
+    texts = _each_once(part["trouble"] for part in reports.values())
     return [
-        _named(text, [name for name in told if text in told[name]["trouble"]], told)
+        _named(text, [name for name in reports if text in reports[name]["trouble"]], reports)
         for text in texts
     ]
 
@@ -115,17 +117,20 @@ def _latest_job(jobs: Sequence[Plain]) -> Plain | None:
     return max(jobs, key=lambda job: (job["lastRun"] or {}).get("started", ""), default=None)
 
 
-def merged_deaths(told: Mapping[str, Plain]) -> Plain:
+def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
     """Return the deaths of an app's workers on all machines, newest first."""
-    deaths = [{**one, "machine": name} for name, part in told.items() for one in part["deaths"]]
+    deaths = [{**one, "machine": name} for name, part in reports.items() for one in part["deaths"]]
     deaths.sort(key=lambda death: str(death["time"]), reverse=True)
-    patterns = {name: part["pattern"] for name, part in told.items() if part["pattern"]}
+    patterns = {name: part["pattern"] for name, part in reports.items() if part["pattern"]}
     said = dict.fromkeys(patterns.values())
     texts = [
-        _named(text, [name for name in patterns if patterns[name] == text], told) for text in said
+        _named(text, [name for name in patterns if patterns[name] == text], reports)
+        for text in said
     ]
     resizings = [
-        {**one, "machine": name} for name, part in told.items() for one in part.get("resizings", ())
+        {**one, "machine": name}
+        for name, part in reports.items()
+        for one in part.get("resizings", ())
     ]
     resizings.sort(key=lambda one: str(one["time"]), reverse=True)
     return {
@@ -135,10 +140,10 @@ def merged_deaths(told: Mapping[str, Plain]) -> Plain:
     }
 
 
-def merged_history(told: Sequence[Plain]) -> Plain:
+def merged_history(reports: Sequence[Plain]) -> Plain:
     """Merge an app's history on all machines."""
     points: dict[int, list[Plain]] = {}
-    for part in told:
+    for part in reports:
         for point in part["points"]:
             points.setdefault(point["time"], []).append(point)
     merged = [
@@ -149,25 +154,25 @@ def merged_history(told: Sequence[Plain]) -> Plain:
         }
         for time, parts in sorted(points.items())
     ]
-    return {"stepSeconds": told[0]["stepSeconds"], "points": merged}
+    return {"stepSeconds": reports[0]["stepSeconds"], "points": merged}
 
 
 def merged_apps(
     here: Iterable[Plain],
-    told: Mapping[str, Mapping[str, Plain]],
+    reports: Mapping[str, Mapping[str, Plain]],
     silent: Sequence[str],
     runs: Callable[[str, str], bool],
 ) -> Iterator[Plain]:
     """Yield each app's state on all machines.
 
     :param here: this machine's states.
-    :param told: the states on each answering machine, by app.
+    :param reports: the states on each answering machine, by app.
     :param silent: the other machines.
     :param runs: whether an app should run on a machine.
     """
     for app in here:
         name = app["name"]
-        parts = {machine: apps[name] for machine, apps in told.items() if name in apps}
+        parts = {machine: apps[name] for machine, apps in reports.items() if name in apps}
         concerned = {
             machine: part
             for machine, part in parts.items()

@@ -13,7 +13,7 @@ from ood.errors import Choice, Fault, InvalidError, QuestionError, UnavailableEr
 from ood.model.cluster import MEMBERS_PORT
 from ood.model.names import MACHINE_NAME_ALLOWED, parse_machine_name
 
-NOT_OUTSIDE = ("br-", "cni", "docker", "flannel", "lxc", "lxdbr", "podman", "veth", "virbr")
+VIRTUAL_INTERFACES = ("br-", "cni", "docker", "flannel", "lxc", "lxdbr", "podman", "veth", "virbr")
 """Prefixes of interfaces for containers and virtual machines."""
 Address = IPv4Address | IPv6Address
 
@@ -36,7 +36,7 @@ def machine_address(wanted: str | None, own: Mapping[str, Sequence[str]]) -> str
     :raises InvalidError: the machine doesn't have the wanted address.
     :raises QuestionError: it has several.
     """
-    found = {str(one): interface for interface, one in _outside(own)}
+    found = {str(one): interface for interface, one in _reachable(own)}
     if wanted is not None:
         return _own(wanted, own, found)
     first = [one for one in found if ":" not in one] or list(found)
@@ -67,12 +67,12 @@ def _own(wanted: str, own: Mapping[str, Sequence[str]], found: Iterable[str]) ->
     return address
 
 
-def _outside(own: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, Address]]:
+def _reachable(own: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, Address]]:
     """Yield the addresses that others may reach, with their interfaces."""
     for interface, addresses in own.items():
         for address in map(ip_address, addresses):
             hidden = address.is_loopback or address.is_link_local
-            if not hidden and not interface.startswith(NOT_OUTSIDE):
+            if not hidden and not interface.startswith(VIRTUAL_INTERFACES):
                 yield interface, address
 
 

@@ -6,8 +6,7 @@ from typing import Any
 
 from treq.testing import StubTreq
 
-from ood.cluster.features.view.following import AGAIN_SECONDS
-from ood.cluster.features.view.machines import UNASKED_SECONDS
+from ood.cluster.features.view.machines import BACKOFF_SECONDS, RECONNECT_SECONDS
 from ood.model.death import DeathList, DeathReport
 from ood.model.status import LogLine
 from tests.support.seen import BASE, HEADERS, SeenCase, SeenMachine
@@ -78,7 +77,7 @@ class StateTests(SeenCase):
         answers = {one["name"]: one["answers"] for one in self.ask(self.one, "/apps")["machines"]}
         self.assertEqual(answers, {"server1": True, "server2": False, "server3": True})
         self.two.hangs = False
-        self.cluster.clock.advance(UNASKED_SECONDS)
+        self.cluster.clock.advance(BACKOFF_SECONDS)
         self.assertEqual(self.there()["server2"], ("online", 2, 2))
 
     def test_away(self) -> None:
@@ -231,10 +230,10 @@ class LogTests(SeenCase):
         members = self.cluster.members[0]
         members.away("server2")
         self.log(self.two, 2, "meanwhile")
-        self.cluster.clock.advance(AGAIN_SECONDS)
+        self.cluster.clock.advance(RECONNECT_SECONDS)
         texts = self.texts(reader.lines())
         self.assertEqual(texts[0], ("server2", "before"))
         self.assertIn("server2 doesn't answer", texts[1][1])
         members.away()
-        self.cluster.clock.advance(AGAIN_SECONDS)
+        self.cluster.clock.advance(RECONNECT_SECONDS)
         self.assertEqual(self.texts(reader.lines())[2:], [("server2", "meanwhile")])

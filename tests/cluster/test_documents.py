@@ -6,11 +6,11 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.lifecycle.own import (
-    brought,
-    check_own,
-    first_of_all,
-    left_alone,
+from ood.cluster.features.lifecycle.documents import (
+    check_apps_choice,
+    founding_document,
+    standalone_document,
+    with_own_apps,
     without_machine,
 )
 from ood.errors import ConflictError, InvalidError, QuestionError
@@ -35,29 +35,31 @@ class OwnAppsTests(SynchronousTestCase):
     def test_asked(self) -> None:
         """What becomes of them has to be said; a witness can keep none."""
         own = document(blog=App(cwd="/srv/blog", port=3001))
-        self.assertIn("(blog)", self.assertRaises(QuestionError, check_own, own, "").message)
-        error = self.assertRaises(QuestionError, check_own, own, "keep", witness=True)
+        self.assertIn(
+            "(blog)", self.assertRaises(QuestionError, check_apps_choice, own, "").message
+        )
+        error = self.assertRaises(QuestionError, check_apps_choice, own, "keep", witness=True)
         self.assertEqual([one.value for one in error.choices], ["remove"])
-        self.assertRaises(InvalidError, check_own, own, "sell")
+        self.assertRaises(InvalidError, check_apps_choice, own, "sell")
         for wanted in ("keep", "remove"):
-            check_own(own, wanted)
-        check_own(Document(), "")
+            check_apps_choice(own, wanted)
+        check_apps_choice(Document(), "")
 
     def test_brought(self) -> None:
         """They stay where their files are; what would be there twice is refused."""
         shared = document(shop=App(cwd="/srv/shop", port=3001))
-        both = brought(shared, document(blog=App(cwd="/srv/blog", port=3002)), ONE, root=True)
+        both = with_own_apps(shared, document(blog=App(cwd="/srv/blog", port=3002)), ONE, root=True)
         self.assertEqual(machines(both), {"shop": (), "blog": ("one",)})
-        self.assertRaises(ConflictError, brought, shared, shared, ONE, root=True)
+        self.assertRaises(ConflictError, with_own_apps, shared, shared, ONE, root=True)
 
     def test_ports(self) -> None:
         """Ports that ood chose on both machines are chosen anew; a user's are not."""
         shared = document(shop=App(port=3001), cart=App(port=3002), old=App(port=80))
         own = document(blog=App(port=3001), wiki=App(port=3003))
-        both = brought(shared, own, ONE, root=True)
+        both = with_own_apps(shared, own, ONE, root=True)
         self.assertEqual([both.apps[name].port for name in ("blog", "wiki")], [3004, 3003])
         own = document(blog=App(port=80))
-        self.assertRaises(InvalidError, brought, shared, own, ONE, root=True)
+        self.assertRaises(InvalidError, with_own_apps, shared, own, ONE, root=True)
 
     def test_first(self) -> None:
         """Others run what can be copied to them, or needs no files."""
@@ -70,7 +72,7 @@ class OwnAppsTests(SynchronousTestCase):
             writes=App(cwd=here, port=3003, release="r1"),
             stays=App(cwd=here, port=3004, release="r1", machines=("gone",)),
         )
-        found = machines(first_of_all(own, ONE, lambda _, app: app, ["writes"]))
+        found = machines(founding_document(own, ONE, lambda _, app: app, ["writes"]))
         everywhere = {name for name, machines in found.items() if not machines}
         self.assertEqual(everywhere, {"released", "away"})
         self.assertEqual({*found.values()}, {(), ("one",)})
@@ -84,7 +86,7 @@ class OwnAppsTests(SynchronousTestCase):
             there=App(port=3003, machines=("two",)),
         )
         left = {"everywhere": (), "here": (), "only": ("one",)}
-        self.assertEqual(machines(left_alone(shared, ONE)), left)
-        self.assertEqual(machines(left_alone(shared, WITNESS)), {})
+        self.assertEqual(machines(standalone_document(shared, ONE)), left)
+        self.assertEqual(machines(standalone_document(shared, WITNESS)), {})
         left = {"everywhere": (), "here": ("one",), "only": ("one",)}
         self.assertEqual(machines(without_machine(shared, "two")), left)

@@ -1,4 +1,4 @@
-"""A program of the cluster that doesn't come up is told of everywhere."""
+"""A program of the cluster that doesn't start is reported on all machines."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from typing import cast
 
 from twisted.internet.defer import CancelledError, fail
 
-from ood.cluster.features import troubles
 from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.view import problems
 from ood.model.cluster import ClusterStatus, MachineStatus
 from tests.support.seen import SeenCase
 
 TEXT = "no floating address can come here: keepalived ends"
 
 
-class TroublesTests(SeenCase):
+class ProblemTests(SeenCase):
     def setUp(self) -> None:
         super().setUp()
         self.found: list[str] = []
@@ -23,11 +23,11 @@ class TroublesTests(SeenCase):
         parts = SimpleNamespace(clock=two.clock, events=two.events, service=two.service)
         members, shared = self.cluster.members[1], self.cluster.shared
         cluster = Cluster(members, shared, two.routes, [lambda: self.found])
-        troubles.connect(cluster, cast(Parts, parts))
+        problems.connect(cluster, cast(Parts, parts))
 
     def told(self) -> list[str]:
         """Return what another machine knows after a look."""
-        self.cluster.clock.advance(troubles.LOOK_SECONDS)
+        self.cluster.clock.advance(problems.CHECK_SECONDS)
         return self.ask(self.one, "/apps")["machines"][1]["troubles"]
 
     def test_lasting(self) -> None:
@@ -61,7 +61,7 @@ class TroublesTests(SeenCase):
 
     def test_stopped(self) -> None:
         """A question that ends with the service is cancelled, which the API takes as no failure."""
-        self.cluster.members[0]._apis = {"server2": lambda *_: fail(CancelledError())}
+        self.patch(self.cluster.members[0], "ask", lambda *_, **__: fail(CancelledError()))
         self.three.hangs = True
         asked = self.one.api.cluster_handlers.refreshed(ClusterStatus(majority=True, machines=()))
         self.failureResultOf(asked, CancelledError)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.features.lifecycle.place import machine_address, machine_name, parse_member
+from ood.cluster.features.lifecycle.machine import machine_address, machine_name, parse_member
 from ood.errors import InvalidError, QuestionError
 
 LOOPBACK = ["127.0.0.1", "::1"]

@@ -19,7 +19,7 @@ NAMES_SHOWN = 5
 """Maximum number of apps to name in a question."""
 
 
-def check_own(document: Document, wanted: str, *, witness: bool = False) -> None:
+def check_apps_choice(document: Document, wanted: str, *, witness: bool = False) -> None:
     """Check that the user has decided about a machine's own apps.
 
     :param wanted: :data:`KEEP` or :data:`REMOVE`; empty if undecided.
@@ -46,7 +46,7 @@ def without(document: Document, names: Collection[str]) -> Document:
     return msgspec.structs.replace(document, apps=apps)
 
 
-def brought(shared: Document, own: Document, machine: Machine, *, root: bool) -> Document:
+def with_own_apps(shared: Document, own: Document, machine: Machine, *, root: bool) -> Document:
     """Add the apps of ``machine`` to a cluster's document.
 
     :param root: whether ood runs as root there.
@@ -73,7 +73,7 @@ def brought(shared: Document, own: Document, machine: Machine, *, root: bool) ->
     return new
 
 
-def on_one(document: Document, machine: Machine) -> Document:
+def pinned_to(document: Document, machine: Machine) -> Document:
     """Return a document for a cluster or a machine of its own.
 
     Apps that ran on one machine only run on this one, others wherever there will be machines.
@@ -87,7 +87,7 @@ def on_one(document: Document, machine: Machine) -> Document:
     return msgspec.structs.replace(document, apps=apps)
 
 
-def first_of_all(
+def founding_document(
     document: Document,
     machine: Machine,
     placed: Callable[[str, App], App],
@@ -107,7 +107,7 @@ def first_of_all(
             return False
         return app.release is None or name in writing or bool(only_one(placed(name, app)))
 
-    document = on_one(document, machine)
+    document = pinned_to(document, machine)
     apps = {
         name: msgspec.structs.replace(app, machines=(machine.name,)) if stays(name, app) else app
         for name, app in document.apps.items()
@@ -115,10 +115,10 @@ def first_of_all(
     return msgspec.structs.replace(document, apps=apps)
 
 
-def left_alone(document: Document, machine: Machine) -> Document:
+def standalone_document(document: Document, machine: Machine) -> Document:
     """Return the document of a machine that leaves its cluster: with the apps that it runs."""
     others = [name for name, app in document.apps.items() if not runs_on(app, machine)]
-    return on_one(without(document, others), machine)
+    return pinned_to(without(document, others), machine)
 
 
 def without_machine(document: Document, name: str) -> Document:

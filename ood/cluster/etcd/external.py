@@ -59,7 +59,7 @@ def write_files(directory: Path, contents: Mapping[str, str]) -> None:
     for name, content in contents.items():
         replace_file(directory / name, content.encode())
     try:
-        OutsideCredentials(directory)
+        ExternalCredentials(directory)
     except (ValueError, crypto.Error):
         allowed = "PEM files: the CA's certificate; a certificate with its key"
         raise InvalidError([Fault("etcd", "its certificates can't be used", allowed)]) from None
@@ -72,7 +72,7 @@ def read_files(directory: Path) -> dict[str, str]:
 
 
 @implementer(IPolicyForHTTPS)
-class OutsideCredentials:
+class ExternalCredentials:
     """Credentials for an external etcd.
 
     :param directory: the cluster's files.

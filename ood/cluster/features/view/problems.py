@@ -14,7 +14,7 @@ from ood.cluster.features.parts import Cluster, Parts
 from ood.common.clock import Periodic
 
 TROUBLES = "troubles/"
-LOOK_SECONDS = 5.0
+CHECK_SECONDS = 5.0
 """Interval between checks. Only problems found by two consecutive checks are reported, because
 programs are restarted within that time.
 """
@@ -22,19 +22,19 @@ programs are restarted within that time.
 
 def connect(cluster: Cluster, parts: Parts) -> None:
     """Monitor the programs that ood runs for the cluster."""
-    Troubles(cluster, parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    ProblemReporter(cluster, parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
 
-class Troubles(Service):
+class ProblemReporter(Service):
     name = "troubles"
 
     def __init__(self, cluster: Cluster, parts: Parts) -> None:
         self._cluster = cluster
         self._events = parts.events
-        self._periodic = Periodic(parts.clock, LOOK_SECONDS, self._look)
+        self._periodic = Periodic(parts.clock, CHECK_SECONDS, self._check)
         self._seen: frozenset[str] = frozenset()
-        self._told: frozenset[str] = frozenset()
-        self._end: Callable[[], None] = lambda: None
+        self._reported: frozenset[str] = frozenset()
+        self._withdraw: Callable[[], None] = lambda: None
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -43,24 +43,24 @@ class Troubles(Service):
     def stopService(self) -> None:
         super().stopService()  # type: ignore[no-untyped-call]
         self._periodic.stop()
-        self._end()
+        self._withdraw()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         before = self._seen
         self._seen = frozenset(one for source in self._cluster.troubles for one in source())
         lasting = before & self._seen
-        if lasting != self._told:
-            self._tell(lasting)
+        if lasting != self._reported:
+            self._report(lasting)
 
-    def _tell(self, troubles: frozenset[str]) -> None:
+    def _report(self, troubles: frozenset[str]) -> None:
         me = self._cluster.members.me
-        for text in sorted(troubles - self._told):
+        for text in sorted(troubles - self._reported):
             self._events.publish("errored", f"{me}: {text}")
         if not troubles:
             self._events.publish("recovered", f"{me}: all programs of the cluster run again")
-        self._told = troubles
-        self._end()
-        self._end = (
+        self._reported = troubles
+        self._withdraw()
+        self._withdraw = (
             self._cluster.shared.announce(f"{TROUBLES}{me}", msgspec.json.encode(sorted(troubles)))
             if troubles
             else lambda: None

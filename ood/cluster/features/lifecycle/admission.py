@@ -1,0 +1,122 @@
+"""Prepares a cluster for a new machine, and collects the data that the machine needs."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, TypeVar
+
+import msgspec
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from ood.cluster.etcd.external import read_files
+from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
+from ood.cluster.etcd.options import url
+from ood.cluster.features.lifecycle.link import Link
+from ood.cluster.membership.roster import MACHINES, Entry, read_entries
+from ood.errors import UnavailableError
+from ood.model.cluster import ETCD_PEERS_PORT, Machine
+
+SETTLED_SECONDS = 10.0
+"""Time for which etcd may refuse another member: it requires 5 s of contact with all present
+ones.
+"""
+JOINING_SECONDS = 20.0
+"""Time for a machine to catch up before the next one may replace it: etcd adds one at a time."""
+PAUSE_SECONDS = 0.5
+
+T = TypeVar("T")
+
+
+async def _change_members(
+    clock: IReactorTime, change: Callable[[], Awaitable[T]], seconds: float = SETTLED_SECONDS
+) -> T:
+    """Change etcd's members, repeating it while etcd refuses; return the result.
+
+    :param change: harmless if it was done before.
+    :raises UnavailableError: etcd refuses all the time.
+    """
+    end = clock.seconds() + seconds
+    while True:
+        try:
+            return await change()
+        except (RefusedError, NoAnswerError, UnavailableError) as error:
+            if clock.seconds() > end:
+                raise UnavailableError(
+                    f"etcd doesn't change its members: {error.message}",
+                    "see which machines are unreachable: ood cluster",
+                ) from None
+        await deferLater(clock, PAUSE_SECONDS)
+
+
+async def remove_vote(link: Link, machine: Machine) -> None:
+    """Remove a machine from etcd's members.
+
+    :raises UnavailableError: etcd keeps refusing.
+    """
+    peer_url = url(machine.address, ETCD_PEERS_PORT)
+
+    async def remove() -> None:
+        for member in await link.client.members():
+            if peer_url in member.peerURLs:
+                await link.client.remove_member(member.ID)
+
+    await _change_members(link.clock, remove)
+
+
+class JoinData(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Data for new members only.
+
+    :ivar secret: see :class:`~ood.cluster.membership.memberfile.Membership`, also for the next
+        ones.
+    :ivar etcd: etcd's URLs for clients.
+    :ivar peers: the members of ood's own etcd by name, including the new one; empty for an external
+        etcd.
+    :ivar machines: all machines, including the new one.
+    :ivar files: credentials for an external etcd, see :mod:`ood.cluster.etcd.external`.
+    """
+
+    secret: bytes
+    prefix: str
+    etcd: tuple[str, ...]
+    peers: dict[str, str] = {}
+    machines: dict[str, Entry] = {}
+    files: dict[str, str] = {}
+
+
+async def admit(link: Link, machine: Machine) -> Mapping[str, Any]:
+    """Return the data for ``machine``, whose etcd gets a vote once it has caught up.
+
+    :raises OodError: it can't join now.
+    """
+    membership, peers = link.membership, dict[str, str]()
+    machines = read_entries(await link.shared.read(MACHINES))
+    etcd = membership.etcd
+    if membership.runs_etcd:
+        await _add_learner(link, url(machine.address, ETCD_PEERS_PORT))
+        members = await link.client.members()
+        peers = {one.name or machine.name: one.peerURLs[0] for one in members}
+        etcd = tuple(one for member in members for one in member.clientURLs)
+    data = JoinData(
+        secret=membership.secret,
+        prefix=membership.prefix,
+        etcd=etcd,
+        peers=peers,
+        machines=machines,
+        files={} if membership.runs_etcd else read_files(link.directory),
+    )
+    return msgspec.to_builtins(data)  # type: ignore[no-any-return]
+
+
+async def _add_learner(link: Link, peer_url: str) -> None:
+    """Add a member in place of an earlier one with this URL, and of learners that take too long."""
+    deadline = link.clock.seconds() + JOINING_SECONDS
+
+    async def add() -> None:
+        overdue = link.clock.seconds() > deadline
+        for member in await link.client.members():
+            if peer_url in member.peerURLs or (overdue and member.isLearner):
+                await link.client.remove_member(member.ID)
+        await link.client.add_learner(peer_url)
+
+    await _change_members(link.clock, add, JOINING_SECONDS + SETTLED_SECONDS)

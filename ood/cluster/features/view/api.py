@@ -1,0 +1,197 @@
+"""The API, web page and metrics for all machines together."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+import msgspec
+from twisted.internet.interfaces import IReactorTime
+from twisted.web.resource import IResource
+
+from ood.api.eventstream import EventStreams
+from ood.api.follow import Follower
+from ood.api.metrics import MetricsResource
+from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
+from ood.api.operation import Operation
+from ood.api.operations import OPERATIONS
+from ood.api.operations.monitoring import MonitoringHandlers, hours_of
+from ood.api.problems import WebRequest, answer
+from ood.api.router import Handler, Route, Router
+from ood.api.types import app_path
+from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.view.checkup import Checkup
+from ood.cluster.features.view.events import ClusterEvents
+from ood.cluster.features.view.logs import ClusterLogs, ClusterLogSearch
+from ood.cluster.features.view.machines import TOPIC, OtherMachines
+from ood.cluster.features.view.merging import Plain, merged_apps, merged_deaths, merged_history
+from ood.cluster.membership.identity import MACHINE_FILE
+from ood.common.background import in_slices
+from ood.common.leafresource import LeafResource
+from ood.common.paths import CLUSTER_DIRECTORY
+from ood.control.logsearch import LogSearch
+from ood.interfaces import IController, IHistory
+from ood.model.cluster import runs_on
+
+Runs = Callable[[str, str], bool]
+"""``runs(app, machine)``: whether the app should run there."""
+EVERYWHERE = frozenset({"list_apps", "get_app", "list_deaths", "get_history", "read_log"})
+"""Operations of the API that cover all machines."""
+EVENTS = "watch_events"
+"""Also covers all machines, and lists them: the web page can invite others to a single one."""
+
+
+class ClusterHandlers(MonitoringHandlers):
+    """One method for each operation that differs in a cluster.
+
+    :param given: arguments of the base class besides the controller.
+    """
+
+    def __init__(
+        self,
+        controller: IController,
+        *given: Any,
+        others: OtherMachines,
+        runs: Runs,
+        clock: IReactorTime,
+        logs: ClusterLogs,
+        history: IHistory,
+        **named: Any,
+    ) -> None:
+        super().__init__(controller, *given, clock=clock, **named)
+        self._others = others
+        self._runs = runs
+        self._logs = logs
+        self._history = history
+
+    async def apps(self) -> list[Plain]:
+        answers = await self._others.ask("/apps")
+        statuses = (msgspec.to_builtins(one) for one in self._controller.statuses())
+        here = await in_slices(self._clock, statuses)
+        reports = {self._others.me: here}
+        reports.update((name, answer["apps"]) for name, answer in answers.items())
+        by_name = {name: {app["name"]: app for app in apps} for name, apps in reports.items()}
+        return await in_slices(
+            self._clock, merged_apps(here, by_name, self._silent([*reports]), self._runs)
+        )
+
+    async def _app(self, name: str) -> Plain:
+        """:raises NotFoundError: there is no such app."""
+        here = msgspec.to_builtins(self._controller.status(name)[0])
+        answers = await self._others.ask(app_path(name))
+        reports = {self._others.me: {name: here}}
+        reports.update((machine, {name: answer}) for machine, answer in answers.items())
+        return next(merged_apps([here], reports, self._silent([*reports]), self._runs))
+
+    def _silent(self, reports: list[str]) -> list[str]:
+        return [name for name in self._others.names() if name not in reports]
+
+    async def list_apps(self, request: WebRequest) -> bytes:
+        """Answer with the state of all apps, and of the machines."""
+        apps = await self.apps()
+        return answer(request, 200, {"apps": apps, **self._others.summary()})
+
+    async def get_app(self, request: WebRequest, app: str) -> bytes:
+        return answer(request, 200, await self._app(app))
+
+    async def list_deaths(self, request: WebRequest, app: str) -> bytes:
+        here = msgspec.to_builtins(self._controller.deaths(app))
+        reports = await self._others.ask(app_path(app, "deaths"))
+        deaths = merged_deaths({self._others.me: here, **reports})
+        return answer(request, 200, {**deaths, "silent": self._others.silent()})
+
+    async def get_history(self, request: WebRequest, app: str) -> bytes:
+        hours = hours_of(request)
+        self._controller.status(app)  # reports that there is no such app
+        here = msgspec.to_builtins(await self._history.history(app, hours))
+        reports = await self._others.ask(f"{app_path(app, 'history')}?hours={hours}")
+        return answer(request, 200, merged_history([here, *reports.values()]))
+
+    async def tail(self, app: str, lines: int, stream: str | None) -> Sequence[object]:
+        return await self._logs.tail(app, lines, stream)
+
+    async def show_log(self, app: str, lines: int, stream: str | None, follower: Follower) -> None:
+        """Send the last lines of an app's log, and new ones until the client disconnects."""
+        end: Callable[[], None] = await self._logs.follow(
+            app, lines, stream, follower.start, follower.send
+        )
+        try:
+            await follower.done
+        finally:
+            end()
+
+
+class ClusterRouter(LeafResource):
+    """Wraps the API's routes.
+
+    :param routes: operations that differ in a cluster, or only exist there.
+    :param api: the common operations.
+    :param applies: whether there are other machines now.
+    """
+
+    def __init__(
+        self,
+        routes: Iterable[tuple[Operation | Route, Handler]],
+        api: IResource,
+        applies: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._own = Router(routes)
+        self._api = api
+        self._applies = applies
+
+    def render(self, request: WebRequest) -> Any:
+        found = self._own if self._applies() and self._own.knows(request) else self._api
+        return found.render(request)
+
+
+def connect(cluster: Cluster, parts: Parts) -> None:
+    """Extend this machine's API to all machines."""
+    clock, controller = parts.clock, parts.controller
+    others = OtherMachines(cluster.members, cluster.shared, clock)
+
+    def runs(name: str, machine: str) -> bool:
+        app, there = parts.store.document.apps.get(name), cluster.members.machines.get(machine)
+        return app is not None and there is not None and runs_on(app, there)
+
+    events = ClusterEvents(parts.events, others, clock)
+    events.bus.subscribe(parts.edges.caches.follow)  # visitors of all machines see a new release
+    streams = EventStreams(
+        controller,
+        events.bus,
+        clock,
+        look=lambda: handlers.apps(),  # noqa: PLW0108 - made next
+        beside=lambda: {**parts.api.beside(), **others.summary()},
+    )
+    handlers: ClusterHandlers = ClusterHandlers(
+        controller,
+        streams,
+        parts.api.sessions,
+        clock=clock,
+        others=others,
+        runs=runs,
+        logs=ClusterLogs(controller, others, clock),
+        history=parts.history,
+    )
+    root = parts.api.root
+    checkup = Checkup(others, parts.home.path / CLUSTER_DIRECTORY / MACHINE_FILE)
+    parts.api.cluster_handlers.refreshed = checkup.refreshed
+    local = LogSearch(controller, parts.home.path, parts.reactor)
+    search = ClusterLogSearch(local, others)
+    parts_of: dict[str, Checkup | ClusterLogSearch] = {
+        "list_machines": checkup,
+        "search_log": search,
+    }
+    every = (*CLUSTER_OPERATIONS, *OPERATIONS)
+    new = [(one, parts_of[one.name]) for one in every if one.name in parts_of]
+    reports = [(one, getattr(handlers, one.name)) for one in OPERATIONS if one.name in EVERYWHERE]
+    watched = [(one, handlers.watch_events) for one in OPERATIONS if one.name == EVENTS]
+    of_members = ClusterRouter([(one, part.here) for one, part in new], root.inner)
+    of_people = [*reports, *((one, part.everywhere) for one, part in new)]
+    cluster.routes.mount(TOPIC, of_members)
+    shared = ClusterRouter(of_people, root.inner, lambda: bool(others.all_names()))
+    root.inner = ClusterRouter(watched, shared)
+    metrics = root.mounts["metrics"].resource
+    assert isinstance(metrics, MetricsResource)
+    metrics.add(others.metrics)
+    events.on_stop(handlers.stop)  # ends the streams
+    events.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
