@@ -56,7 +56,7 @@ OWN_FILES: Mapping[str, str] = {
 
 STARTERS: Mapping[str, str] = {
     "ood/cli/database.py": "a database's own program, for who types the command",
-    "ood/data/contents/pausing.py": "says directory and environment",
+    "ood/data/contents/copying.py": "says directory and environment",
     "ood/cli/install.py": "systemd's programs, for who types the command",
     "ood/cli/move/transfer.py": "tar and ssh, for who types the command",
     "ood/cli/remote.py": "ssh, for who types the command",

@@ -20,7 +20,7 @@ from ood.backups.core import plan
 from ood.backups.repositories import Repositories
 from ood.backups.restic import INSTALL, is_installed
 from ood.backups.schedule import Schedule
-from ood.common.background import Background, InThread, TaskService
+from ood.common.background import Background, InThread, TaskService, deferred
 from ood.common.clock import stamp, wall_time
 from ood.common.recordfile import RecordFile
 from ood.events import EventBus
@@ -104,15 +104,13 @@ class Backups(TaskService):
         async with self._lock:
             await self._context.remove(self._context.repositories.scratch)
 
-    async def _stop(self) -> None:
+    @deferred
+    async def stopService(self) -> None:
+        """Cancel work in progress; fire when it has ended."""
         self._context.stopping.set()
         await self._background.stop()
         await self._schedule.stop()
         await super().stopService()
-
-    def stopService(self) -> Deferred[None]:
-        """Cancel work in progress; fire when it has ended."""
-        return Deferred.fromCoroutine(self._stop())
 
     def converge(self, document: Document) -> None:
         if self.running:

@@ -20,6 +20,7 @@ from ood.balancer.checks import OnHealth, Prober
 from ood.balancer.interfaces import IEngine, IEngineMaker, StepFailure
 from ood.balancer.report import DrainingServer, service_statistics
 from ood.balancer.service import BalancerService, Ownership
+from ood.common.background import deferred
 from ood.common.registry import plugins
 from ood.errors import Fault, InvalidError, UnavailableError
 from ood.model.services import Service
@@ -87,21 +88,17 @@ class SplitBalancer(MultiService):
             return succeed(())
         return self.configure(self._services)
 
-    def draining(self) -> Deferred[list[DrainingServer]]:
-        async def collect() -> list[DrainingServer]:
-            return [server for part in self._parts for server in await part.draining()]
+    @deferred
+    async def draining(self) -> list[DrainingServer]:
+        return [server for part in self._parts for server in await part.draining()]
 
-        return Deferred.fromCoroutine(collect())
-
-    def statistics(self) -> Deferred[dict[str, dict[str, object]]]:
-        async def collect() -> dict[str, dict[str, object]]:
-            elsewhere = tuple(one for one in self._services if one not in self._here)
-            found = service_statistics(elsewhere, {}, lambda _service, _server: None)
-            for part in self._parts:
-                found |= await part.statistics()
-            return found
-
-        return Deferred.fromCoroutine(collect())
+    @deferred
+    async def statistics(self) -> dict[str, dict[str, object]]:
+        elsewhere = tuple(one for one in self._services if one not in self._here)
+        found = service_statistics(elsewhere, {}, lambda _service, _server: None)
+        for part in self._parts:
+            found |= await part.statistics()
+        return found
 
 
 def choose_engine(setting: str, reactor: Any, clock: IReactorTime) -> tuple[IEngine, IEngineMaker]:

@@ -28,6 +28,7 @@ from ood.balancer.core.plan import (
 from ood.balancer.core.state import Actual, ActualService, VirtualKey
 from ood.balancer.interfaces import IEngine, StepFailure
 from ood.balancer.netlink import IpvsUnavailableError, NetlinkChannel, Transport, open_transport
+from ood.common.background import deferred
 from ood.errors import Fault
 from ood.model.services import Service
 
@@ -106,10 +107,8 @@ class KernelEngine:
             for place, obstacle in _obstacles(service)
         ]
 
-    def read(self) -> Deferred[Actual]:
-        return Deferred.fromCoroutine(self._read())
-
-    async def _read(self) -> Actual:
+    @deferred
+    async def read(self) -> Actual:
         answers = self._channel.ask(ipvs.GET_SERVICE, DUMP)
         actual: Actual = {}
         for count, answer in enumerate(answers, 1):
@@ -130,11 +129,9 @@ class KernelEngine:
         records = (ipvs.read_server(answer.payload, record.key.family) for answer in answers)
         return ActualService(record.settings, dict(records), record.traffic)
 
-    def execute(self, steps: Sequence[Step]) -> Deferred[tuple[StepFailure, ...]]:
+    @deferred
+    async def execute(self, steps: Sequence[Step]) -> tuple[StepFailure, ...]:
         """Execute the steps, many in a datagram."""
-        return Deferred.fromCoroutine(self._execute(steps))
-
-    async def _execute(self, steps: Sequence[Step]) -> tuple[StepFailure, ...]:
         if any(
             isinstance(step, EditServer)
             and not step.settings.weight

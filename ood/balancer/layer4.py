@@ -10,6 +10,7 @@ from zope.interface import implementer
 
 from ood.balancer.interfaces import IBalancer, ILayer4Admin, StepFailure
 from ood.balancer.report import DrainingServer, describe
+from ood.common.background import deferred
 from ood.errors import ConflictError, InvalidError
 from ood.model.services import ANY_FORWARDER, FORWARDERS, Service
 
@@ -55,11 +56,9 @@ class Layer4:
                 break
         return completed
 
-    def replace(self, services: tuple[Service, ...]) -> Deferred[None]:
+    @deferred
+    async def replace(self, services: tuple[Service, ...]) -> None:
         """Store and apply the services; if they can't be applied, they aren't stored either."""
-        return Deferred.fromCoroutine(self._replace(services))
-
-    async def _replace(self, services: tuple[Service, ...]) -> None:
         before = self._stored()
         existing = set(before)
         # Earlier problems must not prevent changes of other services.

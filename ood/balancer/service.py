@@ -21,7 +21,7 @@ from ood.balancer.core.state import Actual, Desired, VirtualKey, desired_state
 from ood.balancer.interfaces import IEngine, StepFailure
 from ood.balancer.report import DrainingServer, describe, draining_servers, service_statistics
 from ood.common.atomic import replace_file
-from ood.common.background import Background
+from ood.common.background import Background, deferred
 from ood.model.services import Service
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -248,13 +248,11 @@ class BalancerService(TwistedService):
             return []
         return draining_servers(self._draining, await self.engine.read(), self._clock.seconds())
 
-    def stopService(self) -> Deferred[None]:
+    @deferred
+    async def stopService(self) -> None:
         """Stop comparing and probing, and close the engine."""
-        super().stopService()  # type: ignore[no-untyped-call]
+        _ = super().stopService()  # type: ignore[no-untyped-call]
         self._cancel_timer()
-        return Deferred.fromCoroutine(self._stop())
-
-    async def _stop(self) -> None:
         await self._background.stop()
         for waiter in self._waiters:
             waiter.cancel()

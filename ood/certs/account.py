@@ -195,15 +195,12 @@ class AcmeSession:
         return self._nonces.pop()
 
     async def account(self) -> str:
-        await self._lock.acquire()
-        try:
+        async with self._lock:
             if not self._account:
-                self._account = await self._kept() or await self._register()
+                self._account = await self._stored_account() or await self._register()
             return self._account
-        finally:
-            self._lock.release()
 
-    async def _kept(self) -> str:
+    async def _stored_account(self) -> str:
         """Return the URL of the stored account; empty if there is none."""
         if self._record is None:
             return ""

@@ -95,8 +95,7 @@ class AccountFiles:
             return key
 
     def record(self) -> AccountRecord | None:
-        found: AccountRecord | None = read_record(self._record, AccountRecord, None)
-        return found
+        return read_record(self._record, AccountRecord, None)
 
     def keep(self, record: AccountRecord | None) -> None:
         """Store ``record``, or delete it for None.

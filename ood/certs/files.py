@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
 import msgspec
 from twisted.logger import Logger
@@ -12,6 +12,9 @@ from twisted.logger import Logger
 from ood.common.atomic import replace_file
 
 DIRECTORY_MODE = 0o700
+
+T = TypeVar("T")
+D = TypeVar("D")
 
 _log = Logger(namespace="ood.certs")
 
@@ -31,7 +34,7 @@ def write_private(path: Path, content: bytes) -> None:
     replace_file(path, content)
 
 
-def read_record(path: Path, kind: Any, otherwise: Any) -> Any:
+def read_record(path: Path, kind: type[T], otherwise: D) -> T | D:
     """Return the value of ``kind`` that a file contains as JSON.
 
     A damaged file is renamed and counts as missing: everything in these files can be determined

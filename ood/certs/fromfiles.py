@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from ood.certs.core.schedule import Leaf
 from ood.certs.errors import CertificateError, KeyMismatchError
-from ood.certs.files import make_private, read_record, write_private, write_record
+from ood.certs.files import read_record, write_private, write_record
 from ood.certs.pem import load_objects, load_pair, missing_signer, split_pem, weakness
 from ood.common import userfiles
 from ood.errors import ConflictError, NotFoundError
@@ -94,10 +94,7 @@ def import_certificates(directory: Path, pems: Mapping[str, str]) -> None:
     :param directory: that of :class:`FileCertificates`, which reads it at the next start.
     :param pems: key and chain of each, by its name.
     """
-    make_private(directory)
-    places: dict[str, CertificatePaths] = read_record(
-        directory / LIST_FILE, dict[str, CertificatePaths], {}
-    )
+    places = _read_list(directory / LIST_FILE)
     for name, pem in pems.items():
         if name not in places:
             copy = directory / _copy_of(name)
@@ -109,6 +106,10 @@ def import_certificates(directory: Path, pems: Mapping[str, str]) -> None:
 def _copy_of(name: str) -> str:
     """Return the name of the file with a certificate's last valid content."""
     return f"{name.replace('*', '_').replace('/', '_')}.pem"
+
+
+def _read_list(path: Path) -> dict[str, CertificatePaths]:
+    return read_record(path, dict[str, CertificatePaths], {})
 
 
 class FileCertificates:
@@ -132,9 +133,7 @@ class FileCertificates:
         self._now = now
         self._useful = useful
         self.certificates: dict[str, FileCertificate] = {}
-        places: dict[str, CertificatePaths] = read_record(
-            self._list, dict[str, CertificatePaths], {}
-        )
+        places = _read_list(self._list)
         for name, place in places.items():
             self._restore(name, place)
         found = {name: own.place for name, own in self.certificates.items()}
@@ -227,7 +226,6 @@ class FileCertificates:
         self.certificates[name] = own
 
     def _write_list(self) -> None:
-        make_private(self._directory)
         write_record(self._list, {name: own.place for name, own in self.certificates.items()})
 
     def _copy(self, name: str) -> Path:

@@ -72,9 +72,6 @@ class Http(Interface):
     ) -> Deferred[Reply]:
         """Fire with the answer, whatever its status; fail with :class:`AcmeError`."""
 
-    def close(self) -> Deferred[None]:
-        """Close all connections; fire when that is done."""
-
 
 class CaHttp:
     """:param reactor: an IReactorTCP and IReactorTime.

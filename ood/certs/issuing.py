@@ -99,14 +99,14 @@ class AcmeIssuingService(Service):
         self.terms = f"{client.session.url} {profile}".strip()
         self._client = client
         self._clock = clock
-        self._responders = tuple(responders)
+        self.responders = tuple(responders)
         self._now = now
         self._panic = panic or self._log_panic
         self._profile = profile
         self._preferred_chain = preferred_chain
         self._diagnose = diagnose
         self._ended = ended
-        self._safe = replicated
+        self._replicated = replicated
         self._background = Background()
         self._windows_asked: set[tuple[str, str]] = set()
         self._rate = OrderRate()
@@ -307,7 +307,7 @@ class AcmeIssuingService(Service):
 
         def began(url: str) -> Deferred[None]:
             self.journal.began(name, PendingOrder(url=url, key=key.decode(), terms=self.terms))
-            return self._safe()
+            return self._replicated()
 
         chain = await self._client.issue(
             (name,),
@@ -332,7 +332,7 @@ class AcmeIssuingService(Service):
         await self._issued.keep(name, new, objects)
         self._note_success(name)
         with suppress(UnavailableError):  # it is served here, and others get it later
-            await self._safe()
+            await self._replicated()
         until = new.certificate.not_after
         self.log.info("certificate of {name}, until {until:%Y-%m-%d}", name=name, until=until)
 
@@ -340,7 +340,7 @@ class AcmeIssuingService(Service):
         """Return the responders for ``name``, starting with another one after each failure."""
         able = [
             one
-            for one in self._responders
+            for one in self.responders
             if one.challenge_type == "dns-01" or not name.startswith("*.")
         ]
         if not able:

@@ -37,6 +37,7 @@ class LocalAuthority:
     """Creates certificates on first use, and stores them.
 
     :param directory: for the CA and its certificates.
+    :ivar made: the certificates created or loaded in this run.
     """
 
     log = Logger()
@@ -44,40 +45,31 @@ class LocalAuthority:
     def __init__(self, directory: Path, now: Callable[[], datetime]) -> None:
         self._directory = directory
         self._now = now
-        self._made: dict[str, tuple[Certificate, Leaf]] = {}
-
-    @property
-    def authority_file(self) -> Path:
-        """The CA's certificate, for browsers."""
-        return self._directory / "ca.pem"
-
-    @property
-    def made(self) -> dict[str, tuple[Certificate, Leaf]]:
-        """The certificates created or loaded in this run."""
-        return self._made
+        self.authority_file = directory / "ca.pem"
+        self.made: dict[str, tuple[Certificate, Leaf]] = {}
 
     def get(self, name: str) -> Certificate:
-        found = self._made.get(name) or self._read(name)
+        found = self.made.get(name) or self._read(name)
         limit = self._now() + timedelta(days=RENEWED_DAYS)
         if found is None or found[0].not_after < limit:
             found = self._make(name)
-        self._made[name] = found
+        self.made[name] = found
         return found[0]
 
     def renew(self) -> bool:
         """Replace certificates that expire soon; return whether there were any."""
         limit = self._now() + timedelta(days=RENEWED_DAYS)
-        due = [name for name, (made, _) in self._made.items() if made.not_after < limit]
+        due = [name for name, (made, _) in self.made.items() if made.not_after < limit]
         for name in due:
             self.get(name)
         return bool(due)
 
     def forget(self) -> None:
         """Replace all certificates after a change of the CA."""
-        for name in (*self._made, *(path.stem for path in self._directory.glob("*.pem"))):
+        for name in (*self.made, *(path.stem for path in self._directory.glob("*.pem"))):
             if self._file(name) != self.authority_file:
                 self._file(name).unlink(missing_ok=True)
-        self._made.clear()
+        self.made.clear()
 
     def _file(self, name: str) -> Path:
         return self._directory / f"{name}.pem"

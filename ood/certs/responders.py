@@ -20,6 +20,7 @@ from ood.certs.errors import AcmeError
 from ood.certs.files import read_record, write_record
 from ood.certs.interfaces import IResponder
 from ood.certs.pem import make_challenge
+from ood.common.background import deferred
 from ood.interfaces import Certificate, RunCommand
 
 
@@ -116,18 +117,17 @@ class DnsHookResponder:
         self._run = run
         self._command = command
         self._journal = journal
-        self._safe = replicated
+        self._replicated = replicated
         self._set: list[Record] = read_record(journal, list[Record], [])
 
-    def start_responding(
+    @deferred
+    async def start_responding(
         self, server_name: str, challenge: Challenge, response: Challenge
-    ) -> Deferred[None]:
+    ) -> None:
         """Set the record; fire when the command has returned."""
-        return Deferred.fromCoroutine(self._add(_record(server_name, response)))
-
-    async def _add(self, record: Record) -> None:
+        record = _record(server_name, response)
         self._note([*self._set, record])
-        await self._safe()
+        await self._replicated()
         await self._call("add", record)
 
     def stop_responding(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -100,15 +99,15 @@ class IssuedCertificates:
 
     def __init__(self, store: DirectoryStore) -> None:
         self._store = store
-        self._issued: dict[str, IssuedCertificate] = {}
+        self.by_name: dict[str, IssuedCertificate] = {}
         for name, objects in store.read_all().items():
             self._load(name, objects)
 
     def _load(self, name: str, objects: list[bytes]) -> None:
-        self._issued.pop(name, None)
+        self.by_name.pop(name, None)
         try:
             if objects:  # an empty file says that one is wanted
-                self._issued[name] = IssuedCertificate(*load_objects(objects, "acme"))
+                self.by_name[name] = IssuedCertificate(*load_objects(objects, "acme"))
         except CertificateError as error:
             self.log.error("the certificate of {name}: {error}", name=name, error=error)
 
@@ -117,11 +116,7 @@ class IssuedCertificates:
         try:
             self._load(name, self._store.read(name))
         except KeyError:
-            self._issued.pop(name, None)
-
-    @property
-    def by_name(self) -> Mapping[str, IssuedCertificate]:
-        return self._issued
+            self.by_name.pop(name, None)
 
     async def keep(self, name: str, new: IssuedCertificate, objects: list[bytes]) -> None:
         """Replace a name's certificate, once it is on disk.
@@ -129,9 +124,9 @@ class IssuedCertificates:
         :param objects: the certificate and its key as PEM.
         """
         await self._store.store(name, objects)
-        self._issued[name] = new
+        self.by_name[name] = new
 
     def remove(self, name: str) -> None:
         """Delete a name's certificate."""
         self._store.remove(name)
-        self._issued.pop(name, None)
+        self.by_name.pop(name, None)

@@ -11,12 +11,12 @@ from typing import Protocol
 
 import msgspec
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.atomic import replace_file
-from ood.common.background import Background
+from ood.common.background import Background, deferred
 from ood.data.logins import url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, Login
@@ -118,12 +118,10 @@ class Databases(Service):
         if self._known.unfinished:
             self._background.run("removing unfinished databases", self._tidy())
 
-    def stopService(self) -> Deferred[None]:
+    @deferred
+    async def stopService(self) -> None:
         """Leave the servers running; :meth:`end` stops them."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
-        return Deferred.fromCoroutine(self._leave())
-
-    async def _leave(self) -> None:
         await self._background.stop()
         for engine in self._engines.values():
             await engine.leave()

@@ -238,7 +238,7 @@ class SettingsTests(SynchronousTestCase):
         self.patch(ood.plugins, "__path__", [*ood.plugins.__path__, str(directory)])
         self.addCleanup(sys.modules.pop, "ood.plugins.pigeon", None)
         acme = self.make(acme_challenges=("http-01", "pigeon", "dns-01"))
-        types = [one.challenge_type for one in acme.service._responders]
+        types = [one.challenge_type for one in acme.service.responders]
         self.assertEqual(types, ["http-01", "dns-01"])
 
     def test_unknown_challenge(self) -> None:

@@ -16,9 +16,9 @@ from unittest import skipUnless
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.userfiles import identity_of
-from ood.data.contents import cloning, pausing, sqlite
+from ood.data.contents import cloning, copying, sqlite
 from ood.data.contents.copying import EarlierCopy, Reader, TreeCopy, UnreadableError
-from ood.data.contents.places import opened
+from ood.data.contents.directories import opened
 from ood.errors import UnavailableError
 from tests.support.ood import wait_until
 
@@ -115,7 +115,7 @@ class PausingTests(CopyingCase):
         """The program goes on, too, if ood is killed while it is paused."""
         pid = os.fork()
         if pid == 0:
-            with pausing.paused([self.writer.pid]):
+            with copying.paused([self.writer.pid]):
                 os._exit(0)
         os.waitpid(pid, 0)
         self.check_goes_on()

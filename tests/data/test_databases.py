@@ -17,6 +17,7 @@ from ood.data.logins import database_name, parse_url, url_of
 from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.model.logins import Login
 from tests.support.databases import NO_POSTGRES, postgres, psql
+from tests.support.turns import turn
 
 
 class DatabasesTests(TestCase):
@@ -64,10 +65,12 @@ class DatabasesTests(TestCase):
         self.databases = self.started()
         away = mock.AsyncMock(side_effect=UnavailableError("it doesn't run"))
         with mock.patch.object(self.engine, "login", away):
-            await self.databases._tidy()
+            self.databases.startService()
         self.assertIn("unfinished", self.path.read_text())
-        await self.databases._tidy()
-        self.assertNotIn("unfinished", self.path.read_text())
+        self.databases = self.started()
+        self.databases.startService()
+        while "unfinished" in self.path.read_text():
+            await turn()
         again = await self.databases.scratch("postgres")
         self.assertEqual(again.database, left.database)
         await self.databases.discard(again)

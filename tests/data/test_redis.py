@@ -9,7 +9,7 @@ from twisted.trial.unittest import TestCase
 from ood.data.clients import DatabaseError
 from ood.data.engines.redis import BEFORE, CONFIGURATION, SNAPSHOT
 from ood.data.serverprocess import DATA
-from tests.support.databases import NO_REDIS, redis
+from tests.support.databases import NO_REDIS, redis, redis_cli, server_directory
 
 
 class RedisTests(TestCase):
@@ -22,19 +22,21 @@ class RedisTests(TestCase):
 
     async def test_engine(self):
         """Sites have servers of their own, which a dump replaces as a whole or not at all."""
-        engine = redis(self)
+        servers = server_directory(self) / "redis"
+        engine = redis(self, servers)
         shop = await engine.login("shop")
         await engine.create(shop)
         wiki = await engine.login("wiki")
         await engine.create(wiki)
+        home = servers / str(wiki.port)
         self.assertNotEqual(shop.port, wiki.port)
         await self.refused(engine.check(replace(wiki, password=shop.password)))
-        self.assertEqual((engine._place(wiki) / CONFIGURATION).stat().st_mode & 0o777, 0o600)
+        self.assertEqual((home / CONFIGURATION).stat().st_mode & 0o777, 0o600)
         for command in ("CONFIG SET dir /tmp", "REPLICAOF 10.0.0.1 6379", "SHUTDOWN"):
-            (said, *_) = await engine._ask(shop, command)
+            (said, *_) = await redis_cli(engine, shop, command)
             self.assertIn("unknown command", said)
 
-        await engine._ask(shop, "SET one 1\nSETEX short 100 2\nSELECT 3\nSET two 2")
+        await redis_cli(engine, shop, "SET one 1\nSETEX short 100 2\nSELECT 3\nSET two 2")
         counts = {"db0": 1, "db3": 1}
         self.assertEqual(await engine.counts(shop), counts)
         directory = Path(self.mktemp())
@@ -42,7 +44,7 @@ class RedisTests(TestCase):
         await engine.dump(shop, directory)
         await engine.load(wiki, directory)
         self.assertEqual(await engine.counts(wiki), counts)
-        await engine._ask(wiki, "FLUSHALL\nSET late 1")
+        await redis_cli(engine, wiki, "FLUSHALL\nSET late 1")
         dump = (directory / engine.file).read_bytes()
         (directory / engine.file).write_bytes(dump[:60])
         await self.refused(engine.load(wiki, directory))
@@ -51,11 +53,11 @@ class RedisTests(TestCase):
         engine.start([wiki])
         self.assertEqual(await engine.counts(wiki), {"db0": 1})
         await engine.end()  # killed before the server has read a dump that breaks it
-        snapshot = engine._place(wiki) / DATA / SNAPSHOT
-        snapshot.rename(engine._place(wiki) / BEFORE)
+        snapshot = home / DATA / SNAPSHOT
+        snapshot.rename(home / BEFORE)
         snapshot.write_bytes(b"broken")
         engine.start([wiki])
         self.assertEqual(await engine.counts(wiki), {"db0": 1})
         await engine.drop(wiki)
-        self.assertFalse(engine._place(wiki).exists())
+        self.assertFalse(home.exists())
         self.assertEqual(await engine.counts(shop), counts)

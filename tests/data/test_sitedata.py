@@ -15,9 +15,9 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from ood.data.contents import places, plan
+from ood.data.contents import directories, plan
 from ood.data.contents.checking import DamagedError
-from ood.data.contents.places import STAGING, Place
+from ood.data.contents.directories import STAGING, ReplaceableDirectory
 from ood.data.contents.replacing import HELD
 from ood.data.contents.saved import SavedDirectory
 from ood.data.contents.sitedata import RETRY_SECONDS
@@ -176,15 +176,15 @@ class LoadTests(SiteDataCase):
         old = self.machine.state()
         self.save()
         self.ruin()
-        tries, replace = [], Place.replace
+        tries, replace = [], ReplaceableDirectory.replace
 
-        def broken_twice(place: Place) -> None:
+        def broken_twice(place: ReplaceableDirectory) -> None:
             tries.append(place)
             if len(tries) <= 2:
                 raise OSError(errno.EIO, "Input/output error")
             replace(place)
 
-        self.patch(Place, "replace", broken_twice)
+        self.patch(ReplaceableDirectory, "replace", broken_twice)
         failed = Deferred.fromCoroutine(self.machine.sites.load("shop", self.saved))
         self.failureResultOf(failed, UnavailableError)
         shop = self.machine.store.document.apps["shop"]
@@ -224,13 +224,13 @@ class LoadTests(SiteDataCase):
         old = self.machine.state()
         self.save()
         self.ruin()
-        remove = places.remove_tree
+        remove = directories.remove_tree
 
         def stopped(directory: str, interrupt: Event) -> None:
             _ = self.machine.sites.stopService()
             remove(directory, interrupt)
 
-        patched = self.patch(places, "remove_tree", stopped)
+        patched = self.patch(directories, "remove_tree", stopped)
         self.done(self.machine.sites.load("shop", self.saved))
         patched.restore()
         self.assertIn(STAGING, os.listdir(self.machine.apps / "shop/data"))

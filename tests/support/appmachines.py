@@ -32,6 +32,7 @@ from ood.model.document import App, Document
 from ood.model.release import Order
 from ood.model.status import AppStatus
 from ood.procmon.logs import Logs
+from ood.procmon.releases.files import ReleaseFiles
 from ood.procmon.releases.store import ReleaseStore
 from ood.store.file import FileStore
 from ood.testing.appdata import MemoryAppData
@@ -136,11 +137,12 @@ class AppMachine:
         self.member = member
         self.name = member.machine.name
         self.store = store
-        home = member.directory / "home"
+        self.home = home = member.directory / "home"
         home.mkdir(parents=True, exist_ok=True)
         clock = member.clock
         self.programs = Programs()
         self.apps = Apps(dict.fromkeys((*PROGRAMS, PROXY), self.programs))
+        self.files = ReleaseFiles(home / "apps")
         self.releases = ReleaseStore(reactor, clock, home / "apps")
         self.data = MemoryAppData()
         self.logs = Logs(home / "logs", clock, maybeDeferred)

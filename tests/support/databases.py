@@ -14,8 +14,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
-from ood.data.clients import Clients
-from ood.data.engines.mariadb import ManagedMariadb, MariadbEngine, SystemMariadb
+from ood.data.clients import Clients, unprivileged
+from ood.data.engines.mariadb import QUERY, ManagedMariadb, MariadbEngine, SystemMariadb
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import Login
@@ -70,11 +70,18 @@ def mariadb(case: TestCase) -> MariadbEngine:
     return MariadbEngine(Clients(reactor), server, server.directory, clock)
 
 
-def redis(case: TestCase) -> RedisEngine:
+def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
     """Return the same for Redis, with a server for each database."""
-    engine = RedisEngine(reactor, clock, server_directory(case) / "redis", server_user())
+    engine = RedisEngine(
+        reactor, clock, directory or server_directory(case) / "redis", server_user()
+    )
     case.addCleanup(lambda: Deferred.fromCoroutine(engine.end()))
     return engine
+
+
+async def redis_cli(engine: RedisEngine, login: Login, text: str) -> list[str]:
+    """Return the lines that a site gets for ``text``."""
+    return await Clients(reactor).query(engine.shell(login), text, unprivileged())
 
 
 async def psql(login: Login, text: str) -> str:
@@ -86,4 +93,6 @@ async def psql(login: Login, text: str) -> str:
 
 async def mysql(engine: MariadbEngine, login: Login, text: str) -> str:
     """Return the same for MariaDB."""
-    return "\n".join(await engine._query(login, text))
+    shell = engine.shell(login)
+    asked = structs.replace(shell, arguments=(*shell.arguments, *QUERY))
+    return "\n".join(await Clients(reactor).query(asked, text, unprivileged()))

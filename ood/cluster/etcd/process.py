@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, TimeoutError
+from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.etcd.files import CONFIGURATION, EtcdFiles
 from ood.cluster.etcd.options import Options, environment
-from ood.common.background import Background
+from ood.common.background import Background, deferred
 from ood.common.daemons import RunningProcess, running_in, start_program
 from ood.common.programs import run_program
 from ood.errors import ConflictError, OodError, StartupError
@@ -109,11 +109,6 @@ class EtcdProcess(Service):
         super().startService()  # type: ignore[no-untyped-call]
         self._background.run("running etcd", self._run())
 
-    def stopService(self) -> Deferred[None]:
-        """Stop it; fire when it has ended."""
-        _ = super().stopService()  # type: ignore[no-untyped-call]
-        return Deferred.fromCoroutine(self._stop())
-
     def tend(self) -> None:
         """Update its certificates, and the list of revoked ones."""
         if self._files is not None:
@@ -125,7 +120,10 @@ class EtcdProcess(Service):
             self._reloading = True
             await self._process.end(self._clock)
 
-    async def _stop(self) -> None:
+    @deferred
+    async def stopService(self) -> None:
+        """Stop it; fire when it has ended."""
+        _ = super().stopService()  # type: ignore[no-untyped-call]
         if self._process is not None:
             await self._process.end(self._clock)
         await self._background.stop()

@@ -74,14 +74,12 @@ class Writer:
         :raises StoreError: etcd refuses it: it is too large, or etcd's disk is full.
         """
         end = self._clock.seconds() + CHANGE_SECONDS if end is None else end
-        await self._lock.acquire()
         try:
-            return await self._change(conditions, operations, otherwise, end)
+            async with self._lock:
+                return await self._change(conditions, operations, otherwise, end)
         except RefusedError as error:
             hint = "see what etcd's disk and its quota have left" if error.grpc_code == FULL else ""
             raise StoreError(error.message, hint) from None
-        finally:
-            self._lock.release()
 
     async def _change(
         self,

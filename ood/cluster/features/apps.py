@@ -299,13 +299,11 @@ class ClusterApps(BackgroundService):
                 )
 
     async def clear_cache(self, name: str, path: str) -> None:
-        others = [one for one in self._members.machines if one != self._members.me]
-        requests = [
-            Deferred.fromCoroutine(self._on(one, name, "clear_cache", path=path))
-            for one in others
-            if not self._is_away(one)
+        others = self._members.answering - {self._members.me}
+        work = [
+            Deferred.fromCoroutine(self._on(one, name, "clear_cache", path=path)) for one in others
         ]
-        await DeferredList(requests, consumeErrors=True)
+        await DeferredList(work, consumeErrors=True)
 
     async def purge(self, name: str) -> None:
         others = [one for one in self._members.machines if one != self._members.me]

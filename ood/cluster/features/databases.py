@@ -26,7 +26,7 @@ from ood.api.router import Route, Router
 from ood.cluster.background import BackgroundService
 from ood.cluster.features.databaseport import DatabasePort
 from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.membership.upgrade import accept
+from ood.cluster.membership.client import accept_upgrade
 from ood.common.atomic import replace_file
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.data.databases import RemoteDatabase
@@ -327,7 +327,7 @@ class SharedDatabases(BackgroundService):
             return answer(request, 200, {})
         else:
             side = Side()
-            accept(request.channel.transport, side)
+            accept_upgrade(request.channel.transport, side)
             side.join(database)
         return None
 

@@ -16,11 +16,11 @@ from twisted.internet.interfaces import (
     IReactorTime,
     IStreamClientEndpoint,
 )
-from twisted.internet.protocol import Factory
+from twisted.internet.protocol import Factory, connectionDone
 from twisted.protocols.tls import TLSMemoryBIOFactory
+from twisted.python.failure import Failure
 from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 
-from ood.cluster.membership.upgrade import Upgrade
 from ood.common.background import cancellable
 from ood.errors import (
     Choice,
@@ -36,7 +36,9 @@ from ood.errors import (
     UnavailableError,
     WorkerError,
 )
+from ood.net.connect import keep_alive
 from ood.net.httpsclient import (
+    SILENT_SECONDS,
     HttpsConnections,
     Received,
     TooLongError,
@@ -66,6 +68,12 @@ _PLAIN: Mapping[str, type[OodError]] = {
     one.code: one for one in (NotFoundError, ConflictError, StoreError, UnavailableError)
 }
 """Errors with only a message and a hint, by their code."""
+UPGRADE_PROTOCOL = "ood-stream"
+"""Names connections for other protocols than HTTP in the header Upgrade (RFC 9110, 7.8)."""
+HEAD_BYTES_MAX = 16 << 10
+"""Longest head of a response: ood's own have some hundred bytes."""
+ACCEPTED = b"HTTP/1.1 101 Switching Protocols\r\n"
+HEAD_END = b"\r\n\r\n"
 
 
 class UnreachableError(UnavailableError):
@@ -243,3 +251,52 @@ def _error_of(status: int, remote: _Error) -> OodError:
         error = _PLAIN.get(remote.code, OodError)(remote.message, remote.hint)
     error.code, error.http_status = remote.code, status
     return error
+
+
+def accept_upgrade(connection: Any, side: Side) -> None:
+    """Hand the connection of a request over to ``side``."""
+    connection.upgrade(side)
+    connection.write(
+        ACCEPTED + f"Connection: Upgrade\r\nUpgrade: {UPGRADE_PROTOCOL}".encode() + HEAD_END
+    )
+
+
+class Upgrade(Side):
+    """Asks another machine to hand a connection over to another protocol.
+
+    :ivar accepted: fires when that has handed it over; fails if it refuses.
+    """
+
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        self._path = path
+        self._head: bytes | None = b""
+        self.accepted: Deferred[None] = Deferred(lambda _: self.abort())
+
+    def connectionMade(self) -> None:
+        transport: Any = self.transport
+        keep_alive(transport.transport.getHandle(), SILENT_SECONDS)  # of TCP, below TLS
+        transport.setTcpNoDelay(True)
+        lines = (f"GET {self._path} HTTP/1.1", "Host: ood", "Connection: Upgrade")
+        transport.write("\r\n".join((*lines, f"Upgrade: {UPGRADE_PROTOCOL}")).encode() + HEAD_END)
+
+    def dataReceived(self, data: bytes) -> None:
+        if self._head is None:
+            super().dataReceived(data)
+            return
+        self._head += data
+        head, end, rest = self._head.partition(HEAD_END)
+        if end and head.startswith(ACCEPTED):
+            self._head = None
+            transport: Any = self.transport
+            transport.pauseProducing()
+            if rest:
+                super().dataReceived(rest)
+            self.accepted.callback(None)
+        elif end or len(head) > HEAD_BYTES_MAX:
+            self.abort()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        super().connectionLost(reason)
+        if self._head is not None and not self.accepted.called:
+            self.accepted.errback(UnavailableError("the other machine refuses the connection"))

@@ -12,7 +12,7 @@ from urllib.parse import unquote_to_bytes
 from ood.common.removal import remove_tree
 from ood.data.contents import sqlite
 from ood.data.contents.copying import TreeCopy
-from ood.data.contents.places import CWD, DATA, RELEASE, opened
+from ood.data.contents.directories import CWD, DATA, RELEASE, opened
 from ood.data.contents.saved import SavedDirectory
 from ood.errors import OodError
 

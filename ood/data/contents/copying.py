@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Collection, Iterator
+import subprocess
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from threading import Event
@@ -16,11 +17,13 @@ from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
 import msgspec
+import psutil
 
 from ood.common import userfiles
 from ood.common.atomic import FULL_ERRORS
+from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import Identity
-from ood.data.contents import pausing, sqlite
+from ood.data.contents import sqlite
 from ood.data.contents.cloning import FileCopier, is_recent
 from ood.data.contents.interruption import check_interrupted
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
@@ -40,6 +43,8 @@ PACKAGES = "/node_modules/"
 """Directory in which only package managers write. They replace files instead of changing them, so a
 copy can share files with the site.
 """
+_RESUME = 'read -r _; kill -CONT "$@"'
+"""A script for sh that resumes the processes: ``read`` ends when ood does, even by SIGKILL."""
 
 
 class UnreadableError(OodError):
@@ -175,8 +180,8 @@ class TreeCopy:
             self._problem(path, "too many directories within each other")
             return
         self._names(source, target, path, os.listdir(source))
-        if self._reader is not None and pausing.is_database(os.listdir(target)):
-            with pausing.paused(self._reader.workers):
+        if self._reader is not None and is_multifile_database(os.listdir(target)):
+            with paused(self._reader.workers):
                 self._refresh(source, target, path)
         self._describe(target, os.fstat(source))
 
@@ -401,3 +406,36 @@ def _mode(mode: int, *, root: bool) -> int:
     if stat.S_ISDIR(mode):
         return mode & 0o3777 if root else mode & 0o3777 | 0o700
     return mode & 0o777
+
+
+def is_multifile_database(names: Collection[str]) -> bool:
+    """Whether a directory contains a database whose files must be copied at the same moment.
+
+    :param names: names in the directory; detects LevelDB, RocksDB and LMDB.
+    """
+    logged = "CURRENT" in names and any(name.startswith("MANIFEST-") for name in names)
+    return logged or "data.mdb" in names
+
+
+@contextmanager
+def paused(workers: Sequence[int]) -> Iterator[None]:
+    """Suspend processes and their descendants during the block.
+
+    They are resumed even if ood is killed meanwhile.
+    """
+    processes: list[psutil.Process] = []
+    for pid in workers:
+        with suppress(psutil.NoSuchProcess):
+            worker = psutil.Process(pid)
+            processes += (worker, *worker.children(recursive=True))
+    command = ("/bin/sh", "-c", _RESUME, "sh", *(str(one.pid) for one in processes))
+    with subprocess.Popen(  # noqa: S603 - numbers
+        command, stdin=subprocess.PIPE, cwd="/", env=SYSTEM_ENVIRONMENT, start_new_session=True
+    ) as watcher:
+        try:
+            for one in processes:
+                with suppress(psutil.NoSuchProcess):
+                    one.suspend()
+            yield
+        finally:
+            watcher.communicate(b"\n")

@@ -16,7 +16,7 @@ from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.common.removal import remove_tree
 from ood.data.contents.copying import TreeCopy
-from ood.data.contents.places import CWD, DATA, RELEASE, opened, places
+from ood.data.contents.directories import CWD, DATA, RELEASE, opened, site_directories
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
 from ood.interfaces import IAppData, INodeVersions, IReleases
 from ood.model.apptypes import PROXY
@@ -137,7 +137,7 @@ class Planner:
 
     def _copied(self, name: str, app: App, saved: SavedDirectory) -> Planned:
         """Plan to use the saved release."""
-        notes, found = {}, places(self._apps, name, app)
+        notes, found = {}, site_directories(self._apps, name, app)
         files, account = ReleaseFiles(self._apps), find(app.user, app.group)
         if app.release is not None:
             kept = records(self._apps, name, app.release)
@@ -156,7 +156,7 @@ class Planner:
             app = msgspec.structs.replace(app, release=release)
             note = records(self._apps, name, release)["release.json"]
             notes = {str(note): msgspec.json.encode(record).decode()}
-            found = {CWD: places(self._apps, name, app)[RELEASE], DATA: found[DATA]}
+            found = {CWD: site_directories(self._apps, name, app)[RELEASE], DATA: found[DATA]}
         if app.release is not None and not files.directory(name, app.release).exists():
             files.make(name, app.release, account)
         present_places = {one: path for one, path in found.items() if saved.place(one).is_dir()}
@@ -194,7 +194,7 @@ class Planner:
             await self._in_thread(remove_tree, sources, self._interrupt)
         merged = self._merged(name, app, record)
         app = msgspec.structs.replace(merged, shared=app.shared, node_choice=record.node)
-        data = places(self._apps, name, app)[DATA]
+        data = site_directories(self._apps, name, app)[DATA]
         return Planned(app=app, places={DATA: data}, records={})
 
     def _release_of(self, site: str, **values: str) -> Release | None:

@@ -18,7 +18,7 @@ from twisted.logger import Logger
 
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import InThread, to_the_end
-from ood.data.contents.places import Place
+from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.plan import Planned
 from ood.data.contents.saved import Owners, SavedDirectory, SavedSite
 from ood.errors import OodError, WorkerError
@@ -158,7 +158,7 @@ class Replacer:
         account = find(plan.app.user, plan.app.group)
         owners = Owners(site, (account.uid, account.gid))
         for name, path in plan.places.items():
-            with Place(path) as place:
+            with ReplaceableDirectory(path) as place:
                 place.prepare(saved.place(name), owners, self.interrupt, spent=spent)
 
     async def hold(self, name: str) -> None:
@@ -243,7 +243,7 @@ class Replacer:
 
     def _exchange(self, work: Replacement) -> None:
         for path in work.places:
-            with Place(path) as place:
+            with ReplaceableDirectory(path) as place:
                 place.replace()
         for path, content in work.records.items():
             Path(path).parent.mkdir(exist_ok=True, mode=0o700)
@@ -253,7 +253,7 @@ class Replacer:
         """Remove temporary files; return False if the next ood has to continue."""
         for path in work.places:
             try:
-                with Place(path) as place:
+                with ReplaceableDirectory(path) as place:
                     place.discard(self.interrupt)
             except FileNotFoundError:
                 continue  # it didn't exist before

@@ -31,7 +31,7 @@ from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import stamp, wall_time
 from ood.data.contents.copying import Copied, EarlierCopy, Owner, Reader, TreeCopy
-from ood.data.contents.places import RELEASE, STAGING, opened, places
+from ood.data.contents.directories import RELEASE, STAGING, opened, site_directories
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.document import App, Document
 from ood.model.logins import Login
@@ -211,7 +211,7 @@ class SiteCopy:
         self._interrupt = interrupt
         self._earlier = earlier
         self._workers = workers
-        self._places = places(apps, name, app)
+        self._places = site_directories(apps, name, app)
 
     def write(self, target: SavedDirectory) -> None:
         """Copy everything except databases.

@@ -22,8 +22,8 @@ from ood.common.removal import remove_tree
 from ood.data.contents.checking import TEMPORARY, check_files, check_rows
 from ood.data.contents.copies import COPIES_KEPT_FULL, Copies
 from ood.data.contents.copying import NoRoomError
+from ood.data.contents.directories import opened
 from ood.data.contents.interruption import Interruption
-from ood.data.contents.places import opened
 from ood.data.contents.plan import Merged, Planner
 from ood.data.contents.replacing import PREPARING, Journals, Replacement, Replacer
 from ood.data.contents.saved import SavedDatabase, SavedDirectory, SiteCopy

@@ -30,7 +30,7 @@ def running(*machines: AppMachine) -> set[str | None]:
 
 def copies(machine: AppMachine) -> list[str]:
     """Return the releases that are on a machine."""
-    names = machine.releases._files.entries("shop")
+    names = machine.files.entries("shop")
     return sorted(name.removesuffix(".json") for name in names if name.endswith(".json"))
 
 
@@ -46,7 +46,7 @@ class DeployTests(AppsCase):
         self.assertEqual(running(*machines), {self.release()})
         for machine in machines:
             self.assertEqual(machine.program().history, [first, self.release()])
-            text = machine.releases._files.directory("shop", self.release()) / "server.js"
+            text = machine.files.directory("shop", self.release()) / "server.js"
             self.assertEqual(text.read_text(), "// 2")
         await machines[1].controller.rollback("shop", None)
         self.assertEqual((running(*machines), self.release()), ({first}, first))
@@ -158,7 +158,7 @@ class AwayTests(AppsCase):
         """They remove what was purged."""
         one, two = await self.begin_two()
         await one.controller.delete("shop", purge=True)
-        files = two.releases._apps / "shop"
+        files = two.home / "apps" / "shop"
         self.assertTrue(files.exists())
         self.restarted(two)
         await until(lambda: not files.exists())
@@ -237,7 +237,7 @@ class PlaceTests(AppsCase):
         """Who comes later fetches what the document names, and says so until then."""
         (one,) = await self.begin("a")
         first = await self.shop(one)
-        self.assertFalse(one.releases._files.archive("shop", first).exists())
+        self.assertFalse(one.files.archive("shop", first).exists())
         late = AppMachine(self.make("b"), self.store, self.shared)
         self.assertIsNone(late.program().runs)
         await one.member.channel.roster.add(late.member.machine, late.member.identity.pin)
@@ -261,7 +261,7 @@ class PlaceTests(AppsCase):
         """A copy that is damaged is noticed, and another machine asked."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
-        archives = [machine.releases._files.archive("shop", first) for machine in (one, two)]
+        archives = [machine.files.archive("shop", first) for machine in (one, two)]
         whole = archives[0].read_bytes()
         for archive in archives:
             archive.write_bytes(whole[:-9] + b"damaged!!")
@@ -298,5 +298,5 @@ class PlaceTests(AppsCase):
         await self.shop(one)
         await two.controller.delete("shop", purge=True)
         for machine in (one, two):
-            self.assertFalse((machine.releases._apps / "shop").exists())
+            self.assertFalse((machine.home / "apps" / "shop").exists())
         self.assertEqual([key for key in self.shared.values if "shop" in key], [])

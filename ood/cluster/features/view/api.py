@@ -35,7 +35,7 @@ from ood.model.cluster import runs_on
 
 Runs = Callable[[str, str], bool]
 """``runs(app, machine)``: whether the app should run there."""
-EVERYWHERE = frozenset({"list_apps", "get_app", "list_deaths", "get_history", "read_log"})
+EVERYWHERE = ("list_apps", "get_app", "list_deaths", "get_history", "read_log")
 """Operations of the API that cover all machines."""
 EVENTS = "watch_events"
 """Also covers all machines, and lists them: the web page can invite others to a single one."""
@@ -177,19 +177,17 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     parts.api.cluster_handlers.refreshed = checkup.refreshed
     local = LogSearch(controller, parts.home.path, parts.reactor)
     search = ClusterLogSearch(local, others)
-    parts_of: dict[str, Checkup | ClusterLogSearch] = {
-        "list_machines": checkup,
-        "search_log": search,
-    }
-    every = (*CLUSTER_OPERATIONS, *OPERATIONS)
-    new = [(one, parts_of[one.name]) for one in every if one.name in parts_of]
-    reports = [(one, getattr(handlers, one.name)) for one in OPERATIONS if one.name in EVERYWHERE]
-    watched = [(one, handlers.watch_events) for one in OPERATIONS if one.name == EVENTS]
-    of_members = ClusterRouter([(one, part.here) for one, part in new], root.inner)
-    of_people = [*reports, *((one, part.everywhere) for one, part in new)]
-    cluster.routes.mount(TOPIC, of_members)
-    shared = ClusterRouter(of_people, root.inner, lambda: bool(others.all_names()))
-    root.inner = ClusterRouter(watched, shared)
+    operations = {one.name: one for one in (*CLUSTER_OPERATIONS, *OPERATIONS)}
+    machines, search_log = operations["list_machines"], operations["search_log"]
+    local_only: list[tuple[Operation, Handler]] = [
+        (machines, checkup.here),
+        (search_log, search.here),
+    ]
+    cluster.routes.mount(TOPIC, ClusterRouter(local_only, root.inner))
+    merged = [(operations[name], getattr(handlers, name)) for name in EVERYWHERE]
+    merged += [(machines, checkup.everywhere), (search_log, search.everywhere)]
+    shared = ClusterRouter(merged, root.inner, lambda: bool(others.all_names()))
+    root.inner = ClusterRouter([(operations[EVENTS], handlers.watch_events)], shared)
     metrics = root.mounts["metrics"].resource
     assert isinstance(metrics, MetricsResource)
     metrics.add(others.metrics)

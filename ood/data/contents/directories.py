@@ -35,7 +35,7 @@ LATE = ".late"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def places(apps: Path, name: str, app: App) -> dict[str, str]:
+def site_directories(apps: Path, name: str, app: App) -> dict[str, str]:
     """Return the paths of a site's directories by the names of their places."""
     found = {}
     if app.release is not None:
@@ -59,7 +59,7 @@ def opened(path: str) -> Iterator[int]:
         os.close(place)
 
 
-class Place:
+class ReplaceableDirectory:
     """A directory whose whole content can be replaced; all methods block on the disk.
 
     The next content is prepared in a subdirectory that only ood's user can access. The replacement
@@ -77,7 +77,7 @@ class Place:
                 raise ConflictError(reason, "name the directory itself as the site's cwd")
             self._place = os.dup(place)
 
-    def __enter__(self) -> Place:
+    def __enter__(self) -> ReplaceableDirectory:
         return self
 
     def __exit__(self, *_: object) -> None:
