@@ -169,10 +169,15 @@ class Restic:
 
         Restic's own check would send a signal to any process that has reused the killed one's id.
         """
-        locks = []
-        for name in await self._names("locks"):
-            plain = await self.ask("cat", "lock", name)
-            locks.append(msgspec.convert(plain, Lock))
+        lines: list[str] = []
+        await self._run(
+            ["list", "locks", "--no-lock", "--quiet"],
+            READ,
+            seconds=QUESTION_SECONDS,
+            said=lines.append,
+        )
+        names = [line for line in lines if re.fullmatch(r"[0-9a-f]{64}", line)]
+        locks = [msgspec.convert(await self.ask("cat", "lock", name), Lock) for name in names]
         machine, now = os.uname().nodename, wall_time()
         if not all(is_abandoned(lock, machine, now, _runs(lock.pid)) for lock in locks):
             return False
@@ -185,12 +190,6 @@ class Restic:
                 command, environment, seconds=QUESTION_SECONDS, said=lambda _: None
             )
         return True
-
-    async def _names(self, kind: str) -> list[str]:
-        names: list[str] = []
-        command = ["list", kind, "--no-lock", "--quiet"]
-        await self._run(command, READ, seconds=QUESTION_SECONDS, said=names.append)
-        return [name for name in names if re.fullmatch(r"[0-9a-f]{64}", name)]
 
     # -- processes
 

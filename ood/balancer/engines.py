@@ -35,7 +35,7 @@ class SplitBalancer(MultiService):
     """Distributes services to the engines that can carry them.
 
     :param relay: carries the services that the ``first`` refuses; None if there is no other.
-    :ivar serves: whether this machine serves a service; see :meth:`look_again`.
+    :ivar serves: whether this machine serves a service; see :meth:`refilter`.
     """
 
     def __init__(self, first: BalancerService, relay: BalancerService | None = None) -> None:
@@ -82,7 +82,7 @@ class SplitBalancer(MultiService):
             lambda found: tuple(chain(*found))
         )
 
-    def look_again(self) -> Deferred[tuple[StepFailure, ...]]:
+    def refilter(self) -> Deferred[tuple[StepFailure, ...]]:
         """Apply the configuration again if :attr:`serves` has changed its answers."""
         if self._here == tuple(filter(self.serves, self._services)):
             return succeed(())

@@ -121,7 +121,7 @@ class BalancerPart(MultiService):
         self._serves = serves
         if self._balancer is not None:
             self._balancer.serves = serves
-            _ = self._balancer.look_again().addErrback(self._failed)
+            _ = self._balancer.refilter().addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
         # the balancer has logged it and tries again; being stopped is no failure at all

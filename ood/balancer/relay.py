@@ -64,7 +64,6 @@ class RelayContext:
 
 
 def local_address(sock: socket.socket) -> Endpoint:
-    """Return the address and port of a socket's own end."""
     host, port, *_ = sock.getsockname()
     return host, port
 

@@ -27,7 +27,7 @@ POLL_LONGEST_SECONDS = 15.0
 """Range of the interval between polls, which grows if the CA doesn't specify one."""
 POLL_NAMED_MAX_SECONDS = 60.0
 """Longest interval between polls that a CA can request."""
-ARI_LOOK_SECONDS = (3600.0, 86_400.0)
+ARI_INTERVAL_SECONDS = (3600.0, 86_400.0)
 """Range of the interval between requests for renewal information."""
 ARI_USUAL_SECONDS = 21_600.0
 """The same interval if the CA doesn't specify one (RFC 9773, 4.3.3)."""
@@ -139,12 +139,12 @@ class AcmeClient:
             await maybeDeferred(began, placed.url)
         if placed.status == "pending":
             await self._authorize_all(placed, names, responders)
-            placed = await self._settled(placed.url, AcmeOrder, {"pending"})
+            placed = await self._poll(placed.url, AcmeOrder, {"pending"})
         if placed.status == "ready":
             request = {"csr": b64(make_request(tuple(names), key))}
             await self.session.post(placed.finalize, request)
         if placed.status in {"ready", "processing"}:
-            placed = await self._settled(placed.url, AcmeOrder, {"ready", "processing"})
+            placed = await self._poll(placed.url, AcmeOrder, {"ready", "processing"})
         if placed.status != "valid" or not placed.certificate:
             raise problem_of(placed.error or {"detail": f"the order is {placed.status}"})
         reply = await self.session.post(placed.certificate, accept=CHAIN_TYPE)
@@ -195,7 +195,7 @@ class AcmeClient:
     async def _resumed(self, url: str) -> AcmeOrder | None:
         """Return an order of an earlier run; None if it is no longer usable."""
         try:
-            order, _ = await self._look(url, AcmeOrder)
+            order, _ = await self._fetch(url, AcmeOrder)
         except AcmeError as error:
             if error.status in {400, 401, 403, 404, 410}:
                 return None
@@ -218,7 +218,7 @@ class AcmeClient:
             failure.raiseException()
 
     async def _authorize(self, url: str, asked: Set[str], responders: Sequence[IResponder]) -> None:
-        wanted, _ = await self._look(url, Authorization)
+        wanted, _ = await self._fetch(url, Authorization)
         if wanted.status == "valid":
             return
         name = wanted.identifier.value
@@ -232,24 +232,24 @@ class AcmeClient:
             await maybeDeferred(responder.start_responding, name, challenge, challenge)
             if wanted.status == "pending" and one.status == "pending":
                 await self.session.post(one.url, {})
-            wanted = await self._settled(url, Authorization, {"pending", "processing"})
+            wanted = await self._poll(url, Authorization, {"pending", "processing"})
         finally:
             await maybeDeferred(responder.stop_responding, name, challenge, challenge)
         if wanted.status != "valid":
             raise _refused(wanted)
 
-    async def _look(self, url: str, kind: type[T]) -> tuple[T, float | None]:
+    async def _fetch(self, url: str, kind: type[T]) -> tuple[T, float | None]:
         reply = await self.session.post(url)
         value: T = decoded(kind, reply.body)
         return value, self.session.retry_after(reply)
 
-    async def _settled(self, url: str, kind: type[T], moving: set[str]) -> T:
+    async def _poll(self, url: str, kind: type[T], moving: set[str]) -> T:
         """Poll until the status is none of ``moving``."""
         end = self._clock.seconds() + POLL_SECONDS
         pause = POLL_FIRST_SECONDS
         while True:
             try:
-                value, named = await self._look(url, kind)
+                value, named = await self._fetch(url, kind)
             except AcmeError as error:
                 if error.status not in {0, 429, 502, 503, 504} or error.kind == "answer":
                     raise
@@ -276,7 +276,7 @@ class AcmeClient:
             return None
         reply = await self.session.send("GET", f"{directory.renewal_info.rstrip('/')}/{ari_id}")
         window = decoded(RenewalInfo, reply.body).suggested_window
-        least, greatest = ARI_LOOK_SECONDS
+        least, greatest = ARI_INTERVAL_SECONDS
         pause = self.session.retry_after(reply) or ARI_USUAL_SECONDS
         look = min(max(pause, least), greatest)
         return window.start.timestamp(), window.end.timestamp(), look

@@ -190,11 +190,11 @@ class FileCertificates:
         self._write_list()
         self._copy(name).unlink(missing_ok=True)
 
-    def look(self) -> list[str]:
+    def refresh(self) -> list[str]:
         """Read changed files again; return the names of their certificates."""
-        return [name for name in tuple(self.certificates) if self._look(name)]
+        return [name for name in tuple(self.certificates) if self._refresh(name)]
 
-    def _look(self, name: str) -> bool:
+    def _refresh(self, name: str) -> bool:
         """Return whether something changed.
 
         Rejected files are read each time: they can become valid with time, readable by new

@@ -110,7 +110,7 @@ class AcmeIssuingService(Service):
         self._background = Background()
         self._windows_asked: set[tuple[str, str]] = set()
         self._rate = OrderRate()
-        self._wanted: tuple[str, ...] | None = None
+        self._wanted: tuple[str, ...] = ()
         self._issuing: dict[str, list[Deferred[None]]] = {}
         self._timer: IDelayedCall | None = None
 
@@ -139,10 +139,6 @@ class AcmeIssuingService(Service):
         self._wanted = tuple(names)
         self.check()
 
-    def wanted(self) -> tuple[str, ...]:
-        """Return the names whose certificates are kept: those in the store if none were set."""
-        return tuple(self._issued.by_name) if self._wanted is None else self._wanted
-
     def _seconds(self) -> float:
         return self._now().timestamp()
 
@@ -166,14 +162,14 @@ class AcmeIssuingService(Service):
         now = self._seconds()
         due = [
             (one is Standing.REISSUE, name)
-            for name in self.wanted()
+            for name in self._wanted
             if (one := self._standing(name)) is not Standing.VALID
             and name not in self._issuing
             and self.journal.entry(name).next_try <= now
         ]
         for _, name in sorted(due)[: max(0, ATTEMPTS_AT_ONCE - len(self._issuing))]:
             _ = self.issue_cert(name).addErrback(lambda _: None)  # _attempt has noted it
-        for name in self.wanted():
+        for name in self._wanted:
             ours = self.journal.entry(name).terms == self.terms and name not in self._issuing
             held = self._issued.by_name.get(name)
             if ours and held is not None and held.leaf.span.end > now:
@@ -182,7 +178,7 @@ class AcmeIssuingService(Service):
 
     def _schedule_check(self, now: float) -> None:
         moments = [now + CHECK_SECONDS]
-        for name in self.wanted():
+        for name in self._wanted:
             entry, held = self.journal.entry(name), self._issued.by_name.get(name)
             if entry.next_try > now:
                 moments.append(entry.next_try)

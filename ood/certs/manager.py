@@ -121,7 +121,7 @@ class CertificateManager:
             await self.acme.stop()
 
     def _check_files(self) -> None:
-        changed = self.own.look()
+        changed = self.own.refresh()
         for name in changed:
             own = self.own.certificates[name]
             if own.trouble:
@@ -138,7 +138,6 @@ class CertificateManager:
             self._change_ca()
 
     def check_files_now(self) -> None:
-        """Check the files now."""
         self._checks.now()
 
     def _ended(self) -> bool:
@@ -196,7 +195,6 @@ class CertificateManager:
             await self._replace_ca()
 
     async def _replace_ca(self) -> None:
-        """Replace the CA's service."""
         await self._ca_lock.acquire()
         try:
             old, self.acme = self.acme, None

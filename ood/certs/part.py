@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.interfaces import IReactorTime
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.certs.context import CertificateContext
@@ -44,8 +43,6 @@ class CertificatesPart(Service):
     :param run: runs ``acmeDnsHook``.
     """
 
-    log = Logger()
-
     def __init__(
         self,
         directory: Path,
@@ -58,7 +55,14 @@ class CertificatesPart(Service):
         now: Callable[[], datetime] = wall_time,
     ) -> None:
         self._context = CertificateContext(
-            directory, reactor, clock, now, self._changed, self._validating, self._tell, run
+            directory,
+            reactor,
+            clock,
+            now,
+            self._changed,
+            self._validating,
+            self._publish_event,
+            run,
         )
         self._root = root
         self._publish = publish
@@ -109,12 +113,12 @@ class CertificatesPart(Service):
         self._plan = plan(hosts, running) if https and not self._disabled else NOTHING
         if self._manager is None:
             ordered = self._plan.public and self._settings.acme_agree_tos
-            if self._plan is not NOTHING and (ordered or self._has_kept()):
+            if self._plan is not NOTHING and (ordered or self._has_stored()):
                 self._load()
         elif self.running:
             self._manager.converge(self._plan, self._settings)
 
-    def _has_kept(self) -> bool:
+    def _has_stored(self) -> bool:
         """Whether certificates are stored from an earlier run."""
         directory = self._context.directory
         acme, own = directory / "acme", directory / "own"
@@ -151,7 +155,7 @@ class CertificatesPart(Service):
         for _, validating in self._subscribers:
             validating()
 
-    def _tell(self, name: str, text: str, outcome: str) -> None:
+    def _publish_event(self, name: str, text: str, outcome: str) -> None:
         apps = self._plan.apps_of([name]) or ("",)
         for app in apps:
             self._publish("certificate", text, app, name=name, outcome=outcome)

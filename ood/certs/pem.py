@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtensionOID, NameOID
 
 from ood.certs.core.schedule import Leaf, Span
@@ -117,7 +118,7 @@ def load_pair(key: bytes, chain: bytes, source: str) -> tuple[Certificate, Leaf]
     except ValueError as error:
         raise CertificateError(f"the certificate can't be read: {error}") from None
     texts = dict(zip(certificates, objects, strict=True))
-    certificates = _in_order(certificates, _public_bytes_of_key(key))
+    certificates = _in_order(certificates, _public_part(key))
     leaf = read_leaf(certificates[0])
     made = Certificate(
         names=leaf.names,
@@ -130,13 +131,15 @@ def load_pair(key: bytes, chain: bytes, source: str) -> tuple[Certificate, Leaf]
     return made, leaf
 
 
-def _in_order(certificates: list[x509.Certificate], public: bytes) -> list[x509.Certificate]:
+def _in_order(
+    certificates: list[x509.Certificate], public: PublicKeyTypes
+) -> list[x509.Certificate]:
     """Sort certificates from the key's upwards, without duplicates; unrelated ones come last.
 
     :raises CertificateError: none belongs to the key.
     """
     rest = list(dict.fromkeys(certificates))
-    last = next((one for one in rest if _public_bytes(one) == public), None)
+    last = next((one for one in rest if _public_key(one) == public), None)
     if last is None:
         raise KeyMismatchError("the key does not belong to the certificate")
     chain = []
@@ -148,28 +151,22 @@ def _in_order(certificates: list[x509.Certificate], public: bytes) -> list[x509.
     return [*chain, *rest]
 
 
-def _public_bytes(certificate: x509.Certificate) -> bytes:
+def _public_key(certificate: x509.Certificate) -> PublicKeyTypes:
     try:
-        key = certificate.public_key()
+        return certificate.public_key()
     except (ValueError, UnsupportedAlgorithm):
         raise CertificateError("the certificate's kind of key is not known") from None
-    return key.public_bytes(
-        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-    )
 
 
-def _public_bytes_of_key(pem: bytes) -> bytes:
+def _public_part(pem: bytes) -> PublicKeyTypes:
     try:
-        key = serialization.load_pem_private_key(pem, None)
+        return serialization.load_pem_private_key(pem, None).public_key()
     except TypeError:
         raise CertificateError(
             "the key is encrypted", "write it without a pass phrase, readable for nobody else"
         ) from None
     except (ValueError, UnsupportedAlgorithm):
         raise CertificateError("the key can't be read", "it must be a private key in PEM") from None
-    return key.public_key().public_bytes(
-        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-    )
 
 
 def load_objects(objects: list[bytes], source: str) -> tuple[Certificate, Leaf]:

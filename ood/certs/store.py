@@ -59,7 +59,6 @@ class DirectoryStore:
         return maybeDeferred(self.read_all)
 
     def read_all(self) -> dict[str, list[bytes]]:
-        """Return all PEM objects by name."""
         found = {}
         for path in sorted(self._directory.glob(f"[!.]*{SUFFIX}")):
             name = name_of(path.name.removesuffix(SUFFIX))

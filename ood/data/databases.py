@@ -19,7 +19,8 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.logins import url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
-from ood.interfaces.data import IDatabaseEngine, IDatabases, Login
+from ood.interfaces.data import IDatabaseEngine, IDatabases
+from ood.model.logins import Login
 
 SCRATCH = "ood-check"
 """Prefix of the names of temporary databases."""

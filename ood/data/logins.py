@@ -44,7 +44,6 @@ def _numbered(plain: str, number: int, longest: int) -> str:
 
 
 def url_of(scheme: str, login: Login) -> str:
-    """Return the URL of a site's database."""
     host = f"[{login.host}]" if ":" in login.host else login.host
     who = f"{quote(login.user, safe='')}:{quote(login.password, safe='')}"
     options = f"?{login.options}" if login.options else ""

@@ -13,16 +13,6 @@ from ood.model.document import App
 from ood.model.logins import ClientProgram, Database, Login
 from ood.model.release import KeptCopy
 
-__all__ = (
-    "IDatabaseAdmin",
-    "IDatabaseEngine",
-    "IDatabaseEngineMaker",
-    "IDatabases",
-    "ISiteCopies",
-    "ISiteData",
-    "Login",
-)
-
 
 class IDatabaseEngine(Interface):
     """A kind of database server.

@@ -196,7 +196,7 @@ class SplitTests(SynchronousTestCase):
         applied = {name: one["applied"] for name, one in found.items()}
         self.assertEqual(applied, {"tcp-127_0_0_1-29000": False, "fwmark-7": True})
         here.add(0)
-        self.successResultOf(self.balancer.look_again())
+        self.successResultOf(self.balancer.refilter())
         self.assertEqual(self.carried(), [[0, 7], []])
 
     def test_relayed(self):

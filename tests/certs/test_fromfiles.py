@@ -79,7 +79,7 @@ class AddTests(OwnCase):
         self.begin()
         self.assertIn(names, listed.read_text())
         self.write(["shop.example.com", "bank.example.com"])
-        self.own.look()
+        self.own.refresh()
         for every in (self.own, self.begin()):
             own = every.certificates["shop.example.com"]
             self.assertEqual(own.certificate.names, ("shop.example.com",))
@@ -139,7 +139,7 @@ class AddTests(OwnCase):
             if secret == "first":
                 self.assertIn(f"{place.key}: the password is wrong", self.refused(place))
             password.write_text(f"{secret}\n")
-            self.own.look() if self.own.certificates else self.own.add(place)
+            self.own.refresh() if self.own.certificates else self.own.add(place)
             own = self.own.certificates["shop.example.com"]
             self.assertEqual((own.trouble, own.certificate.chain_pem), ("", cert))
 
@@ -260,10 +260,10 @@ class ChangeTests(OwnCase):
         """A new pair is taken at the next look."""
         name = self.add()
         before = self.own.certificates[name].certificate
-        self.assertEqual(self.own.look(), [])
+        self.assertEqual(self.own.refresh(), [])
         self.now += timedelta(days=60)
         self.write(["shop.example.com"])
-        self.assertEqual(self.own.look(), [name])
+        self.assertEqual(self.own.refresh(), [name])
         after = self.own.certificates[name]
         self.assertNotEqual(after.certificate.fingerprint, before.fingerprint)
         self.assertGreater(after.certificate.not_after, before.not_after)
@@ -274,11 +274,11 @@ class ChangeTests(OwnCase):
         before = self.own.certificates[name].certificate
         cert, key = make_pair(["shop.example.com"], self.now)
         Path(self.own.certificates[name].place.cert).write_bytes(cert)
-        self.assertEqual(self.own.look(), [name])
+        self.assertEqual(self.own.refresh(), [name])
         self.assertIn("it is not the key of", self.own.certificates[name].trouble)
         self.assertEqual(self.own.certificates[name].certificate, before)
         Path(self.own.certificates[name].place.key).write_bytes(key)
-        self.assertEqual(self.own.look(), [name])
+        self.assertEqual(self.own.refresh(), [name])
         self.assertEqual(self.own.certificates[name].trouble, "")
         self.assertNotEqual(self.own.certificates[name].certificate, before)
 
@@ -289,15 +289,15 @@ class ChangeTests(OwnCase):
         self.now += timedelta(days=2)
         self.write(["shop.example.com"])
         self.now -= timedelta(days=1)
-        self.assertEqual(self.own.look(), [name])
+        self.assertEqual(self.own.refresh(), [name])
         self.assertIn("not valid yet", self.own.certificates[name].trouble)
-        self.assertEqual(self.own.look(), [])
-        self.assertEqual(self.begin().look(), [])
+        self.assertEqual(self.own.refresh(), [])
+        self.assertEqual(self.begin().refresh(), [])
         self.now += timedelta(days=1)
-        self.assertEqual(self.own.look(), [name])
+        self.assertEqual(self.own.refresh(), [name])
         self.assertEqual(self.own.certificates[name].trouble, "")
         self.assertNotEqual(self.own.certificates[name].certificate, before)
-        self.assertEqual(self.own.look(), [])
+        self.assertEqual(self.own.refresh(), [])
 
     def test_no_copy(self) -> None:
         """A new pair is served even if no copy of it can be kept."""
@@ -307,7 +307,7 @@ class ChangeTests(OwnCase):
         copy.unlink()
         copy.mkdir()
         self.write(["shop.example.com"])
-        self.own.look()
+        self.own.refresh()
         self.assertNotEqual(self.own.certificates[name].certificate, before)
 
     def test_lost_files(self) -> None:
@@ -315,7 +315,7 @@ class ChangeTests(OwnCase):
         name = self.add()
         before = self.own.certificates[name].certificate
         Path(self.own.certificates[name].place.cert).unlink()
-        self.own.look()
+        self.own.refresh()
         again = self.begin().certificates[name]
         self.assertEqual(again.certificate, before)
         self.assertIn("can't be read", again.trouble)

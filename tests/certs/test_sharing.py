@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.certs.files import write_record
 from ood.certs.manager import LOOK_SECONDS
-from ood.certs.sharing.directory import RETRY_SECONDS, Difference, difference
+from ood.certs.sharing.directory import RETRY_SECONDS
 from ood.certs.store import DirectoryStore
 from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import Certificate
@@ -25,25 +25,6 @@ from tests.support.shown import shown
 SHOP = "shop.example.com"
 LOCAL = "shop.test"
 DAY = 86_400
-
-
-class DifferenceTests(SynchronousTestCase):
-    """Who has the newer version."""
-
-    def test_all(self) -> None:
-        for agreed, ours, theirs, wanted in (
-            ("", "", "", Difference.NONE),
-            ("a", "b", "b", Difference.NONE),
-            ("a", "a", "b", Difference.TAKE),
-            ("a", "a", "", Difference.TAKE),
-            ("", "", "b", Difference.TAKE),
-            ("a", "b", "a", Difference.GIVE),
-            ("a", "", "a", Difference.GIVE),
-            ("", "b", "", Difference.GIVE),
-            ("a", "b", "c", Difference.MERGE),
-            ("", "b", "c", Difference.MERGE),
-        ):
-            self.assertIs(difference(agreed, ours, theirs), wanted, (agreed, ours, theirs))
 
 
 class SharingTests(SynchronousTestCase):

@@ -7,7 +7,7 @@ import msgspec
 from hypothesis import given
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.store.codec import DocumentCodec
+from ood.cluster.store.document import DocumentCodec
 from ood.errors import StoreError
 from ood.model.document import App, Document, Settings
 from tests.model.test_merge import documents

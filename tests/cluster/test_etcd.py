@@ -22,8 +22,7 @@ from ood.cluster.etcd.external import (
     write_files,
 )
 from ood.cluster.etcd.files import EtcdFiles
-from ood.cluster.etcd.gateway import Credentials, NoAnswerError, RefusedError
-from ood.cluster.etcd.options import url
+from ood.cluster.etcd.gateway import Credentials, NoAnswerError, RefusedError, url
 from ood.cluster.membership.identity import Identity
 from ood.errors import UnavailableError
 from tests.support.etcd import ADDRESS, MISSING, Etcds, clock, patiently, run, until

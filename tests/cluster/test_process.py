@@ -10,8 +10,7 @@ import psutil
 from twisted.trial.unittest import TestCase
 
 from ood.cluster.etcd.files import LOG, LOG_BYTES_MAX
-from ood.cluster.etcd.options import Options
-from ood.cluster.etcd.process import NoEtcdError, find_program
+from ood.cluster.etcd.process import NoEtcdError, Options, find_program
 from ood.common.system import ETCD_USER
 from tests.support.etcd import MISSING, Etcds, patiently, run, until
 from tests.support.ports import free_ports
@@ -136,7 +135,7 @@ class EtcdProcessTests(TestCase):
         with log_file.open("ab") as log:
             log.write(b"x" * LOG_BYTES_MAX + b"x")
         self.etcd.identity.revoke([1, 2])
-        self.etcd.process.tend()
+        self.etcd.process.maintain()
         self.assertEqual(log_file.stat().st_size, 0)
         revoked = (self.etcd.directory / "revoked.crl").read_bytes()
         self.assertEqual((self.directory / "revoked.crl").read_bytes(), revoked)

@@ -19,8 +19,9 @@ from ood.control.origins import on_release
 from ood.data.contents.sitedata import SiteData
 from ood.errors import UnavailableError
 from ood.interfaces import ICertificateCopies
-from ood.interfaces.data import IDatabaseEngine, IDatabases, Login
+from ood.interfaces.data import IDatabaseEngine, IDatabases
 from ood.model.document import App, Document
+from ood.model.logins import Login
 from ood.model.release import Release
 from ood.procmon.appdata.store import AppData
 from ood.procmon.releases.files import ReleaseFiles

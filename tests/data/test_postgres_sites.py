@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.contents.checking import DamagedError
+from ood.data.contents.saved import DamagedError
 from ood.data.databases import Databases
 from tests.data.support import NEW, Machine
 from tests.support.databases import NO_POSTGRES, postgres, psql

@@ -16,10 +16,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.data.contents import directories, plan
-from ood.data.contents.checking import DamagedError
 from ood.data.contents.directories import STAGING, ReplaceableDirectory
 from ood.data.contents.replacing import HELD
-from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.saved import DamagedError, SavedDirectory
 from ood.data.contents.sitedata import RETRY_SECONDS
 from ood.errors import UnavailableError
 from ood.interfaces.data import ISiteData

@@ -9,7 +9,7 @@ import msgspec
 from twisted.internet.defer import gatherResults, maybeDeferred
 from twisted.trial.unittest import TestCase
 
-from ood.cluster.etcd.options import url
+from ood.cluster.etcd.gateway import url
 from ood.cluster.etcd.writer import CHANGE_SECONDS, NoMajorityError
 from ood.cluster.store.document import DOCUMENT, ClusterStore
 from ood.errors import StoreError, UnavailableError

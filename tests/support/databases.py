@@ -18,7 +18,7 @@ from ood.data.clients import Clients, unprivileged
 from ood.data.engines.mariadb import QUERY, ManagedMariadb, MariadbEngine, SystemMariadb
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
-from ood.interfaces.data import Login
+from ood.model.logins import Login
 
 NO_POSTGRES = "" if any(PROGRAMS.glob("*/bin/postgres")) else "PostgreSQL (apt install postgresql)"
 """What is missing here; empty if it isn't."""

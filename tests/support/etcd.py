@@ -11,9 +11,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from ood.cluster.etcd.client import Client
-from ood.cluster.etcd.gateway import Credentials
-from ood.cluster.etcd.options import Options, url
-from ood.cluster.etcd.process import EtcdProcess
+from ood.cluster.etcd.gateway import Credentials, url
+from ood.cluster.etcd.process import EtcdProcess, Options
 from ood.cluster.membership.identity import Authority, Identity
 from ood.cluster.store.values import Values, Vault
 from ood.common.clock import MonotonicClock

@@ -116,7 +116,6 @@ class Snapshot(NamedTuple):
 
 
 def site_tags(site: str, size: int) -> tuple[str, ...]:
-    """Return the tags of a site's snapshot."""
     return TAG, f"site={site}", f"bytes={size}"
 
 

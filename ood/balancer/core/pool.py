@@ -122,7 +122,6 @@ class Pool:
         self._scheduler.changed()
 
     def edit_server(self, key: ServerKey, settings: ServerSettings) -> None:
-        """Change a server's settings in place."""
         self._by_key[key].edit(settings.weight, settings.upper, settings.lower)
         self._scheduler.changed()
 

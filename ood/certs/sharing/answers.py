@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred, TimeoutError
@@ -77,21 +76,23 @@ class SharedAnswers:
             elif value is None:
                 self._end(token)
             else:
-                self._known[token] = told = msgspec.msgpack.decode(value, type=SharedAnswer)
-                self._responders[told.type].start_responding(told.name, *_both(token, told))
+                self._known[token] = answer = msgspec.msgpack.decode(value, type=SharedAnswer)
+                challenge = Challenge(answer.type, token, answer.thumbprint)
+                self._responders[answer.type].start_responding(answer.name, challenge, challenge)
                 if token not in self._own:
                     new[f"{token}/{self._me}"] = b""
         self._changed.release()
         if new:
-            self._background.run("answering a CA", self._tell(new))
+            self._background.run("answering a CA", self._publish(new))
 
     def _end(self, token: str) -> None:
         self._ready.pop(token, None)
-        told = self._known.pop(token, None)
-        if told is not None:
-            self._responders[told.type].stop_responding(told.name, *_both(token, told))
+        answer = self._known.pop(token, None)
+        if answer is not None:
+            challenge = Challenge(answer.type, token, answer.thumbprint)
+            self._responders[answer.type].stop_responding(answer.name, challenge, challenge)
 
-    async def _tell(self, values: Mapping[str, bytes | None]) -> None:
+    async def _publish(self, values: Mapping[str, bytes | None]) -> None:
         try:
             await self._put(values)
         except UnavailableError as error:
@@ -115,7 +116,7 @@ class SharedAnswers:
         """Withdraw an answer from all machines."""
         self._own -= {*tokens}
         seen = [f"{token}/{machine}" for token in tokens for machine in self._ready.get(token, ())]
-        await self._tell(dict.fromkeys([*tokens, *seen]))
+        await self._publish(dict.fromkeys([*tokens, *seen]))
 
     async def end_all(self) -> None:
         """Remove answers of a machine that no longer orders."""
@@ -151,8 +152,3 @@ class SharedResponder:
         response: Challenge,  # noqa: ARG002
     ) -> Deferred[None]:
         return Deferred.fromCoroutine(self._answers.end(challenge.token))
-
-
-def _both(token: str, answer: SharedAnswer) -> tuple[Any, Any]:
-    challenge = Challenge(answer.type, token, answer.thumbprint)
-    return challenge, challenge

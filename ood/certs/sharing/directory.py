@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from enum import Enum
 from pathlib import Path
 
 import msgspec
@@ -243,11 +242,13 @@ class SharedDirectory:
             self._background.run("telling of certificates", self._send())
 
     def _wanted(self, name: str, ours: bytes | None, theirs: bytes | None) -> bytes | None:
-        """Return the common content that a record should have."""
-        found = difference(self._agreed.get(name, ""), _digest(ours), _digest(theirs))
-        if found is Difference.MERGE:
-            return _packed(merged(name, _unpacked(ours), _unpacked(theirs)))
-        return theirs if found is Difference.TAKE else ours
+        """Return the side that has changed since the last common version, or both merged."""
+        agreed = self._agreed.get(name, "")
+        if ours == theirs or _digest(theirs) == agreed:
+            return ours
+        if _digest(ours) == agreed:
+            return theirs
+        return _packed(merged(name, _unpacked(ours), _unpacked(theirs)))
 
     def _agree(self, agreed: dict[str, str]) -> None:
         if agreed == self._agreed:
@@ -298,26 +299,3 @@ def _unpacked(value: bytes | None) -> Content:
 
 def _digest(value: bytes | None) -> str:
     return "" if value is None else hashlib.sha256(value).hexdigest()
-
-
-class Difference(Enum):
-    """Action for a record."""
-
-    NONE = "none"
-    TAKE = "take"
-    GIVE = "give"
-    MERGE = "merge"
-
-
-def difference(agreed: str, ours: str, theirs: str) -> Difference:
-    """Return the action that gives both machines the same record.
-
-    :param agreed: digest of the last common version; all digests are empty for a missing record.
-    """
-    if ours == theirs:
-        return Difference.NONE
-    if ours == agreed:
-        return Difference.TAKE
-    if theirs == agreed:
-        return Difference.GIVE
-    return Difference.MERGE

@@ -66,13 +66,13 @@ def configuration(
     )
     return "\n".join(
         [
-            _begin(machine, " ".join((check, *hosts, places)), secure=secure),
+            _global_section(machine, " ".join((check, *hosts, places)), secure=secure),
             *(_instance(one, check) for one in instances),
         ]
     )
 
 
-def _begin(machine: str, check: str, *, secure: bool) -> str:
+def _global_section(machine: str, check: str, *, secure: bool) -> str:
     security = "enable_script_security" if secure else "# ood itself is not root's alone"
     return f"""\
 # Written by ood, and again with each change; to change something: ood cluster address
@@ -101,7 +101,7 @@ def _instance(one: Instance, check: str) -> str:
     floating = f"{one.floating.address}/{place.length}"
     return f"""\
 vrrp_instance {one.floating.address} {{
-{_turn(one)}
+{_priority(one)}
     interface {place.interface}
     virtual_router_id {one.router}
     unicast_src_ip {place.source}
@@ -120,7 +120,7 @@ vrrp_instance {one.floating.address} {{
 """
 
 
-def _turn(one: Instance) -> str:
+def _priority(one: Instance) -> str:
     """Return priority and interval of advertisements."""
     if not one.peers:
         return f"    state MASTER\n    priority {PRIORITY_OWNER}\n    advert_int {ALONE_SECONDS}"

@@ -17,7 +17,6 @@ import msgspec
 import psutil
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.logger import Logger
 
 from ood.cluster.address import check
 from ood.cluster.address.configuration import (
@@ -48,8 +47,6 @@ ROUTERS_MAX = 255
 
 
 class StoredAddress(msgspec.Struct, frozen=True):
-    """A floating address in the shared data."""
-
     floating: FloatingAddress
     router: int
 
@@ -86,7 +83,6 @@ class FloatingAddresses(BackgroundService):
     """
 
     name = "addresses"
-    log = Logger()
 
     def __init__(
         self,

@@ -17,7 +17,6 @@ from typing import Any
 import msgspec
 from twisted.logger import Logger
 
-from ood.cluster.etcd.options import AUTHORITY, DATA, MACHINE, REVOKED
 from ood.common.atomic import replace_file
 from ood.common.daemons import SYSTEM_PATH
 from ood.common.programs import run_program
@@ -30,6 +29,8 @@ LOG_BYTES_MAX = 1 << 20
 """Size at which the log is rotated; one old part is kept."""
 END_BYTES = 64 << 10
 """How much of the log's end is searched for the reason of etcd's end: a traceback may follow it."""
+AUTHORITY, MACHINE, REVOKED, DATA = "ca.pem", "machine.pem", "revoked.crl", "data"
+"""Names in its working directory."""
 
 
 class EtcdFiles:
@@ -93,7 +94,7 @@ class EtcdFiles:
         if self.user is not None:  # a restored file has the group of another machine
             os.chown(target, 0, self.user.pw_gid)
 
-    def tend(self) -> None:
+    def maintain(self) -> None:
         """Update the certificates and rotate the log, while etcd runs."""
         try:
             self.refresh()
@@ -104,7 +105,6 @@ class EtcdFiles:
             self._log.warn("can't use {path}: {error}", path=error.filename, error=error.strerror)
 
     def open_log(self) -> int:
-        """Return a descriptor for writing the log."""
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         log = os.open(self.log, flags, 0o600)
         self._earlier_bytes = os.fstat(log).st_size
@@ -130,10 +130,10 @@ class EtcdFiles:
             os.chown(path, 0, self.user.pw_gid)
             path.chmod(0o750)
         elif path.stat().st_uid != self.user.pw_uid:
-            self._give(path, self.user)
+            self._chown_tree(path, self.user)
 
     @staticmethod
-    def _give(path: Path, user: pwd.struct_passwd) -> None:
+    def _chown_tree(path: Path, user: pwd.struct_passwd) -> None:
         """Give etcd's user data that root has restored."""
         for _, directories, files, descriptor in os.fwalk(path):
             for name in (*directories, *files):

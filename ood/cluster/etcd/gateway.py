@@ -57,6 +57,10 @@ NOT_DONE = ("etcdserver: no leader", "etcdserver: rpc not supported for learner"
 """Messages of a member that hasn't done anything."""
 
 
+def url(address: str, port: int) -> str:
+    return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
+
+
 class RefusedError(OodError):
     """:ivar reason: etcd's message.
     :ivar grpc_code: gRPC's status code.

@@ -19,7 +19,6 @@ class Header(msgspec.Struct, frozen=True):
     """:ivar revision: of the whole store; each transaction with changes increases it."""
 
     revision: int = 0
-    member_id: int = 0
     cluster_id: int = 0
 
 
@@ -31,7 +30,6 @@ class KeyValue(msgspec.Struct, frozen=True):
 
     key: bytes
     value: bytes = b""
-    create_revision: int = 0
     mod_revision: int = 0
     version: int = 0
     lease: int = 0
@@ -73,7 +71,6 @@ class WatchReply(msgspec.Struct, frozen=True):
     """
 
     header: Header = Header()
-    created: bool = False
     canceled: bool = False
     compact_revision: int = 0
     cancel_reason: str = ""

@@ -114,7 +114,6 @@ class Mirror(BackgroundService):
             await deferLater(self._clock, PAUSE_SECONDS)
 
     def _note_majority(self) -> None:
-        """Record that there is a majority."""
         self._heard = self._clock.seconds()
         self._set_in_touch(True)
 

@@ -1,11 +1,14 @@
-"""The etcd process that ood runs."""
+"""The etcd process that ood runs, and its configuration."""
 
 from __future__ import annotations
 
 import os
+import platform
 import re
 import shutil
 import subprocess
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -15,13 +18,33 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.cluster.etcd.files import CONFIGURATION, EtcdFiles
-from ood.cluster.etcd.options import Options, environment
+from ood.cluster.etcd.files import AUTHORITY, CONFIGURATION, DATA, MACHINE, REVOKED, EtcdFiles
+from ood.cluster.etcd.gateway import url
 from ood.common.background import Background, deferred
 from ood.common.daemons import RunningProcess, running_in, start_program
 from ood.common.programs import run_program
 from ood.errors import ConflictError, OodError, StartupError
+from ood.model.cluster import ETCD_CLIENTS_PORT, ETCD_PEERS_PORT
 
+LOOPBACK = "127.0.0.1"
+HISTORY_KEPT = "1h"
+"""Time for which etcd keeps old revisions: a machine that was away longer reads everything
+again.
+"""
+SNAPSHOT_CHANGES = 1_000
+"""Changes after which etcd writes a snapshot; until then it keeps them in memory."""
+CHANGES_IN_MEMORY = 200
+"""Changes to keep in memory beyond that, instead of 5,000: each may contain the whole
+configuration. A machine that has missed more gets a copy of the database.
+"""
+CHANGES_IN_MEMORY_KEYS = (
+    "SnapshotCatchUpEntries",
+    "experimental-snapshot-catch-up-entries",
+    "snapshot-catchup-entries",
+)
+"""The names of that option in etcd 3.4, 3.5, and since 3.6; each ignores the others."""
+UNSUPPORTED = {"aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "s390x": "s390x"}
+"""Architectures on which etcd 3.4 needs an explicit permission, in Python's and Go's names."""
 PROGRAM = "etcd"
 FIRST_PAUSE_SECONDS = 0.5
 """Pause before etcd is restarted; doubled after each early end."""
@@ -30,13 +53,78 @@ STEADY_SECONDS = 60.0
 """Uptime after which an end isn't early."""
 BEGIN_SECONDS = 5.0
 """Uptime after which it is believed to run."""
-TEND_SECONDS = 60.0
+MAINTENANCE_SECONDS = 60.0
 """Interval of updating its log and certificates."""
 OLDEST = (3, 4)
 """The first version with learners."""
 VERSION_SECONDS = 20.0
 """Timeout of determining the version on a busy machine."""
 _VERSION = re.compile(r"(\d+)\.(\d+)")
+
+
+@dataclass(frozen=True)
+class Options:
+    """:ivar name: the machine's name.
+    :ivar address: an IP address at which the others reach it.
+    :ivar members: the peer URLs of all members by name, including this one, for etcd's first start;
+        alone it creates a cluster. Not used later.
+    """
+
+    name: str
+    address: str
+    clients_port: int = ETCD_CLIENTS_PORT
+    peers_port: int = ETCD_PEERS_PORT
+    members: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def peer_url(self) -> str:
+        """URL for the other members."""
+        return url(self.address, self.peers_port)
+
+    def configuration(self) -> dict[str, Any]:
+        """Return etcd's configuration, with its own names."""
+        clients = dict.fromkeys(url(one, self.clients_port) for one in (LOOPBACK, self.address))
+        security = {
+            "trusted-ca-file": AUTHORITY,
+            "cert-file": MACHINE,
+            "key-file": MACHINE,
+            "client-cert-auth": True,
+        }
+        return {
+            "name": self.name,
+            "data-dir": DATA,
+            "listen-client-urls": ",".join(clients),
+            "advertise-client-urls": url(self.address, self.clients_port),
+            "listen-peer-urls": self.peer_url,
+            "enable-grpc-gateway": True,
+            "client-transport-security": security,
+            "peer-transport-security": security,
+            "pre-vote": True,  # a machine that was cut off doesn't cause an election
+            # These two have no names of their own in the file.
+            "ClientTLSInfo": {"CRLFile": REVOKED},
+            "PeerTLSInfo": {"CRLFile": REVOKED},
+            "auto-compaction-mode": "periodic",
+            "auto-compaction-retention": HISTORY_KEPT,
+            "snapshot-count": SNAPSHOT_CHANGES,
+            **dict.fromkeys(CHANGES_IN_MEMORY_KEYS, CHANGES_IN_MEMORY),
+            "logger": "zap",
+            "log-level": "warn",
+            "log-outputs": ["stderr"],
+        }
+
+    def first_configuration(self) -> dict[str, Any]:
+        """Return the additional configuration for the first start."""
+        return {
+            "initial-advertise-peer-urls": self.peer_url,
+            "initial-cluster": ",".join(f"{name}={one}" for name, one in self.members.items()),
+            "initial-cluster-state": "new" if len(self.members) == 1 else "existing",
+        }
+
+
+def environment(path: str) -> dict[str, str]:
+    """Return etcd's environment, without ood's own, in which ``ETCD_NAME`` would take effect."""
+    architecture = UNSUPPORTED.get(platform.machine())
+    return {"PATH": path} | ({"ETCD_UNSUPPORTED_ARCH": architecture} if architecture else {})
 
 
 class NoEtcdError(StartupError):
@@ -109,10 +197,10 @@ class EtcdProcess(Service):
         super().startService()  # type: ignore[no-untyped-call]
         self._background.run("running etcd", self._run())
 
-    def tend(self) -> None:
+    def maintain(self) -> None:
         """Update its certificates, and the list of revoked ones."""
         if self._files is not None:
-            self._files.tend()
+            self._files.maintain()
 
     async def reload(self) -> None:
         """Restart etcd if it has to trust other CAs."""
@@ -161,8 +249,8 @@ class EtcdProcess(Service):
             try:
                 await self._process.ended().addTimeout(pause, self._clock)
             except TimeoutError:
-                self.trouble, pause = "", TEND_SECONDS
-            files.tend()
+                self.trouble, pause = "", MAINTENANCE_SECONDS
+            files.maintain()
         reason = files.reason()
         self.trouble = f"it has ended{reason and f' ({reason})'}; see {files.log}"
 

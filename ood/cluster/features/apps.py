@@ -210,9 +210,9 @@ class ClusterApps(BackgroundService):
 
         await self._each(app, lambda one: self._on(one, name, "settle", app, again=again, now=now))
         if now and not again:
-            await self._keep_together(name)
+            await self._pin_if_writing(name)
 
-    async def _keep_together(self, name: str) -> None:
+    async def _pin_if_writing(self, name: str) -> None:
         """Restrict a new app to this machine if it writes to its own directory.
 
         Later each machine has its own data, so only the user can decide.
@@ -276,7 +276,6 @@ class ClusterApps(BackgroundService):
             await self._postpone("restart", name, self._machines(app))
 
     def _extend_trials(self, name: str, machines: Sequence[str]) -> None:
-        """Extend the trials on machines that run a candidate."""
         for machine in machines:
             if machine != self._members.me:
                 self._background.run(f"telling {machine}", self._extend_trial(machine, name))

@@ -115,7 +115,6 @@ class _MembersPort(ApiService):
         return super().stopService()
 
     def _cut_removed(self) -> None:
-        """Abort the connections of removed machines."""
         gone = self._pins - self._roster.pins
         self._pins = self._roster.pins
         if gone:

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
-from ood.cluster.etcd.options import url
+from ood.cluster.etcd.gateway import url
 from ood.cluster.features import address, apps, balancer, certificates, databases, visitors
 from ood.cluster.features.channel import Channel
 from ood.cluster.features.lifecycle.admin import Admin
@@ -142,7 +142,7 @@ class ClusterPart(Service):
     def _machines_changed(self) -> None:
         """Update etcd's list of revoked certificates, and its endpoints."""
         if self._etcd is not None:
-            self._etcd.tend()
+            self._etcd.maintain()
             if not self.admin.leaving:
                 machines = self._channel.members.machines
                 self._link.client.endpoints = endpoints(self._link.membership.machine, machines)

@@ -169,7 +169,6 @@ class Visitors(BackgroundService):
     # -- this machine
 
     def _update_soon(self) -> None:
-        """Schedule an update soon."""
         if self._is_due or not self.running:
             return
         if self._timer is not None:
@@ -178,7 +177,6 @@ class Visitors(BackgroundService):
         self._timer = self._parts.clock.callLater(PAUSE_SECONDS, self._begin_update)
 
     def _retry_later(self) -> None:
-        """Schedule a retry."""
         if self._timer is None and self.running:
             self._timer = self._parts.clock.callLater(RETRY_SECONDS, self._begin_update)
 

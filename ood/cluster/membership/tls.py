@@ -124,7 +124,6 @@ class ClientTls(_MemberTls):
 
 
 def client_connection(context: SSL.Context) -> SSL.Connection:
-    """Return the client's side of a new connection."""
     connection = SSL.Connection(context, None)
     connection.set_connect_state()
     return connection

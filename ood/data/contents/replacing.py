@@ -23,8 +23,9 @@ from ood.data.contents.plan import Planned
 from ood.data.contents.saved import Owners, SavedDirectory, SavedSite
 from ood.errors import OodError, WorkerError
 from ood.interfaces import IApps, IStore
-from ood.interfaces.data import IDatabases, Login
+from ood.interfaces.data import IDatabases
 from ood.model.document import App, Document, to_plain
+from ood.model.logins import Login
 from ood.model.rules import HOLD_MS_MAX, Maintenance
 from ood.model.schema.checks import parse_document
 from ood.procmon.system.accounts import find

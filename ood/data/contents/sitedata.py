@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Collection, Coroutine, Iterable
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator
 from contextlib import suppress
 from functools import partial, wraps
 from pathlib import Path
+from threading import Event
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredLock
@@ -18,16 +19,22 @@ from zope.interface import implementer
 
 from ood.common.atomic import remedy
 from ood.common.background import Background, InThread, TaskService, to_the_end
+from ood.common.clock import name_after, wall_time
 from ood.common.removal import remove_tree
-from ood.data.contents.checking import TEMPORARY, check_files, check_rows
-from ood.data.contents.copies import COPIES_KEPT_FULL, Copies
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.directories import opened
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.plan import Merged, Planner
 from ood.data.contents.replacing import PREPARING, Journals, Replacement, Replacer
-from ood.data.contents.saved import SavedDatabase, SavedDirectory, SiteCopy
-from ood.errors import OodError, UnavailableError
+from ood.data.contents.saved import (
+    TEMPORARY,
+    SavedDatabase,
+    SavedDirectory,
+    SiteCopy,
+    check_files,
+    check_rows,
+)
+from ood.errors import NotFoundError, OodError, UnavailableError
 from ood.interfaces import IAppData, IApps, ICertificateCopies, INodeVersions, IReleases, IStore
 from ood.interfaces.data import IDatabases, ISiteCopies, ISiteData
 from ood.model.document import App
@@ -41,6 +48,71 @@ JOURNALS = ".replacing"
 """Directory beside the copies of sites, whose names never begin with a dot."""
 RETRY_SECONDS = 5.0
 """Interval of attempts to finish an interrupted replacement: a database may start after ood."""
+COPIES_KEPT = 5
+"""Copies of a site to keep: as many as releases. Unchanged files take no additional space."""
+COPIES_KEPT_FULL = 1
+"""Copies to keep if another one needs the space."""
+
+
+class Copies:
+    """Copies of sites on this machine, from before an update or a replacement changed their data.
+
+    :ivar directory: contains the copies by site and time.
+    :param interrupt: set to interrupt removals, which :meth:`prune` continues later.
+    """
+
+    def __init__(self, directory: Path, interrupt: Event) -> None:
+        self.directory = directory
+        self._interrupt = interrupt
+
+    def listed(self, app: str) -> list[KeptCopy]:
+        """Return the complete copies of a site, newest first."""
+        return list(self._listed(app))
+
+    def _listed(self, app: str) -> Iterator[KeptCopy]:
+        for path in self._paths(app):
+            with suppress(OodError):
+                site = SavedDirectory(path).site()
+                yield KeptCopy(
+                    name=path.name,
+                    time=site.time,
+                    release=site.release,
+                    size=site.size,
+                    outside=site.outside,
+                )
+
+    def find(self, app: str, name: str) -> Path:
+        """Return the path of a copy.
+
+        :raises NotFoundError: there is none with that name.
+        """
+        if name not in {copy.name for copy in self._listed(app)}:
+            raise NotFoundError(f"{app} has no copy {name}", "see: ood rollback --help")
+        return self.directory / app / name
+
+    def _paths(self, app: str) -> list[Path]:
+        return sorted((self.directory / app).glob("[!.]*"), reverse=True)
+
+    def new(self, app: str) -> Path:
+        """Create the directory for another copy."""
+        names = (path.name for path in self._paths(app))
+        path = self.directory / app / name_after(names, wall_time(), "%Y%m%d-%H%M%S-%f")
+        self.directory.mkdir(exist_ok=True, mode=0o700)
+        path.parent.mkdir(exist_ok=True, mode=0o700)
+        path.mkdir(mode=0o700)
+        return path
+
+    def prune(self, app: str, kept: int = COPIES_KEPT) -> None:
+        """Remove incomplete copies, and all but the newest ones; blocks on the disk."""
+        newest = {copy.name for copy in self.listed(app)[:kept]}
+        for path in self._paths(app):
+            if path.name not in newest:
+                self.remove(path)
+
+    def remove(self, path: Path) -> None:
+        """Remove a copy, starting with the file that marks it as complete."""
+        (path / "site.json").unlink(missing_ok=True)
+        remove_tree(path, self._interrupt)
 
 
 def has_files(app: App) -> bool:

@@ -31,11 +31,11 @@ class LockedError(Exception):
     """The site keeps its database locked."""
 
 
-class RestlessError(Exception):
+class ChangingError(Exception):
     """The database changes too often to be copied in parts."""
 
 
-class Patience:
+class ProgressCheck:
     """Ends a copy that makes no progress.
 
     :param tries: number of attempts while the database is locked.
@@ -46,7 +46,7 @@ class Patience:
         self._left = -1
         self._rounds = 0
 
-    def look(self, status: int, left: int, _total: int) -> None:
+    def check(self, status: int, left: int, _total: int) -> None:
         if status in LOCKED_STATUS:
             self._tries -= 1
             if self._tries <= 0:
@@ -55,7 +55,7 @@ class Patience:
         self._rounds += left > self._left >= 0
         self._left = left
         if self._rounds > ROUNDS_MAX:
-            raise RestlessError
+            raise ChangingError
 
 
 def main(action: str, path: str, *others: str) -> int:
@@ -105,13 +105,13 @@ def _copy(copy: sqlite3.Connection, source: str, tries: str) -> dict[str, int]:
             # Counted in the same transaction, because the copy can't be opened without a log.
             live.execute("BEGIN")
             rows = _counts(live)
-            live.backup(copy, progress=Patience(int(tries)).look, sleep=LOCKED_SECONDS)
+            live.backup(copy, progress=ProgressCheck(int(tries)).check, sleep=LOCKED_SECONDS)
             return rows
         try:
-            look = Patience(int(tries)).look
-            live.backup(copy, pages=PAGES_AT_ONCE, progress=look, sleep=LOCKED_SECONDS)
-        except RestlessError:
-            live.backup(copy, progress=Patience(int(tries)).look, sleep=LOCKED_SECONDS)
+            check = ProgressCheck(int(tries)).check
+            live.backup(copy, pages=PAGES_AT_ONCE, progress=check, sleep=LOCKED_SECONDS)
+        except ChangingError:
+            live.backup(copy, progress=ProgressCheck(int(tries)).check, sleep=LOCKED_SECONDS)
         return _counts(copy)
 
 

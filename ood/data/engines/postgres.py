@@ -18,8 +18,8 @@ from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
 from ood.data.logins import LOOPBACK, database_name, new_login
 from ood.data.serverprocess import account
 from ood.errors import MissingPackagesError, UnavailableError
-from ood.interfaces.data import IDatabaseEngine, Login
-from ood.model.logins import SECRET_FILE, ClientProgram
+from ood.interfaces.data import IDatabaseEngine
+from ood.model.logins import SECRET_FILE, ClientProgram, Login
 from ood.text.jsontext import parse_json
 
 PROGRAMS = Path("/usr/lib/postgresql")

@@ -26,8 +26,8 @@ from ood.data.clients import Clients, DatabaseError, TakenError, open_dump, undo
 from ood.data.logins import new_login
 from ood.data.serverprocess import DATA, ServerProcess, account, make_data
 from ood.errors import ConflictError, MissingPackagesError
-from ood.interfaces.data import IDatabaseEngine, Login
-from ood.model.logins import ClientProgram
+from ood.interfaces.data import IDatabaseEngine
+from ood.model.logins import ClientProgram, Login
 from ood.net.listen import port_is_free
 
 NAMES = ("valkey", "redis")

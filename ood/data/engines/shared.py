@@ -14,8 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.data.clients import Clients, DatabaseError
 from ood.data.serverprocess import DATA, ServerProcess, account, make_data
-from ood.interfaces.data import Login
-from ood.model.logins import ClientProgram
+from ood.model.logins import ClientProgram, Login
 from ood.net.listen import port_is_free
 
 PORT = "port"

@@ -17,7 +17,7 @@ class _Etcd:
         self._identity = member.identity
         self.trusted: list[Authority] = []
 
-    def tend(self) -> None: ...
+    def maintain(self) -> None: ...
 
     async def reload(self) -> None:
         self.trusted.append(self._identity.shared_authority())

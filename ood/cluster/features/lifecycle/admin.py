@@ -136,7 +136,7 @@ class Admin:
                 f"{name} can't be removed while no majority of the machines responds",
                 "if the others are gone for good, start anew here: sudo ood cluster leave --force",
             )
-        await self._take_out(self._machines[name])
+        await self._remove_member(self._machines[name])
         await self._replace_authority()
 
     async def _responds(self, name: str) -> bool:
@@ -157,15 +157,15 @@ class Admin:
             except OodError as error:
                 log.warn("the cluster's CA is replaced later: {error}", error=str(error))
 
-    async def _take_out(self, machine: Machine) -> None:
+    async def _remove_member(self, machine: Machine) -> None:
         """Remove a machine from etcd, then from the list of members."""
         if self._link.membership.runs_etcd:
             await remove_vote(self._link, machine)
         if machine.name == self._me.name:
-            await self._take_apps(machine)
+            await self._withdraw_apps(machine)
         await self._channel.roster.remove(machine.name)
 
-    async def _take_apps(self, machine: Machine) -> None:
+    async def _withdraw_apps(self, machine: Machine) -> None:
         """Remove apps that only run here from the shared document; they continue here."""
         await maybeDeferred(self._store.disownServiceParent)
         try:
@@ -192,7 +192,7 @@ class Admin:
                 self._link.client.endpoints[1:] or self._link.client.endpoints
             )
             try:
-                await self._take_out(machine)
+                await self._remove_member(machine)
             except OodError:
                 self.leaving = False
                 raise

@@ -10,8 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.cluster.etcd.external import read_files
-from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
-from ood.cluster.etcd.options import url
+from ood.cluster.etcd.gateway import NoAnswerError, RefusedError, url
 from ood.cluster.features.lifecycle.link import Link
 from ood.cluster.membership.roster import MACHINES, Entry, read_entries
 from ood.errors import UnavailableError

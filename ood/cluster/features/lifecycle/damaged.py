@@ -4,7 +4,7 @@ changed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -89,6 +89,7 @@ class DamagedCluster:
         self._clock = clock
         self._home = home
         self._renew = renew
+        self.admin: IClusterAdmin = self
         self._error = DamagedError(f"nothing can be changed here: {fault.message}", fault.hint)
         self._directory = home.path / CLUSTER_DIRECTORY
         machine = _own_machine(self._directory)
@@ -99,11 +100,6 @@ class DamagedCluster:
             standalone_document(known, machine) if machine else known, self._error
         )
         self.log.error("{fault}. Sites go on without the other machines", fault=str(fault))
-
-    @property
-    def admin(self) -> IClusterAdmin:
-        """The cluster's administration."""
-        return self
 
     def connect(self, parts: Parts) -> None:
         """Add the problem to every app's status."""
@@ -147,7 +143,7 @@ def _own_machine(directory: Path) -> Machine | None:
     try:
         certificate = x509.load_pem_x509_certificate((directory / MACHINE_FILE).read_bytes())
         content = (directory / MACHINES_FILE).read_bytes()
-        entries: Mapping[str, Entry] = msgspec.json.decode(content, type=dict[str, Entry])  # noqa: TID251 - ood's own file
+        entries = msgspec.json.decode(content, type=dict[str, Entry])  # noqa: TID251 - ood's own file
     except (OSError, ValueError, msgspec.MsgspecError):
         return None
     pin = pin_of(certificate.public_key())

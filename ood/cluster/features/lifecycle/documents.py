@@ -41,7 +41,6 @@ def check_apps_choice(document: Document, wanted: str, *, witness: bool = False)
 
 
 def without(document: Document, names: Collection[str]) -> Document:
-    """Return a document without some of its apps."""
     apps = {name: app for name, app in document.apps.items() if name not in names}
     return msgspec.structs.replace(document, apps=apps)
 

@@ -27,8 +27,7 @@ from ood.cluster.etcd.external import (
     write_files,
 )
 from ood.cluster.etcd.files import last_message
-from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
-from ood.cluster.etcd.options import url
+from ood.cluster.etcd.gateway import NoAnswerError, RefusedError, url
 from ood.cluster.etcd.process import EtcdProcess, check_version, find_program
 from ood.cluster.features.lifecycle.admission import JoinData, remove_vote
 from ood.cluster.features.lifecycle.documents import (

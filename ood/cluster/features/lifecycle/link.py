@@ -9,9 +9,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.cluster.etcd.client import Client
 from ood.cluster.etcd.external import ExternalCredentials
-from ood.cluster.etcd.gateway import Credentials
-from ood.cluster.etcd.options import Options, url
-from ood.cluster.etcd.process import EtcdProcess
+from ood.cluster.etcd.gateway import Credentials, url
+from ood.cluster.etcd.process import EtcdProcess, Options
 from ood.cluster.etcd.writer import CHANGE_SECONDS
 from ood.cluster.membership.identity import Identity
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership

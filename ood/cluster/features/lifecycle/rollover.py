@@ -147,8 +147,8 @@ class Rollover(BackgroundService):
             self._check_joining(wall_time())
             await self._until_quiet()
             machines = self._present()
-            known = [await self._ask(machine) for machine in machines]
-            others = [one for found in known for one in _certificates(found.authority)]
+            known = [(await self._ask(machine)).authority for machine in machines]
+            others = [one for found in known for one in (found.certificate, *found.trusted)]
             new = new_authority(wall_time())
             for step in steps(self._identity.shared_authority(), new, others):
                 for machine in machines:
@@ -239,7 +239,7 @@ class Rollover(BackgroundService):
         """
         self._identity.adopt(authority)
         self._roster.update_own()
-        self._etcd.tend()
+        self._etcd.maintain()
         await self._etcd.reload()
         end = self._clock.seconds() + READY_SECONDS
         while True:
@@ -261,7 +261,3 @@ class Rollover(BackgroundService):
 
 def _pin(authority: Authority) -> str:
     return pin_of(x509.load_pem_x509_certificate(authority.certificate.encode()).public_key())
-
-
-def _certificates(authority: Authority) -> tuple[str, ...]:
-    return authority.certificate, *authority.trusted

@@ -141,7 +141,6 @@ def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
 
 
 def merged_history(reports: Sequence[Plain]) -> Plain:
-    """Merge an app's history on all machines."""
     points: dict[int, list[Plain]] = {}
     for part in reports:
         for point in part["points"]:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import msgspec
-from twisted.application.service import Service
 
+from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
 from ood.common.clock import Periodic
 
@@ -25,10 +25,11 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     ProblemReporter(cluster, parts).setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
 
-class ProblemReporter(Service):
+class ProblemReporter(BackgroundService):
     name = "troubles"
 
     def __init__(self, cluster: Cluster, parts: Parts) -> None:
+        super().__init__()
         self._cluster = cluster
         self._events = parts.events
         self._periodic = Periodic(parts.clock, CHECK_SECONDS, self._check)
@@ -39,11 +40,7 @@ class ProblemReporter(Service):
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         self._periodic.start()
-
-    def stopService(self) -> None:
-        super().stopService()  # type: ignore[no-untyped-call]
-        self._periodic.stop()
-        self._withdraw()
+        self.on_stop(self._periodic.stop, lambda: self._withdraw())  # noqa: PLW0108 - it changes
 
     def _check(self) -> None:
         before = self._seen
