@@ -27,7 +27,6 @@ from ood.control.machines import Machines, RemoteRequest
 from ood.control.nodejs_versions import NodejsVersions
 from ood.control.parts import Parts, changed
 from ood.control.pushes import push_hook
-from ood.control.siteparts import SiteParts
 from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
 from ood.interfaces import IController, ILogs, Notified
@@ -57,7 +56,6 @@ class Controller:
         self.machines = Machines(parts)
         self._copies = DataCopies(parts.store, parts.sites)
         self._deployments = Deployments(parts, self.machines, self._copies)
-        self._site = SiteParts(parts.store, self._deployments, self._copies)
         self._nodes = NodejsVersions(parts, self.machines, self._deployments)
         self._statuses = AppStatuses(parts, self.machines)
         self._configuration = Configuration(parts, self.machines, self._deployments)
@@ -219,7 +217,7 @@ class Controller:
             return self._statuses.of(name)
 
         async def work(told: Told) -> AppStatus:
-            await self._site.deploy(name, order, told)
+            await self._deployments.deploy(name, order, told)
             ask = RemoteRequest("GET", f"/apps/{name}")
             return self._with_missed(await self.machines.carry_out(name, here, ask, AppStatus))
 
@@ -239,7 +237,7 @@ class Controller:
     def rollback(
         self, name: str, release: str | None, copy: str | None = None
     ) -> Deferred[AppStatus]:
-        here = partial(self._site.rollback, name, release, copy)
+        here = partial(self._deployments.rollback, name, release, copy)
         body = {"release": release} if copy is None else {"copy": copy}
         return self._carry_out(name, "rollback", here, **body)
 

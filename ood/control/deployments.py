@@ -7,7 +7,7 @@ moved to its data directory first, where both releases find it.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from shlex import quote
 
@@ -46,7 +46,7 @@ from ood.model.written import Written
 Told = Callable[[Step], None]
 
 
-def of_part(name: str, told: Told) -> Told:
+def _of_part(name: str, told: Told) -> Told:
     """Return a function that reports steps as those of a site's part."""
 
     def tell(step: Step) -> None:
@@ -67,7 +67,7 @@ class DeploymentProgress:
 
     def of_part(self, name: str) -> DeploymentProgress:
         """Return the progress of another app, reported here with its name."""
-        return DeploymentProgress(of_part(name, self._told), self._clock)
+        return DeploymentProgress(_of_part(name, self._told), self._clock)
 
     def step(self, step: str, line: str = "") -> None:
         """Report the present step, or a line of a command's output."""
@@ -100,7 +100,55 @@ class Deployments:
         """Whether a deployment is in progress."""
         return bool(self._busy)
 
+    # -- a site with the parts that come from its source
+
+    def _of_same_source(self, name: str) -> list[str]:
+        document = self._store.document
+        source = document.app(name).source
+        parts = document.parts(name) if source is not None else ()
+        return [one for one in parts if document.apps[one].source == source]
+
     async def deploy(self, name: str, order: Order, told: Told) -> None:
+        """Deploy a site after its parts; if that fails, these go back to their releases."""
+        before: dict[str, str | None] = {}
+        part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
+        try:
+            for part in self._of_same_source(name):
+                before[part] = self._app(part).release
+                await self._deploy(part, part_order, _of_part(part, told))
+            await self._deploy(name, order, told)
+        except BaseException:
+            await to_the_end(self._return_to(before))
+            raise
+
+    async def _return_to(self, releases: Mapping[str, str | None]) -> None:
+        for part, release in releases.items():
+            new = self._app(part).release
+            if new != release:
+                with suppress(OodError):  # the first failure is the one to tell
+                    await self._rollback(part, release, None)
+                    if new is not None:
+                        await self._releases.remove(part, new)
+
+    async def rollback(self, name: str, release: str | None, copy: str | None) -> None:
+        """Return to an earlier release, with the parts as they were then."""
+        await self._rollback(name, release, copy)
+        now = next((one.time for one in self.listed(name) if one.current), "")
+        for part in self._of_same_source(name):
+            if copy is not None:
+                copies = (one.name for one in self._copies.listed(part) if one.name <= copy)
+                if (earlier := next(copies, None)) is not None:
+                    await self._rollback(part, None, earlier)
+                continue
+            # Each update deploys the parts first.
+            releases = (one.name for one in self.listed(part) if one.time <= now)
+            wanted = next(releases, None)
+            if wanted not in {None, self._app(part).release}:
+                await self._rollback(part, wanted, None)
+
+    # -- one app
+
+    async def _deploy(self, name: str, order: Order, told: Told) -> None:
         """Create and activate a release.
 
         It can be cancelled until the new workers are started.
@@ -138,7 +186,7 @@ class Deployments:
         user = await self._data.make_user(name)
         await self._store.update(lambda document: changed(document, name, user=user))
 
-    async def rollback(self, name: str, release: str | None, copy: str | None) -> None:
+    async def _rollback(self, name: str, release: str | None, copy: str | None) -> None:
         """Activate an earlier release.
 
         :param copy: a copy of the site to return to, with its release and data.
@@ -148,22 +196,14 @@ class Deployments:
         async with self.alone(name):
             wanted = None if copy else self._earlier(name, release)
             with self._told(name, "rollback", "roll-back"):
-                work = self._take_back(name, copy) if copy else self._go_back(name, wanted)
-                await to_the_end(work, final=True)
+                await to_the_end(self._go_back(name, wanted, copy), final=True)
 
-    async def undo(self, name: str, release: str | None) -> None:
-        """Return to the release from before an update, and remove the new one."""
-        new = self._app(name).release
-        await self.rollback(name, release, None)
-        if new is not None:
-            await self._releases.remove(name, new)
-
-    async def _take_back(self, name: str, copy: str) -> None:
-        self._machines.check_alone(name)
-        await self._copies.take_back(name, copy)
-        await self._machines.settled(name)
-
-    async def _go_back(self, name: str, release: str | None) -> None:
+    async def _go_back(self, name: str, release: str | None, copy: str | None) -> None:
+        if copy:
+            self._machines.check_alone(name)
+            await self._copies.take_back(name, copy)
+            await self._machines.settled(name)
+            return
         record = None if release is None else self.record(name, release)
         if record is not None:
             await self._bring_data(name, record, None, lambda _: None)

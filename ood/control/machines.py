@@ -35,13 +35,7 @@ class RemoteRequest:
 
 
 class Cluster(Protocol):
-    """All machines of a cluster, including this one."""
-
-    def pinned(self, app: App) -> App:
-        """Restrict a new app to this machine, unless it specifies machines."""
-
-    def runs_here(self, app: App) -> bool:
-        """Whether this machine should run an app."""
+    """Does what :class:`Machines` describes, on all machines of a cluster that answer."""
 
     def deputy(self, name: str, app: App) -> str | None:
         """Return the machine that has to execute a command; None if this one can.
@@ -49,45 +43,22 @@ class Cluster(Protocol):
         :raises UnavailableError: none of those that run the app answers.
         """
 
-    async def ask(self, machine: str, verb: RemoteRequest) -> Any:
-        """Execute a command on another machine; return its response."""
-
     async def lock(self, name: str) -> Callable[[], None]:
-        """Lock an app's releases on all machines; return a function that unlocks them.
-
-        :raises ConflictError: one of them has locked them already.
-        """
-
-    async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
-        """Provide what ``app`` needs on every machine that runs it.
-
-        Returns paths that it has written on others, and that its releases have to share.
-
-        :param app: as in the future document.
-        :param told: called with messages for the user.
-        :raises OodError: it failed on one of them.
-        """
-
-    async def settled(self, name: str, *, again: bool, now: bool) -> None:
-        """As :meth:`Machines.settled`, on every machine that answers."""
+        """Lock an app's releases; return a function that unlocks them."""
 
     async def restart(self, name: str, candidate: App | None) -> None:
-        """As :meth:`Machines.restart`, machine by machine: on all or on none."""
+        """Restart machine by machine: on all or on none."""
 
-    async def notify(self, name: str, signal: str) -> None:
-        """As :meth:`Machines.notify`, on every machine that answers."""
-
-    async def clear_cache(self, name: str, path: str) -> None:
-        """Forget an app's responses on the other machines that answer."""
-
-    async def purge(self, name: str) -> None:
-        """Remove everything of a deleted app on other machines."""
-
-    def trouble(self, name: str) -> Sequence[str]:
-        """Return why an app doesn't run on this machine as in the document."""
-
-    def missed(self, name: str) -> Sequence[str]:
-        """Return the machines that a command didn't reach."""
+    def pinned(self, app: App) -> App: ...
+    def runs_here(self, app: App) -> bool: ...
+    def trouble(self, name: str) -> Sequence[str]: ...
+    def missed(self, name: str) -> Sequence[str]: ...
+    async def ask(self, machine: str, verb: RemoteRequest) -> Any: ...
+    async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]: ...
+    async def settled(self, name: str, *, again: bool, now: bool) -> None: ...
+    async def notify(self, name: str, signal: str) -> None: ...
+    async def clear_cache(self, name: str, path: str) -> None: ...
+    async def purge(self, name: str) -> None: ...
 
 
 class Machines:
@@ -154,7 +125,12 @@ class Machines:
             await self.cluster.clear_cache(name, path)
 
     async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
-        """Provide what ``app`` needs on other machines; return more paths that it has written."""
+        """Provide what ``app`` needs on other machines.
+
+        :param app: as in the future document.
+        :return: paths that it has written there, which its releases have to share.
+        :raises OodError: it failed on one of them.
+        """
         return () if self.cluster is None else await self.cluster.prepare(name, app, told)
 
     async def agree(self, name: str) -> None:
