@@ -121,35 +121,39 @@ class Background:
     def __len__(self) -> int:
         return len(self._running)
 
-    def run(self, name: str, coroutine: Coroutine[Deferred[Any], Any, object]) -> None:
-        work: Deferred[Any] = Deferred.fromCoroutine(coroutine)
+    def start(self, coroutine: Coroutine[Deferred[Any], Any, T]) -> Deferred[T]:
+        """Run a coroutine whose result the caller takes."""
+        work = Deferred.fromCoroutine(coroutine)
         self._running.add(work)
 
-        def ended(result: object) -> None:
+        def ended(result: T) -> T:
             self._running.discard(work)
-            if isinstance(result, Failure) and not isinstance(result.value, CancelledError):
-                self.log.failure("{name} failed", failure=result, name=name)
+            return result
 
-        _ = work.addBoth(ended)
+        return work.addBoth(ended)
+
+    def run(self, name: str, coroutine: Coroutine[Deferred[Any], Any, object]) -> None:
+        """Run a coroutine that nobody waits for; log its failure."""
+
+        def failed(failure: Failure) -> None:
+            if not isinstance(failure.value, CancelledError):
+                self.log.failure("{name} failed", failure=failure, name=name)
+
+        _ = self.start(coroutine).addErrback(failed)
 
     def stop(self) -> Deferred[None]:
-        """Cancel all coroutines; fire when they have ended."""
-        return _cancel(self._running)
+        """Cancel all coroutines; fire when they have ended, and their callers have been told."""
+        ended: list[Deferred[None]] = []
 
+        def pass_on(result: T, waiter: Deferred[None]) -> T:
+            waiter.callback(None)
+            return result
 
-def _cancel(running: Iterable[Deferred[Any]]) -> Deferred[None]:
-    """Cancel all coroutines; fire when they have ended, and their callers have been notified."""
-    ended: list[Deferred[None]] = []
-
-    def pass_on(result: T, waiter: Deferred[None]) -> T:
-        waiter.callback(None)
-        return result
-
-    for work in list(running):
-        ended.append(Deferred())
-        _ = work.addBoth(pass_on, ended[-1])
-        work.cancel()
-    return DeferredList(ended).addCallback(lambda _: None)
+        for work in list(self._running):
+            ended.append(Deferred())
+            _ = work.addBoth(pass_on, ended[-1])
+            work.cancel()
+        return DeferredList(ended).addCallback(lambda _: None)
 
 
 PARTS_PER_TURN = 32
@@ -172,22 +176,15 @@ class TaskService(Service):
     """Runs coroutines, which end with the service."""
 
     def __init__(self) -> None:
-        self._tasks: set[Deferred[Any]] = set()
+        self._tasks = Background()
 
     def stopService(self) -> Deferred[None]:
         """Cancel everything; fire when all of it has ended."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
-        return _cancel(self._tasks)
+        return self._tasks.stop()
 
     def tracked(self, begin: Callable[[], Coroutine[Any, Any, T]]) -> Deferred[T]:
         """Run a coroutine, which is cancelled if the service stops."""
         if not self.running:
             return fail(UnavailableError("ood is stopping", "try again when it is running"))
-        work = Deferred.fromCoroutine(begin())
-        self._tasks.add(work)
-
-        def ended(result: T) -> T:
-            self._tasks.discard(work)
-            return result
-
-        return work.addBoth(ended)
+        return self._tasks.start(begin())
