@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from collections.abc import Iterable, MutableMapping
+from collections.abc import MutableMapping
 from pathlib import Path
 
 import msgspec
@@ -19,7 +19,7 @@ from ood.common.descriptors import file_with
 from ood.common.programs import run_program
 from ood.errors import UnavailableError
 from ood.procmon.fdstore.store import FdStore
-from ood.procmon.system.heritage import SavedWorker
+from ood.procmon.system.heritage import Inheritance
 
 VARIABLE = "OOD_INHERITANCE"
 """Environment variable with the descriptor of the inherited state."""
@@ -34,33 +34,6 @@ class NewVersionError(UnavailableError):
     """The installed version doesn't start."""
 
     code = "new_version"
-
-
-class Inheritance(msgspec.Struct, frozen=True):
-    """State for the next version.
-
-    :ivar listening: sockets that listen for visitors.
-    :ivar children: children that exit by themselves, and have to be reaped.
-    :ivar kept: connections without an edge; see :class:`~ood.edge.edges.Edges`.
-    :ivar joining: see :class:`~ood.procmon.system.heritage.Heritage`.
-    :ivar store: socket to the descriptor store, which the next version replaces by its own.
-    """
-
-    workers: tuple[SavedWorker, ...] = ()
-    listening: tuple[int, ...] = ()
-    children: tuple[int, ...] = ()
-    kept: dict[int, str] = {}
-    joining: dict[str, tuple[int, int]] = {}
-    store: int | None = None
-
-    def descriptors(self) -> Iterable[int]:
-        """Yield all descriptors to keep open."""
-        yield from self.listening
-        yield from self.kept
-        if self.store is not None:
-            yield self.store
-        for worker in self.workers:
-            yield from worker.descriptors()
 
 
 def inherited(environ: MutableMapping[str, str]) -> Inheritance | None:
@@ -83,10 +56,9 @@ def taken_over(fdstore: FdStore, left: Inheritance | None, run: Path) -> Inherit
     :param run: the run directory, which leads to the state of a killed service.
     """
     if left is None:
-        found = fdstore.left_by_killed(run)
-        if found.workers:
-            _log.info("an ood was killed; {count} workers go on", count=len(found.workers))
-        return Inheritance(tuple(found.workers), found.listening, joining=found.joining)
+        left = fdstore.left_by_killed(run)
+        if left.workers:
+            _log.info("an ood was killed; {count} workers go on", count=len(left.workers))
     if left.store is not None:
         fdstore.follow(left.store)
     return left

@@ -41,25 +41,18 @@ class DocumentInForce:
         return msgspec.structs.replace(document, settings=settings, apps=apps)
 
 
-class DocumentSaver:
-    """:param home: the directory of the document.
-    :param store: stores the document.
-    :param retries: retries when there may be space.
-    """
+def keep_saved(home: Path, store: IStore, retries: Retries) -> None:
+    """Keep a working copy of each new document; write the document again if that has failed."""
+    working, started_with = WorkingDocument(home), store.document.settings
 
-    def __init__(self, home: Path, store: IStore, retries: Retries) -> None:
-        self._store = store
-        self._retries = retries
-        self._working = WorkingDocument(home)
-        self._started_with = store.document.settings
-
-    def changed(self, document: Document) -> None:
-        """Keep a working copy for the next start; write the document if that has failed."""
-        self._working.keep(document, self._started_with)
-        if self._store.unsaved:
-            self._retries.add("saving the configuration", self._save)
-
-    async def _save(self) -> bool:
+    async def save() -> bool:
         with suppress(StoreError):
-            await self._store.update(lambda document: document)
-        return not self._store.unsaved
+            await store.update(lambda document: document)
+        return not store.unsaved
+
+    def changed(document: Document) -> None:
+        working.keep(document, started_with)
+        if store.unsaved:
+            retries.add("saving the configuration", save)
+
+    store.subscribe(changed)

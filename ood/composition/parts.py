@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from pathlib import Path
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
@@ -62,23 +63,18 @@ from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.store import ReleaseStore
-from ood.procmon.system.heritage import Heritage
+from ood.procmon.system.heritage import Heritage, Inheritance
 from ood.procmon.system.preflight import NodeRuntime
 from ood.procmon.system.runner import Runner
 from ood.proxy.messages import Begin
 from ood.renewal import Renewal
-from ood.succession import Inheritance
 from ood.traffic.access import AccessLogs
 from ood.traffic.history import HistoryKeeper
 from ood.traffic.traffic import Traffic
 
-if TYPE_CHECKING:
-    from ood.cluster.features.clusterpart import ClusterPart
-    from ood.cluster.features.lifecycle.damaged import DamagedCluster
-
 
 class Parts:
-    """The parts of an ood. Each is created when another one needs it.
+    """The parts of an ood. Those that need a later one get a function that finds it.
 
     :param home: its home, opened.
     :param overrides: command line options that replace settings, by their key.
@@ -109,64 +105,51 @@ class Parts:
         self.base = base = Foundation(reactor, home, overrides, systemd)
         self.reactor, self.clock, self.events = reactor, base.clock, base.events
         self.run_hook = Runner(reactor, base.clock).run_hook
-        self._open_files = open_files
-        self._launch = launch
         self.fdstore = fdstore
         self.left = left
         visitors = (*base.listening.http, *base.listening.https)
         fdstore.keep_listening([sock.fileno() for sock in visitors])
+        self.cluster = find_cluster(self.base, self.renew)
+        self.store: IStore = self.cluster.store if self.cluster else base.file
+        self.logs = Logs(base.home.logs, self.clock, deferToThread)
+        self.access = AccessLogs(base.home.logs, self.clock, deferToThread)
+        self.traffic = Traffic(self.clock, self.access.of)
+        self.notifier = Notifier(self.clock, self.events, self.run_hook)
+        self._make_apps()
+        self._make_connections(launch, open_files)
+        self._make_sites()
+        self._make_control()
 
-    # -- the document
-
-    @cached_property
-    def cluster(self) -> ClusterPart | DamagedCluster | None:
-        return find_cluster(self.base, self.renew)
-
-    @cached_property
-    def store(self) -> IStore:
-        return self.cluster.store if self.cluster else self.base.file
-
-    @cached_property
-    def in_force(self) -> DocumentInForce:
-        return DocumentInForce(self.base.overrides, self.releases.placed)
-
-    # -- logs and figures
-
-    @cached_property
-    def logs(self) -> Logs:
-        return Logs(self.base.home.logs, self.clock, deferToThread)
-
-    @cached_property
-    def access(self) -> AccessLogs:
-        return AccessLogs(self.base.home.logs, self.clock, deferToThread)
-
-    @cached_property
-    def traffic(self) -> Traffic:
-        return Traffic(self.clock, self.access.of)
-
-    @cached_property
-    def history(self) -> HistoryKeeper:
-        return HistoryKeeper(
-            self.base.home.path / HISTORY_FILE,
+    def _make_apps(self) -> None:
+        base, home = self.base, self.base.home.path
+        self.runtime = NodeRuntime(versions=home / NODES_DIRECTORY)
+        self.nodes = NodeVersions(
+            self.reactor,
             self.clock,
-            self.traffic,
-            self.apps.usage,
-            in_thread=deferToThread,
+            deferToThread,
+            self.runtime,
+            restored=self._retry,
+            settle=lambda app: self.controller.settle_node(app),  # noqa: PLW0108 - made later
         )
-
-    # -- apps
-
-    @cached_property
-    def apps(self) -> Apps:
-        sources: dict[str, AppSource] = dict.fromkeys(PROGRAMS, self.monitor)
-        return Apps({**sources, PROXY: self.edges.servers, STATIC: StaticApps(self.traffic)})
-
-    @cached_property
-    def monitor(self) -> ProcessMonitor:
+        self.data = AppData(self.reactor, self.clock, base.home.apps, deferToThread)
+        servers = home / DATABASES_DIRECTORY
+        self.databases = Databases(home / DATABASES_FILE, servers, partial(self._engines, servers))
+        self.releases = ReleaseStore(
+            self.reactor,
+            self.clock,
+            base.home.apps,
+            runtime=self.runtime,
+            nodes=self.nodes,
+            in_thread=deferToThread,
+            run=str(base.home.run),
+            databases=self.databases,
+            settings=lambda: self.store.document.settings,
+        )
+        self.in_force = DocumentInForce(base.overrides, self.releases.placed)
         context = MonitorContext(
             self.reactor,
             self.clock,
-            self.base.home.run,
+            base.home.run,
             self.logs,
             runtime=self.runtime,
             events=self.events,
@@ -176,65 +159,76 @@ class Parts:
             heritage=Heritage(self.left.workers, self.left.joining),
             store=self.fdstore,
         )
-        return ProcessMonitor(context, self.data.settle)
+        self.monitor = ProcessMonitor(context, self.data.settle)
 
-    @cached_property
-    def runtime(self) -> NodeRuntime:
-        return NodeRuntime(versions=self.base.home.path / NODES_DIRECTORY)
-
-    @cached_property
-    def nodes(self) -> NodeVersions:
-        return NodeVersions(
+    def _make_connections(self, launch: ForkServer, open_files: int) -> None:
+        base, home = self.base, self.base.home.path
+        self.certificates = CertificatesPart(
+            home / CERTS_DIRECTORY,
             self.reactor,
             self.clock,
-            deferToThread,
-            self.runtime,
-            restored=self._retry,
-            settle=lambda app: self.controller.settle_node(app),  # noqa: PLW0108 - made later
+            root=os.geteuid() == 0,
+            run=self.run_hook,
+            publish=self.events.publish,
+        )
+        self.pushes = PushHooks(
+            self.store,
+            self.clock,
+            lambda *order: self.controller.deploy(*order),  # noqa: PLW0108 - made later
+            base.secret("push"),
+            self.logs.remark,
+        )
+        parts = EdgeParts(
+            endpoints=self.monitor.endpoints,
+            certificates=self.certificates,
+            counts=EdgeCounts(self.traffic, self.access),
+            remark=self.logs.remark,
+            publish=self.events.publish,
+            pushes=self.pushes.targets,
+            push=self.pushes.take,
+            reserved_changed=self.monitor.reserved_changed,
+            wake=self.monitor.wake,
+        )
+        self.edges = Edges(
+            self.reactor,
+            self.clock,
+            launch,
+            parts,
+            http=base.listening.http,
+            https=base.listening.https,
+            begin=Begin(0, base.secret("worker"), base.ports, open_files),
+            kept=self.left.kept,
+        )
+        self.events.subscribe(self.edges.caches.follow)
+        self.balancer = BalancerPart(
+            self.store,
+            base.settings.balancer_engine,
+            self.reactor,
+            self.clock,
+            home / BALANCER_FILE,
+            events=self.events,
+            handshakes=UnverifiedHandshakes(self.clock).begin,
+            run=self.run_hook,
         )
 
-    def _retry(self, app: str) -> None:
-        """Start an app whose Node was missing, if it still exists."""
-        with suppress(NotFoundError):
-            self.apps.find(app).retry()
-
-    @cached_property
-    def data(self) -> AppData:
-        return AppData(self.reactor, self.clock, self.base.home.apps, deferToThread)
-
-    @cached_property
-    def databases(self) -> Databases:
-        home = self.base.home.path
-        servers = home / DATABASES_DIRECTORY
-
-        def find_engines() -> Mapping[str, Callable[[], IDatabaseEngine]]:
-            makers: Mapping[str, IDatabaseEngineMaker] = plugins(IDatabaseEngineMaker)
-            return {
-                name: partial(maker.make, self.reactor, self.clock, servers / name)
-                for name, maker in makers.items()
-            }
-
-        return Databases(home / DATABASES_FILE, servers, find_engines)
-
-    @cached_property
-    def releases(self) -> ReleaseStore:
-        return ReleaseStore(
-            self.reactor,
+    def _make_sites(self) -> None:
+        base, home = self.base, self.base.home.path
+        sources: dict[str, AppSource] = dict.fromkeys(PROGRAMS, self.monitor)
+        self.apps = Apps({**sources, PROXY: self.edges.servers, STATIC: StaticApps(self.traffic)})
+        self.history = HistoryKeeper(
+            home / HISTORY_FILE,
             self.clock,
-            self.base.home.apps,
-            runtime=self.runtime,
-            nodes=self.nodes,
+            self.traffic,
+            self.apps.usage,
             in_thread=deferToThread,
-            run=str(self.base.home.run),
-            databases=self.databases,
-            settings=lambda: self.store.document.settings,
         )
-
-    @cached_property
-    def sites(self) -> SiteData:
-        return SiteData(
-            self.base.home.path / COPIES_DIRECTORY,
-            self.base.home.apps,
+        self.builds = Builds(
+            home / BUILDS_DIRECTORY,
+            lambda name: name in self.store.document.apps,
+        )
+        self.sites = SiteData(
+            home / COPIES_DIRECTORY,
+            base.home.apps,
             self.store,
             self.apps,
             data=self.data,
@@ -248,111 +242,9 @@ class Parts:
             in_thread=deferToThread,
         )
 
-    @cached_property
-    def backups(self) -> Backups:
-        return Backups(
-            self.reactor,
-            self.clock,
-            self.base.home.path,
-            self.store,
-            self.sites,
-            configure=self.controller.configure,
-            events=self.events,
-            seed=self.base.secret("backups"),
-            in_thread=deferToThread,
-            runs_here=self.controller.machines.runs_here,
-            users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
-        )
-
-    @cached_property
-    def moves(self) -> Moves:
-        home = self.base.home
-        tools = MoveContext(
-            clock=self.clock,
-            directory=home.path / MOVES_DIRECTORY,
-            copied=home.path / COPIES_DIRECTORY,
-            store=self.store,
-            data=self.sites,
-            copies=self.sites,
-            ports=lambda: self.base.ports,
-            start=self.controller.start,
-            delete=partial(self.controller.delete, purge=True),
-            in_thread=deferToThread,
-        )
-        return Moves(tools, lambda: self.cluster is not None)
-
-    def _pids(self, app: str) -> tuple[int, ...]:
-        """Return the ids of an app's processes; none if it was deleted."""
-        with suppress(NotFoundError):
-            workers = self.apps.find(app).status().workers
-            return tuple(worker.pid for worker in workers if worker.pid is not None)
-        return ()
-
-    @cached_property
-    def builds(self) -> Builds:
-        return Builds(
-            self.base.home.path / BUILDS_DIRECTORY,
-            lambda name: name in self.store.document.apps,
-        )
-
-    # -- connections
-
-    @cached_property
-    def certificates(self) -> CertificatesPart:
-        return CertificatesPart(
-            self.base.home.path / CERTS_DIRECTORY,
-            self.reactor,
-            self.clock,
-            root=os.geteuid() == 0,
-            run=self.run_hook,
-            publish=self.events.publish,
-        )
-
-    @cached_property
-    def edges(self) -> Edges:
-        base = self.base
-        parts = EdgeParts(
-            endpoints=self.monitor.endpoints,
-            certificates=self.certificates,
-            counts=EdgeCounts(self.traffic, self.access),
-            remark=self.logs.remark,
-            publish=self.events.publish,
-            pushes=self.pushes.targets,
-            push=self.pushes.take,
-            reserved_changed=self.monitor.reserved_changed,
-            wake=self.monitor.wake,
-        )
-        edges = Edges(
-            self.reactor,
-            self.clock,
-            self._launch,
-            parts,
-            http=base.listening.http,
-            https=base.listening.https,
-            begin=Begin(0, base.secret("worker"), base.ports, self._open_files),
-            kept=self.left.kept,
-        )
-        self.events.subscribe(edges.caches.follow)
-        return edges
-
-    @cached_property
-    def balancer(self) -> BalancerPart:
-        return BalancerPart(
-            self.store,
-            self.base.settings.balancer_engine,
-            self.reactor,
-            self.clock,
-            self.base.home.path / BALANCER_FILE,
-            events=self.events,
-            handshakes=UnverifiedHandshakes(self.clock).begin,
-            run=self.run_hook,
-        )
-
-    # -- control
-
-    @cached_property
-    def controller(self) -> Controller:
-        return Controller(
+    def _make_control(self) -> None:
+        base, home = self.base, self.base.home.path
+        self.controller = Controller(
             ControlParts(
                 store=self.store,
                 apps=self.apps,
@@ -362,7 +254,7 @@ class Parts:
                 nodes=self.nodes,
                 data=self.data,
                 clock=self.clock,
-                overrides=self.base.overrides,
+                overrides=base.overrides,
                 port_is_free=port_is_free,
                 trouble=self.edges.trouble,
                 obstacle=self.edges.obstacle,
@@ -378,25 +270,56 @@ class Parts:
                 builds=self.builds,
                 databases=self.databases,
                 certificate=self.certificates.app_certificate,
-                push_key=self.base.secret("push"),
+                push_key=base.secret("push"),
                 renew=self.renew,
                 sites=self.sites,
             )
         )
-
-    @cached_property
-    def notifier(self) -> Notifier:
-        return Notifier(self.clock, self.events, self.run_hook)
-
-    @cached_property
-    def pushes(self) -> PushHooks:
-        return PushHooks(
-            self.store,
+        self.backups = Backups(
+            self.reactor,
             self.clock,
-            lambda *order: self.controller.deploy(*order),  # noqa: PLW0108 - made later
-            self.base.secret("push"),
-            self.logs.remark,
+            home,
+            self.store,
+            self.sites,
+            configure=self.controller.configure,
+            events=self.events,
+            seed=base.secret("backups"),
+            in_thread=deferToThread,
+            runs_here=self.controller.machines.runs_here,
+            users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )
+        tools = MoveContext(
+            clock=self.clock,
+            directory=home / MOVES_DIRECTORY,
+            copied=home / COPIES_DIRECTORY,
+            store=self.store,
+            data=self.sites,
+            copies=self.sites,
+            ports=lambda: base.ports,
+            start=self.controller.start,
+            delete=partial(self.controller.delete, purge=True),
+            in_thread=deferToThread,
+        )
+        self.moves = Moves(tools, lambda: self.cluster is not None)
+
+    def _engines(self, servers: Path) -> Mapping[str, Callable[[], IDatabaseEngine]]:
+        makers: Mapping[str, IDatabaseEngineMaker] = plugins(IDatabaseEngineMaker)
+        return {
+            name: partial(maker.make, self.reactor, self.clock, servers / name)
+            for name, maker in makers.items()
+        }
+
+    def _retry(self, app: str) -> None:
+        """Start an app whose Node was missing, if it still exists."""
+        with suppress(NotFoundError):
+            self.apps.find(app).retry()
+
+    def _pids(self, app: str) -> tuple[int, ...]:
+        """Return the ids of an app's processes; none if it was deleted."""
+        with suppress(NotFoundError):
+            workers = self.apps.find(app).status().workers
+            return tuple(worker.pid for worker in workers if worker.pid is not None)
+        return ()
 
     def renew(self) -> Deferred[None]:
         """Replace the service by the installed version of ood."""

@@ -17,7 +17,7 @@ import ood
 from ood.common.home import Home
 from ood.common.retries import Retries
 from ood.composition.api import api_services, make_api
-from ood.composition.documents import DocumentSaver
+from ood.composition.documents import keep_saved
 from ood.composition.parts import Parts
 from ood.control.changes import ConfigChangePublisher
 from ood.errors import OodError
@@ -118,7 +118,6 @@ def _stopping_already(_number: int, _frame: object) -> None:
 def make_service(parts: Parts) -> OodService:
     """Return all parts as one service, with the document applied."""
     base, store = parts.base, parts.store
-    saver = DocumentSaver(base.home.path, store, base.retries)
     parts.monitor.set_edge(parts.edges)
     first: list[Callable[[], Awaitable[None]]] = [parts.fdstore.stopping, parts.edges.settle]
     last = _last(parts)
@@ -132,9 +131,8 @@ def make_service(parts: Parts) -> OodService:
         first=first,
         last=last,
     )
-    services = _services(parts)
     parts.api = make_api(parts)
-    for part in (*services, *api_services(base, parts.api)):
+    for part in (*_services(parts), *api_services(base, parts.api)):
         part.setServiceParent(service)  # type: ignore[no-untyped-call]
     if parts.cluster is not None:
         _connect(parts, parts.cluster, service, first)
@@ -170,7 +168,7 @@ def make_service(parts: Parts) -> OodService:
 
     store.subscribe(ConfigChangePublisher(parts.events, store.document))
     store.subscribe(converge)
-    store.subscribe(saver.changed)
+    keep_saved(base.home.path, store, base.retries)
     converge(store.document)
     return service
 

@@ -123,14 +123,11 @@ class NodeApp(BaseApp):
     # -- the wanted state
 
     def converge(self, document: Document, hosts: Hosts) -> None:
-        """Apply ``document`` to this app; do nothing if nothing has changed."""
         self._urls = urls(self.name, document, os.getuid() == 0)
-        wanted = document.apps[self.name], hosts
-        if not self._begun or wanted != (self.settings, self.hosts):
-            first, self._begun = not self._begun, True
-            self._become(*wanted)
-            if first:
-                self._replace_tried()
+        first = not self._begun
+        super().converge(document, hosts)
+        if first:
+            self._replace_tried()
 
     def end(self) -> None:
         """Stop the app: it is no longer wanted."""
@@ -399,7 +396,7 @@ class NodeApp(BaseApp):
 
     def _close(self) -> None:
         """Release all resources, because no worker is left."""
-        self.tracing.stop()
+        self._stop_tracing()
         self.servers.close()
         self.extras.close()
         self.launcher.close()

@@ -9,13 +9,14 @@ from pathlib import Path
 from shlex import quote
 
 import msgspec
+from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.clock import Condition, wall_time
 from ood.common.waiting import Obstacle, Waiters
 from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
 from ood.model.death import DeathReport
-from ood.model.document import App
+from ood.model.document import App, Document
 from ood.model.nodeversions import GUARDED_SINCE
 from ood.model.schema.app import SOURCE_FIELDS
 from ood.model.schema.site import RULE_FIELDS, UPSTREAM_FIELDS
@@ -33,11 +34,15 @@ from ood.procmon.crashes.record import (
     describe_seconds,
     signal_name,
 )
-from ood.procmon.crashes.tracing import RequestTracing
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.joinlistener import directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
+
+SUDDEN = frozenset({"heap", "oom-kill", "killed", "abort", "native", "hang"})
+"""Causes of death after which a process can't run code, and so can't report its requests."""
+TRACING_SECONDS = 600.0
+"""How long requests are recorded after the last such death."""
 
 RUNTIME_KEYS = (
     "node",
@@ -100,7 +105,7 @@ class BaseApp(ABC):
     :ivar pool: the endpoints of all workers.
     :ivar servers: what workers on Node's cluster channel share.
     :ivar size: the number of workers while the app is started.
-    :ivar tracing: records requests after unexplained deaths.
+    :ivar tracing: the timer that ends the recording of requests, while that is on.
     :ivar changes: wakes coroutines that wait for a change.
     :ivar settling: waits until the app is in the wanted state.
     :ivar failure: why the last start failed; None if a later one succeeded.
@@ -126,7 +131,7 @@ class BaseApp(ABC):
         self.servers = SharedServers(self.privileged)
         self.crashes = CrashHistory(name, self._file("deaths"))
         self.size = AppSize(self._file("resizings"), settings)
-        self.tracing = RequestTracing(context.clock, self.joined)
+        self.tracing: IDelayedCall | None = None
         self.changes = Condition(context.clock)
         self.settling = Waiters()
         self.failure: WorkerError | None = None
@@ -151,6 +156,17 @@ class BaseApp(ABC):
     def missing(self) -> list[str]:
         """Return what its first workers have to wait for."""
         return []
+
+    def converge(self, document: Document, hosts: join.Hosts) -> None:
+        """Apply ``document`` to this app; do nothing if nothing has changed."""
+        wanted = document.apps[self.name], hosts
+        if not self._begun or wanted != (self.settings, self.hosts):
+            self._begun = True
+            self._become(*wanted)
+
+    @abstractmethod
+    def _become(self, settings: App, hosts: join.Hosts) -> None:
+        """Start and stop workers for new settings."""
 
     def _apply(self, settings: App, hosts: join.Hosts) -> None:
         """Take new settings, and forget errors that the old ones caused."""
@@ -215,8 +231,28 @@ class BaseApp(ABC):
             reason=death.reason,
         )
         report = self.crashes.append(death, self.settings.release or "")
-        self.tracing.died(report)
+        if report.cause in SUDDEN and report.pid is not None:
+            self._trace_requests()
         return report
+
+    def _trace_requests(self) -> None:
+        """Record each request before the app sees it, so that the next sudden death is explained.
+
+        This costs some microseconds a request, and ends when there were no deaths for a while.
+        """
+        if self.tracing is not None:
+            self.tracing.reset(TRACING_SECONDS)
+            return
+        self.tracing = self.context.clock.callLater(TRACING_SECONDS, self._stop_tracing)
+        for endpoint in self.joined():
+            endpoint.watch(on=True)
+
+    def _stop_tracing(self) -> None:
+        timer, self.tracing = self.tracing, None
+        if timer is not None and timer.active():
+            timer.cancel()
+        for endpoint in self.joined():
+            endpoint.watch(on=False)
 
     def fail(self, error: WorkerError) -> None:
         """Report that a worker could not start to everyone who waits for it."""

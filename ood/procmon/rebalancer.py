@@ -21,11 +21,6 @@ class _Watched(NamedTuple):
 
 
 class Rebalancer(Periodic):
-    """Balances all apps.
-
-    :param apps: returns every app.
-    """
-
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps
         super().__init__(clock, LOOK_SECONDS, self._look)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+import msgspec
+
 from ood.model.apptypes import NODE
 from ood.model.remarks import HELD, OLDER_SETTINGS, OPEN_PORTS
 from ood.model.status import Advice, AppStatus, WorkerStatus
@@ -119,6 +121,23 @@ def _app_state(app: BaseApp, launcher: Launcher, workers: tuple[WorkerStatus, ..
     return next((state for state in WORST_FIRST if state in states), "online")
 
 
+def basic_status(app: BaseApp, state: str, wanted: int) -> AppStatus:
+    """Return the part of a state that sites and jobs have in common."""
+    settings = app.settings
+    return AppStatus(
+        name=app.name,
+        type=settings.type,
+        state=state,
+        running=settings.running,
+        wanted=wanted,
+        port=settings.port if settings.is_site else 0,
+        user=name_of(settings.user, settings.group),
+        version=app.context.versions.version(settings.cwd),
+        cwd=settings.cwd,
+        release=settings.release or "",
+    )
+
+
 def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -> AppStatus:
     """Return the state of an app and its workers, without its URLs.
 
@@ -134,17 +153,8 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     settings, context = app.settings, app.context
     recent = context.traffic.of(app.name).lately(context.clock.seconds())
     lags = [worker.loop_lag_ms for worker in wanted if worker.loop_lag_ms is not None]
-    return AppStatus(
-        name=app.name,
-        type=settings.type,
-        state=_app_state(app, launcher, wanted),
-        running=settings.running,
-        wanted=app.wanted,
-        port=settings.port if settings.is_site else 0,
-        user=name_of(settings.user, settings.group),
-        version=context.versions.version(settings.cwd),
-        cwd=settings.cwd,
-        release=settings.release or "",
+    return msgspec.structs.replace(
+        basic_status(app, _app_state(app, launcher, wanted), app.wanted),
         pending_restart=any(slot.worker is not None and slot.worker.stale for slot in slots),
         requests_per_second=recent.requests_per_second,
         **recent.shown(),

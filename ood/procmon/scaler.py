@@ -14,11 +14,7 @@ from ood.procmon.system.machine import WORKER_BYTES_MIN, Machine
 
 
 class Scaler(Periodic):
-    """Watches all apps.
-
-    :param apps: returns every app.
-    :param machine: returns the resources for new workers.
-    """
+    """:param machine: returns the resources for new workers."""
 
     def __init__(
         self,

@@ -27,10 +27,7 @@ UNTOLD = "processes that don't say what they do until they are restarted"
 
 
 class Sleeper(Periodic):
-    """Watches all apps that may sleep.
-
-    :param apps: returns every app.
-    """
+    """Asks the processes of apps that may sleep whether anybody needs them."""
 
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps

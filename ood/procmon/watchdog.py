@@ -33,11 +33,7 @@ def _hangs(worker: Worker, seconds: float) -> bool:
 
 
 class Watchdog:
-    """Watches all apps.
-
-    :param apps: returns every app.
-    :param wall: returns the time of day.
-    """
+    """:param wall: returns the time of day."""
 
     def __init__(
         self,

@@ -56,8 +56,8 @@ class SystemUsers:
                 name, exists = wanted, home_of(wanted) is not None
             if not exists:
                 shell = next((one for one in SHELLS if os.path.exists(one)), SHELLS[-1])
-                user = usernames.NewUser(name, home, shell, f"{app} (ood)")
-                for command in usernames.making(user, busybox=_is_busybox()):
+                about, busybox = f"{app} (ood)", _is_busybox()
+                for command in usernames.making(name, home, shell, about, busybox=busybox):
                     await self._do(command, f"can't create the user {name}", app)
             return name
 

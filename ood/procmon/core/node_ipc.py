@@ -1,8 +1,6 @@
 """Messages of Node's cluster channel, from the primary's point of view.
 
-Node sends one JSON object a line. Names and numbers are Node's; they haven't changed from Node 16
-to
-26.
+Node sends one JSON object a line. Names and numbers are Node's, the same from Node 16 to 26.
 """
 
 from __future__ import annotations
@@ -55,12 +53,9 @@ class Query:
 
 @dataclass(frozen=True)
 class Listening:
-    """A server listens; same as the query, except for a port that was 0."""
+    """A server listens; Node repeats its query, with the real port if that was 0."""
 
-    address: str | None
-    port: int
-    address_type: int | str
-    index: int
+    query: Query
 
 
 @dataclass(frozen=True)
@@ -118,34 +113,16 @@ def _integer(value: Any) -> int:
     return value if type(value) is int and -1 <= value < 1 << 53 else -1
 
 
-def _address(value: Any) -> str | None:
-    return value if isinstance(value, str) and len(value) <= 256 else None
-
-
 def _query(plain: dict[str, Any]) -> Query:
-    fd = plain.get("fd")
+    address, kind, fd = plain.get("address"), plain.get("addressType"), plain.get("fd")
     return Query(
         seq=_integer(plain.get("seq")),
-        address=_address(plain.get("address")),
+        address=address if isinstance(address, str) and len(address) <= 256 else None,
         port=_integer(plain.get("port")),
-        address_type=_address_type(plain),
+        address_type=kind if kind in (4, 6, "udp4", "udp6") else -1,
         index=_integer(plain.get("index")),
         fd=None if fd is None else _integer(fd),
         data=plain.get("data"),
-    )
-
-
-def _address_type(plain: dict[str, Any]) -> int | str:
-    value = plain.get("addressType")
-    return value if value in (4, 6, "udp4", "udp6") else -1
-
-
-def _listening(plain: dict[str, Any]) -> Listening:
-    return Listening(
-        address=_address(plain.get("address")),
-        port=_integer(plain.get("port")),
-        address_type=_address_type(plain),
-        index=_integer(plain.get("index")),
     )
 
 
@@ -156,7 +133,7 @@ def _cluster(plain: dict[str, Any]) -> Message | None:
     if act == "queryServer":
         return _query(plain)
     if act == "listening":
-        return _listening(plain)
+        return Listening(_query(plain))
     if act == "close":
         return Close(str(plain.get("key")))
     if act == "exitedAfterDisconnect":

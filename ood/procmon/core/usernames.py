@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 
 from ood.common.system import EDGE_USER, ETCD_USER
 
@@ -16,19 +15,6 @@ NAME_LENGTH_MAX = 31
 _HASH_LENGTH = 6
 """Length of the hash that distinguishes apps with the same truncated name, or in different homes.
 """
-
-
-@dataclass(frozen=True)
-class NewUser:
-    """:ivar home: its home, which is created separately.
-    :ivar shell: refuses logins.
-    :ivar about: description for administrators.
-    """
-
-    name: str
-    home: str
-    shell: str
-    about: str
 
 
 def candidates(app: str, home: str) -> Iterator[str]:
@@ -61,17 +47,15 @@ def choose(app: str, home: str, home_of: Callable[[str], str | None]) -> tuple[s
     return next((name for name in names if home_of(name) is None), names[-1]), False
 
 
-def making(user: NewUser, *, busybox: bool) -> tuple[tuple[str, ...], ...]:
-    """Return the commands that create a user and its group."""
+def making(
+    name: str, home: str, shell: str, about: str, *, busybox: bool
+) -> tuple[tuple[str, ...], ...]:
+    """Return the commands that create a user and its group, but not its home."""
     if busybox:
-        options = ("-S", "-D", "-H", "-h", user.home, "-s", user.shell, "-g", user.about)
-        return (
-            ("addgroup", "-S", user.name),
-            ("adduser", *options, "-G", user.name, user.name),
-        )
-    place = ("--no-create-home", "--home-dir", user.home, "--shell", user.shell)
-    about = ("--comment", user.about)
-    return (("useradd", "--system", "--user-group", *place, *about, user.name),)
+        options = ("-S", "-D", "-H", "-h", home, "-s", shell, "-g", about)
+        return ("addgroup", "-S", name), ("adduser", *options, "-G", name, name)
+    place = ("--no-create-home", "--home-dir", home, "--shell", shell, "--comment", about)
+    return (("useradd", "--system", "--user-group", *place, name),)
 
 
 def removing(name: str, *, busybox: bool) -> tuple[str, ...]:

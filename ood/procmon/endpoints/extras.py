@@ -11,15 +11,14 @@ from functools import partial
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.net.accept import Acceptor
+from ood.net.connect import LOOPBACK
+from ood.net.listen import FIRST_UNPRIVILEGED_PORT
 
-LOOPBACK = "127.0.0.1"
 EVERYWHERE = "::"
 """All addresses of the machine, including IPv4."""
 EVERYWHERE_V4 = "0.0.0.0"  # noqa: S104 - where there is no IPv6
 EXTRA_PORTS_MAX = 16
 """Additional ports of one app, for metrics, a debugger, an old address; more is a mistake."""
-PRIVILEGED_PORTS = 1024
-"""Lower ports are reserved for root, and ood must not circumvent that."""
 BACKLOG = 511
 
 Give = Callable[[int, socket.socket], bool]
@@ -88,7 +87,7 @@ class ExtraPorts:
     def _try(self, port: int, privileged: bool) -> None:
         public = port in self._public
         try:
-            if port < PRIVILEGED_PORTS and not privileged and not public:
+            if port < FIRST_UNPRIVILEGED_PORT and not privileged and not public:
                 raise PermissionError(0, "only apps of root can listen on ports below 1024")
             if len(self._open) >= EXTRA_PORTS_MAX:
                 raise OSError(0, f"an app can have at most {EXTRA_PORTS_MAX} additional ports")

@@ -17,6 +17,7 @@ from ood.net.closing import close_held
 from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import TRIES_MAX, Handoffs
+from ood.net.listen import FIRST_UNPRIVILEGED_PORT
 from ood.net.messagecost import MessageCost, metered
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
@@ -24,8 +25,6 @@ from ood.procmon.system.heritage import ListeningServer
 
 KEYS_MAX = 64
 """Servers of one app to remember: as many as one process may have."""
-PRIVILEGED_PORTS = 1024
-"""Lower ports are reserved for root; ood doesn't lift that restriction."""
 LISTEN_BACKLOG = 511
 """Node's default backlog."""
 
@@ -97,7 +96,7 @@ class SharedServers:
         return sock
 
     def _bind(self, query: node_ipc.Query) -> socket.socket:
-        if 0 < query.port < PRIVILEGED_PORTS and not self._privileged():
+        if 0 < query.port < FIRST_UNPRIVILEGED_PORT and not self._privileged():
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
         if len(self._sockets) >= KEYS_MAX:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
@@ -213,8 +212,8 @@ class ClusterEndpoint(HandoffEndpoint):
         match message:
             case node_ipc.Query():
                 self._answer(message)
-            case node_ipc.Listening():
-                self._listening(message)
+            case node_ipc.Listening(query=query):
+                self._listening(query)
             case node_ipc.Close(key=key):
                 self.servers.remove(key)
                 self.owner.endpoint_changed()
@@ -265,7 +264,7 @@ class ClusterEndpoint(HandoffEndpoint):
         else:
             self._send(node_ipc.error_reply(sent, self._next(), errno.EMFILE), -1)
 
-    def _listening(self, message: node_ipc.Listening) -> None:
+    def _listening(self, message: node_ipc.Query) -> None:
         key = self._asked.get((message.address, message.address_type, message.index))
         if key is not None and self.servers.add(ListeningServer(key, message.port)):
             self.owner.endpoint_changed()

@@ -63,12 +63,13 @@ class AllKept(msgspec.Struct, frozen=True, tag=True):
     pass
 
 
+Message = Keep | Forget | Lead | Stopping | Over | Kept | AllKept
+
 _encode = msgspec.msgpack.Encoder().encode
-_to_store = msgspec.msgpack.Decoder(Keep | Forget | Lead | Stopping | Over).decode
-_from_store = msgspec.msgpack.Decoder(Kept | AllKept).decode
+_decode = msgspec.msgpack.Decoder(Message).decode
 
 
-def send(sock: socket.socket, message: msgspec.Struct, *descriptors: int) -> None:
+def send(sock: socket.socket, message: Message, *descriptors: int) -> None:
     """Send a message; the sender keeps its descriptors.
 
     :raises OSError: there is no receiver.
@@ -76,22 +77,9 @@ def send(sock: socket.socket, message: msgspec.Struct, *descriptors: int) -> Non
     socket.send_fds(sock, [_encode(message)], descriptors)
 
 
-def _received(sock: socket.socket) -> tuple[bytes, list[int]]:
+def receive(sock: socket.socket) -> tuple[Message | None, list[int]]:
+    """Return a message, with its descriptors; None at the sender's end."""
     data, descriptors, _, _ = socket.recv_fds(
         sock, MESSAGE_BYTES_MAX, DESCRIPTORS_MAX, socket.MSG_CMSG_CLOEXEC
     )
-    return data, descriptors
-
-
-def hear_service(
-    sock: socket.socket,
-) -> tuple[Keep | Forget | Lead | Stopping | Over | None, list[int]]:
-    """Return a message from the service, with descriptors; None at its end."""
-    data, descriptors = _received(sock)
-    return _to_store(data) if data else None, descriptors
-
-
-def hear_store(sock: socket.socket) -> tuple[Kept | AllKept | None, list[int]]:
-    """Return a message from the store, with descriptors; None at its end."""
-    data, descriptors = _received(sock)
-    return _from_store(data) if data else None, descriptors
+    return _decode(data) if data else None, descriptors

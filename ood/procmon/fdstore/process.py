@@ -100,7 +100,7 @@ class StoreProcess:
         """
         while True:
             try:
-                message, descriptors = m.hear_service(service)
+                message, descriptors = m.receive(service)
             except BlockingIOError:
                 return True
             except OSError:

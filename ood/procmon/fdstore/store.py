@@ -7,7 +7,6 @@ import os
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
@@ -18,7 +17,7 @@ from zope.interface import implementer
 
 from ood.common.descriptors import content_of, file_with
 from ood.procmon.fdstore import messages as m
-from ood.procmon.system.heritage import SavedWorker
+from ood.procmon.system.heritage import Inheritance, SavedWorker
 
 SOCKET = "store.sock"
 """Socket in the run directory on which the next service finds the store."""
@@ -30,31 +29,19 @@ VISITORS = "visitors"
 """The name of the sockets for visitors."""
 
 
-@dataclass
-class Left:
-    """What a killed service left behind.
-
-    :ivar joining: the sockets on which workers' processes join, and send misrouted requests, by
-        directory.
-    :ivar listening: the sockets for visitors.
-    """
-
-    workers: list[SavedWorker] = field(default_factory=list)
-    joining: dict[str, tuple[int, int]] = field(default_factory=dict)
-    listening: tuple[int, ...] = ()
-
-    def add(self, kept: m.Kept, descriptors: list[int]) -> None:
-        file, *others = descriptors
-        content = content_of(file)
-        os.close(file)
-        if kept.name == VISITORS:
-            self.listening = tuple(others)
-        elif kept.name.startswith(JOINING):
-            join, back = others
-            self.joining[kept.name.removeprefix(JOINING)] = join, back
-        else:
-            worker = msgspec.msgpack.decode(content, type=SavedWorker)
-            self.workers.append(_with_descriptors(worker, kept, others))
+def _with_kept(left: Inheritance, kept: m.Kept, descriptors: list[int]) -> Inheritance:
+    """Add an entry of the store to what a killed service left behind."""
+    file, *others = descriptors
+    content = content_of(file)
+    os.close(file)
+    if kept.name == VISITORS:
+        return msgspec.structs.replace(left, listening=tuple(others))
+    if kept.name.startswith(JOINING):
+        join, back = others
+        joining = {**left.joining, kept.name.removeprefix(JOINING): (join, back)}
+        return msgspec.structs.replace(left, joining=joining)
+    worker = _with_descriptors(msgspec.msgpack.decode(content, type=SavedWorker), kept, others)
+    return msgspec.structs.replace(left, workers=(*left.workers, worker))
 
 
 def _with_descriptors(worker: SavedWorker, kept: m.Kept, descriptors: list[int]) -> SavedWorker:
@@ -128,7 +115,7 @@ class FdStore:
     def forget_joining(self, directory: str) -> None:
         self._tell(m.Forget(JOINING + directory))
 
-    def _tell(self, message: msgspec.Struct, *descriptors: int) -> None:
+    def _tell(self, message: m.Message, *descriptors: int) -> None:
         if self._sock.fileno() < 0:
             return
         try:
@@ -171,9 +158,9 @@ class FdStore:
         """Replace the store of an earlier version in this process."""
         self._earlier = socket.socket(fileno=earlier)
 
-    def left_by_killed(self, run: Path) -> Left:
+    def left_by_killed(self, run: Path) -> Inheritance:
         """Return what a killed service left behind; :meth:`lead` takes over from its store."""
-        left, sock = Left(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        left, sock = Inheritance(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sock.settimeout(ANSWER_SECONDS)
         try:
             sock.connect(str(run / SOCKET))
@@ -182,10 +169,10 @@ class FdStore:
             return left  # it has exited, or never existed
         self._earlier = sock
         try:
-            message, descriptors = m.hear_store(sock)
+            message, descriptors = m.receive(sock)
             while isinstance(message, m.Kept):
-                left.add(message, descriptors)
-                message, descriptors = m.hear_store(sock)
+                left = _with_kept(left, message, descriptors)
+                message, descriptors = m.receive(sock)
         except (OSError, msgspec.MsgspecError) as error:
             self.log.error("not all workers can be taken over: {why}", why=error)
         return left

@@ -17,15 +17,14 @@ from ood.common.waiting import Obstacle
 from ood.errors import OodError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
-from ood.model.document import App, Document
+from ood.model.document import App
 from ood.model.status import AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import Hosts
 from ood.procmon.crashes.record import Death, describe_seconds
 from ood.procmon.jobs.timetable import JobRecord, Timetable
-from ood.procmon.report import worker_status
-from ood.procmon.system.accounts import name_of
+from ood.procmon.report import basic_status, worker_status
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
@@ -73,13 +72,6 @@ class JobApp(BaseApp, WorkerOwner):
 
     # -- the wanted state
 
-    def converge(self, document: Document, hosts: Hosts) -> None:
-        """Apply ``document``; the current run continues unchanged."""
-        wanted = document.apps[self.name]
-        if not self._begun or (wanted, hosts) != (self.settings, self.hosts):
-            self._begun = True
-            self._become(wanted, hosts)
-
     def end(self) -> None:
         """Stop the job: it is no longer wanted, or ood stops."""
         self._timetable.stop()
@@ -93,6 +85,7 @@ class JobApp(BaseApp, WorkerOwner):
         self._record.forget()
 
     def _become(self, settings: App, hosts: Hosts) -> None:
+        """The current run continues unchanged, unless the job is stopped."""
         self._apply(settings, hosts)
         self._run = self._run or self._launcher.inherited(0, self)
         self._launcher.end_inherited(self.context.heritage.take_rest(self.name))
@@ -179,7 +172,7 @@ class JobApp(BaseApp, WorkerOwner):
         if not self._launcher.workers:
             self._launcher.close()
         if self.gone:
-            self.tracing.stop()
+            self._stop_tracing()
             self._when_gone()
         self.changes.notify()
 
@@ -189,23 +182,13 @@ class JobApp(BaseApp, WorkerOwner):
     # -- status
 
     def status(self) -> AppStatus:
-        settings = self.settings
         next_run = self._timetable.next_run
-        return AppStatus(
-            name=self.name,
-            type=settings.type,
-            state=self._state(),
-            running=settings.running,
-            wanted=0,
-            port=0,
-            user=name_of(settings.user, settings.group),
-            version=self.context.versions.version(settings.cwd),
-            cwd=settings.cwd,
-            release=settings.release or "",
+        return msgspec.structs.replace(
+            basic_status(self, self._state(), 0),
             trouble=(self._left_out,) if self._left_out else (),
             workers=tuple(map(worker_status, self.workers)),
             job=JobStatus(
-                schedule=settings.schedule or "",
+                schedule=self.settings.schedule or "",
                 next_run=None if next_run is None else next_run.isoformat(timespec="seconds"),
                 last_run=self._record.record.last,
             ),

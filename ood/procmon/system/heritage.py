@@ -120,13 +120,36 @@ class SavedWorker(msgspec.Struct, frozen=True):
         )
 
 
-class Heritage:
-    """The workers that the previous service left running.
+class Inheritance(msgspec.Struct, frozen=True):
+    """What a service leaves to the next one, in an update or when it is killed.
 
-    :param workers: all of them.
-    :param joining: sockets on which their processes join, and send misrouted requests, by
+    :ivar listening: sockets that listen for visitors.
+    :ivar children: children that exit by themselves, and have to be reaped.
+    :ivar kept: connections without an edge; see :class:`~ood.edge.edges.Edges`.
+    :ivar joining: sockets on which workers' processes join, and send misrouted requests, by
         directory.
+    :ivar store: socket to the descriptor store, which the next version replaces by its own.
     """
+
+    workers: tuple[SavedWorker, ...] = ()
+    listening: tuple[int, ...] = ()
+    children: tuple[int, ...] = ()
+    kept: dict[int, str] = {}
+    joining: dict[str, tuple[int, int]] = {}
+    store: int | None = None
+
+    def descriptors(self) -> Iterator[int]:
+        """Yield all descriptors to keep open."""
+        yield from self.listening
+        yield from self.kept
+        if self.store is not None:
+            yield self.store
+        for worker in self.workers:
+            yield from worker.descriptors()
+
+
+class Heritage:
+    """Hands out the workers and sockets of an :class:`Inheritance`, each once."""
 
     def __init__(
         self,

@@ -94,17 +94,6 @@ class NodeRuntime:
             raise WorkerError(f"there is no npm next to {node}", "install it (apt install npm)")
         return (found,)
 
-    def program(self, name: str, path: str) -> str:
-        """Return the path of another interpreter, which is searched in ``path``.
-
-        :raises WorkerError: it isn't installed.
-        """
-        found = shutil.which(name, path=path)
-        if found is None:
-            hint = "install it, or use its full path"
-            raise WorkerError(f"interpreter: there is no program {name} in {path}", hint)
-        return found
-
     @staticmethod
     def _from_wheel() -> str | None:
         packages = Path(sysconfig.get_path("purelib"))
@@ -155,8 +144,7 @@ def _reach(account: SystemUser, path: Path, bit: int, key: str, hint: str = "") 
         correct = f"correct it with: ood config -a APP -s {quote(key)} PATH"
         raise WorkerError(f"{key}: {path}: {reason}", correct) from None
     if wall is not None:
-        verb = {os.R_OK: "read", os.X_OK: "enter" if wall.is_dir() else "run"}[bit]
-        verb = "enter" if wall.is_dir() else verb
+        verb = "enter" if wall.is_dir() else {os.R_OK: "read", os.X_OK: "run"}[bit]
         raise WorkerError(
             f"{key}: user {account.name} can't {verb} {wall} ({describe(wall)})",
             hint or f"give {account.name} permission, or set another user",
@@ -220,6 +208,10 @@ def command(app: App, runtime: NodeRuntime, inherited_path: str | None = None) -
         return ResolvedCommand(argv, cwd, account, chosen)
     path = app.env.get("PATH") or inherited_path or SYSTEM_PATH
     path = f"{cwd}/{OWN_PROGRAMS}:{path}"
-    program = runnable(account, runtime.program(app.interpreter, path), "interpreter")
+    found = shutil.which(app.interpreter, path=path)
+    if found is None:
+        hint = "install it, or use its full path"
+        raise WorkerError(f"interpreter: there is no program {app.interpreter} in {path}", hint)
+    program = runnable(account, found, "interpreter")
     argv = (program, _script(app, account, cwd, os.R_OK), *app.args)
     return ResolvedCommand(argv, cwd, account, chosen)

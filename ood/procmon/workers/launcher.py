@@ -301,8 +301,8 @@ class Launcher:
                 if hello.way is not None:
                     return worker.endpoints.opened_way(hello.way, channel)
                 refusal = worker.admit(channel, pid)
-                if not refusal:
-                    self.app.tracing.joined(worker.joined()[-1])
+                if not refusal and self.app.tracing is not None:
+                    worker.joined()[-1].watch(on=True)
                 return refusal
         return "there is no such worker"
 
