@@ -132,7 +132,7 @@ class EveryNodeTests(HangTestCase):
             self.monitor._context.runtime = runtime
             await self.check("/loop")
             await self.run_app(running=False)
-            self.node_app.deaths.forget()
+            self.node_app.crashes.forget()
 
 
 class QuietTests(MonitorTestCase):

@@ -327,11 +327,11 @@ class KeptTests(WhyTestCase):
         self.send("/exit")
         before = await self.died()
         self.assertEqual(self.file.stat().st_mode & 0o777, 0o600)
-        app = self.node_app.app
-        app.deaths = CrashHistory(app.name, self.file)  # as another service has it
+        app = self.node_app
+        app.crashes = CrashHistory(app.name, self.file)  # as another service has it
         self.assertEqual(self.deaths(), (before,))
         self.file.write_text("[{")
-        app.deaths = CrashHistory(app.name, self.file)
+        app.crashes = CrashHistory(app.name, self.file)
         self.assertEqual(self.deaths(), ())
         self.send("/exit")
         await self.died()
