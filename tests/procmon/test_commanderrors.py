@@ -36,6 +36,7 @@ class CommandErrorsTests(SynchronousTestCase):
                 "github.com can't be",
             ),
             ("fatal: Could not resolve host: git.example.com", "git.example.com can't be reached"),
+            ("ssh: Could not resolve hostname git.example: Temporary", "git.example can't be"),
             ("sh: 1: tsc: not found", "is not in package.json"),
             ("sh: 1: vite: Permission denied", "is not in package.json"),
             ("sh: 1: ./build.sh: Permission denied", "doesn't have permission"),

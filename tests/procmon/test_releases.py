@@ -17,11 +17,12 @@ from collections.abc import Coroutine
 from functools import wraps
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import psutil
 from msgspec import structs
 from twisted.internet import reactor
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.trial.unittest import SkipTest, TestCase
 from zope.interface.verify import verifyObject
 
@@ -610,6 +611,17 @@ class MakingTests(ReleasesCase):
         self.assertEqual((release / "public/index.html").read_text(), "pages")
         (record,) = self.releases.listed("app", None)
         self.assertEqual(record.found, {"script": "server.js"})
+
+    @run
+    async def test_package_elsewhere(self) -> None:
+        """A package.json that belongs into the root is there when the Node is chosen."""
+        self.write("site/install/package.json", json.dumps({"main": "server.js"}))
+        nodes = Mock(choose=Mock(side_effect=lambda *_, **__: succeed(None)))
+        self.releases = ReleaseStore(reactor, MonotonicClock(reactor), self.apps, nodes=nodes)
+        self.releases.startService()
+        self.addCleanup(self.releases.stopService)
+        self.assertTrue((await self.made() / "package.json").exists())
+        nodes.choose.assert_called_once()
 
     @run
     async def test_no_compiler(self) -> None:

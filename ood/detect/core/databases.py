@@ -34,6 +34,8 @@ DRIVERS: Mapping[str, frozenset[str]] = {
     MONGODB: frozenset({"mongodb", "mongoose", "@mikro-orm/mongodb", "apostrophe"}),
 }
 """Drivers by database engine."""
+LIKE_MONGODB = ("nedb", "nedb-promises", "@seald-io/nedb")
+"""Databases in files that a site uses unless it is given MongoDB."""
 _SQLITE = re.compile(r"sqlite|libsql|^sql\.js$")
 """The many packages for databases in files."""
 _IMAGE = re.compile(
@@ -229,7 +231,7 @@ class SiteDatabases:
             yield chosen
         elif not in_files or beside & drivers:
             yield from ([one for one in used if one in beside] or used)[:1]
-            if MONGODB in drivers and not used:
+            if MONGODB in drivers and not used and not project.uses(*LIKE_MONGODB):
                 yield MONGODB
         if REDIS in drivers and not any(map(_IF_SET.search, self._texts())):
             yield REDIS

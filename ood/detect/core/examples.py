@@ -14,6 +14,12 @@ _SETTINGS = re.compile(r".*(?:config|settings|conf)\b.*\.(?:ya?ml|json5?|toml|in
 
 _LOOKS = re.compile(r"\b(?:exists|access|stat)(?:Sync)?\s*\(|\bpathExists")
 """Code that finds out whether a file exists before it reads it."""
+_COMPLAINS = re.compile(
+    r"(?:not find|missing) (?:the )?config(?:uration)? file|config(?:uration)? file (?:is )?"
+    r"(?:not found|missing|does not exist)",
+    re.IGNORECASE,
+)
+"""Code that can't do without the file, although it checks first."""
 
 
 def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
@@ -34,7 +40,8 @@ def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]
         named = re.compile(rf"""["'`/]{re.escape(posixpath.basename(real))}["'`]""")
         reading = [text for text in texts if named.search(text)]
         imported = not missing.isdisjoint({real, posixpath.splitext(real)[0]})
-        if imported or (reading and not any(map(_LOOKS.search, reading))):
+        is_optional = any(map(_LOOKS.search, reading)) and not any(map(_COMPLAINS.search, texts))
+        if imported or (reading and not is_optional):
             yield example, real
 
 

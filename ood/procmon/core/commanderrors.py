@@ -88,7 +88,8 @@ _REASONS = (
 )  # fmt: skip
 
 _HOST = re.compile(
-    r"(?:ENOTFOUND|EAI_AGAIN|resolve host:|onnect to|(?:ECONNREFUSED|ETIMEDOUT) for https?://) *"
+    r"(?:ENOTFOUND|EAI_AGAIN|resolve host(?::|name)|onnect to"
+    r"|(?:ECONNREFUSED|ETIMEDOUT) for https?://) *"
     r"([a-z0-9-]+(?:\.[a-z0-9-]+)+)"
 )
 """The server that couldn't be reached, for example because of a firewall."""

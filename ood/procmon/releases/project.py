@@ -105,9 +105,6 @@ class ProjectBuild:
         :raises QuestionError: the user has to decide something.
         :raises ReleaseError: a command failed, or nothing in it can serve.
         """
-        if package := package_elsewhere(self._files):
-            self._steps.begin(f"using {package}")
-            self._steps.write(PACKAGE, self._files.text(package) or "")
         plan = self._plan()
         front = await self._make_frontend(plan.frontend) if plan.frontend else Found()
         found = await self._make_ready_with_api(plan) if self._api else await self._make_ready(plan)
@@ -424,14 +421,19 @@ class ProjectBuild:
         await self._steps.run(("rm", "-rf", "--", *sorted(places)), COPY_SECONDS_MAX)
 
 
+def place_package(files: Directory, steps: Steps) -> None:
+    """Copy a package.json into place that the app's own set-up command would copy."""
+    if package := package_elsewhere(files):
+        steps.begin(f"using {package}")
+        steps.write(PACKAGE, files.text(package) or "")
+
+
 def places(files: Directory, app: App, order: Order) -> tuple[str, str]:
     """Return the directory where the site is installed, and the site's own, as far as the sources
     tell.
 
     :raises QuestionError: only the user can know it.
     """
-    if package_elsewhere(files):
-        return "", ""
     try:
         plan = detection.plan(files, _answers(app, order))
     except BrokenPackageError:

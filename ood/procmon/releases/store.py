@@ -41,7 +41,7 @@ from ood.procmon.releases.databases import Provided, provide, provide_own
 from ood.procmon.releases.digest import digest_of
 from ood.procmon.releases.files import ReleaseFiles, give, remove_tree
 from ood.procmon.releases.npm import LOCK, is_open, lock, unpack_project
-from ood.procmon.releases.project import ProjectBuild, places
+from ood.procmon.releases.project import ProjectBuild, place_package, places
 from ood.procmon.releases.steps import BeforeMigration, BuildContext, Steps, Told
 from ood.procmon.releases.unfinished import Installed, UnfinishedBuilds
 from ood.procmon.system.accounts import SystemUser, find
@@ -246,6 +246,7 @@ class ReleaseStore(TaskService):
             site = read_site_file(name, Directory(target, confined=True).text)
         digest = await self._digest(name, app, order, target)
         app, order = _with_site_file(app, order, site)
+        place_package(Directory(target, confined=True), steps)
         base, directory = places(Directory(target, confined=True), app, order)
         if self._nodes is not None and app.node is None and is_open(target / base):
             own_lock = True
