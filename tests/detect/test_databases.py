@@ -35,6 +35,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.needs(site("pg", "better-sqlite3"))
         self.needs(site("express"))
         self.needs(site("mongoose"), mongodb=True)
+        self.needs(site("mongodb", "nedb"))
         self.needs(site("mongoose", "mysql2"), "mariadb")
         self.needs(site("pg", "@louislam/sqlite3"))
         self.needs(site("pg", "mysql2", "mongodb", "redis"))  # it can use any

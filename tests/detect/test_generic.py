@@ -793,9 +793,17 @@ class ExampleTests(SynchronousTestCase):
             ("require('./config')", True),
             ("require('./config.json').port", True),
             ("if (existsSync('config.json')) require('config.json')", False),
+            ("existsSync('config.json') || die('Could not find config file')", True),
             ("require('./lib/config')", False),
+            ("require('#lib/reader')", True),
         ):
-            files = {"server.js": code, "config.example.json": "", "lib/config.js": ""}
+            files = {
+                "package.json": {"imports": {"#lib/*": {"default": "./lib/*.js"}}},
+                "server.js": code,
+                "config.example.json": "",
+                "lib/config.js": "",
+                "lib/reader.js": "readFileSync('config.json')",
+            }
             found = [*required_settings(Project(Tree(files)), "server.js")]
             self.assertEqual(bool(found), required, code)
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from ood.detect.core.project import Project
+from ood.detect.core.project import BrokenPackageError, Project
 
 TYPESCRIPT = (".ts", ".mts", "/index.ts")
 """Ends of files that TypeScript imports without them, or with those of JavaScript."""
@@ -97,7 +97,23 @@ def loaded_files(
         names = [called or named for called, named in _IMPORT.findall(text)]
         own = (name for name in names if name.startswith("."))
         waiting += [posixpath.join(posixpath.dirname(path), name) for name in own]
-        yield Module(path, text, {_package(name) for name in names if not name.startswith(".")})
+        waiting += [one for name in names if name.startswith("#") for one in _mapped(project, name)]
+        packages = {_package(name) for name in names if not name.startswith((".", "#"))}
+        yield Module(path, text, packages)
+
+
+def _mapped(project: Project, name: str) -> Iterator[str]:
+    """Yield the file that ``imports`` in package.json has for a name such as ``#lib/db``."""
+    try:
+        table = project.package.get("imports")
+    except BrokenPackageError:
+        return
+    for pattern, target in table.items() if isinstance(table, dict) else ():
+        file = target.get("default") if isinstance(target, dict) else target
+        head, star, tail = pattern.partition("*")
+        matches = name.startswith(head) and name.endswith(tail) if star else name == pattern
+        if matches and isinstance(file, str) and file.startswith("./"):
+            yield file.replace("*", name.removeprefix(head).removesuffix(tail))
 
 
 def _typescript(project: Project, name: str) -> str | None:
