@@ -1,3 +1,1 @@
-"""Shared data and communication of several machines. Not imported on a machine that stands
-alone.
-"""
+"""Shared data and communication between machines. Not imported on a standalone machine."""

@@ -22,7 +22,7 @@ class BackgroundService(Service):
         self._cleanups += cleanups
 
     def stopService(self) -> Deferred[None]:
-        """Cancel the background work; fire when it has ended."""
+        """Cancel the background work; return a Deferred that fires when it has ended."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         while self._cleanups:
             self._cleanups.pop()()

@@ -1,15 +1,15 @@
-"""keepalived's check, run every second: fails if ood answers visitors elsewhere, but not here.
+"""keepalived's health check: fails if ood serves visitors on another machine, but not here.
 
-It runs so often as a separate program that it imports next to nothing::
+It runs every second as a separate program, so it imports almost nothing::
 
     python -I -S check.py [/FILE] [HOST:PORT ...] [ADDRESS/LENGTH@INTERFACE ...]
 
-The file contains the time until which another version of ood takes over: visitors then wait for a
-moment, and wouldn't be better off elsewhere. The first host is this machine, the others could take
-its addresses: if none of them answers either, as when all are overloaded, the addresses stay.
+FILE holds the deadline of an upgrade of ood, during which visitors wait briefly and would gain
+nothing from a failover. The first host is this machine; the others could take over its addresses.
+If none of them responds either, as when all are overloaded, the addresses stay here.
 
-Present addresses get a short lifetime, which each check extends. So they disappear soon after
-keepalived has died, when another machine has taken them already.
+Assigned addresses get a short lifetime, which each check extends. If keepalived dies and another
+machine takes them over, they soon expire here.
 """
 
 import socket
@@ -18,9 +18,9 @@ import sys
 import time
 
 ANSWER_SECONDS = 1.0
-"""Timeout of ood on this machine; refused connections are retried until then."""
+"""Timeout for ood on this machine; refused connections are retried until it expires."""
 OTHERS_SECONDS = 0.2
-"""Timeout of each of the other machines."""
+"""Timeout for each of the other machines."""
 PAUSE_SECONDS = 0.1
 LIFE_SECONDS = 4
 """Lifetime of an address: longer than the time until the next check."""
@@ -33,21 +33,21 @@ HEADER = struct.Struct("=LHHLL")
 ADDRESS = struct.Struct("=BBBBL")
 ATTRIBUTE = struct.Struct("=HH")
 LIFETIMES = struct.Struct("=LLLL")
-"""Seconds for which an address is preferred and valid, and when it was created and changed."""
+"""An address's preferred and valid lifetimes in seconds, and its creation and update times."""
 RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 20, 21, 22
 NLMSG_ERROR, NLMSG_DONE = 2, 3
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_REPLACE, NLM_F_DUMP = 0x1, 0x4, 0x100, 0x300
 IFA_ADDRESS, IFA_LOCAL, IFA_CACHEINFO = 1, 2, 6
 IFA_F_NODAD = 2
 ANSWER_BYTES = 1 << 16
-"""More than the kernel sends at a time."""
+"""Receive buffer size: more than the kernel sends at a time."""
 
 Own = tuple[int, int, int, bytes]
 """An address of this machine: family, prefix length, interface, and the address itself."""
 
 
 def answers(place: str, seconds: float) -> bool:
-    """Whether an HTTP server answers."""
+    """Whether an HTTP server responds at ``place``."""
     host, _, port = place.rpartition(":")
     end = time.monotonic() + seconds
     while (left := end - time.monotonic()) > 0:
@@ -64,7 +64,7 @@ def answers(place: str, seconds: float) -> bool:
 
 
 def is_needed(here: str, *others: str) -> bool:
-    """Whether visitors are better off on this machine than on another one."""
+    """Whether this machine should keep its addresses: it responds, or no other machine does."""
     return answers(here, ANSWER_SECONDS) or not any(
         answers(other, OTHERS_SECONDS) for other in others
     )
@@ -80,13 +80,13 @@ def is_renewed(path: str) -> bool:
 
 
 def packed(place: str) -> bytes:
-    """Return a place's address in binary form."""
+    """Return the address part of ``place`` in binary form."""
     address = place.partition("/")[0]
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
 def ask_kernel(netlink: socket.socket, kind: int, flags: int, body: bytes) -> list[bytes]:
-    """Send a request; return the messages of the answer, without their headers."""
+    """Send a netlink request; return the reply's messages without their headers."""
     netlink.send(HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | flags, 0, 0) + body)
     found: list[bytes] = []
     while True:
@@ -118,9 +118,9 @@ def own_addresses(netlink: socket.socket) -> dict[Own, int]:
 
 
 def change(netlink: socket.socket, kind: int, own: Own) -> None:
-    """Remove an address, or give it its lifetime."""
+    """Remove an address, or reset its lifetime."""
     family, prefix, interface, address = own
-    # in IPv6, connections from here would begin at an address that is preferred
+    # A preferred IPv6 address would become the source address of outgoing connections.
     preferred = 0 if family == socket.AF_INET6 else LIFE_SECONDS
     body = ADDRESS.pack(family, prefix, IFA_F_NODAD, 0, interface)
     for attribute, value in (
@@ -135,8 +135,8 @@ def change(netlink: socket.socket, kind: int, own: Own) -> None:
 def prolong(addresses: set[bytes]) -> None:
     """Extend the lifetimes of the ``addresses`` that this machine has.
 
-    The kernel creates an address anew if keepalived has just removed it: another machine has it
-    then, so it is removed again.
+    If keepalived has just removed an address, the kernel recreates it. Another machine holds the
+    address by then, so it is removed again.
     """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as netlink:
         before = {own: at for own, at in own_addresses(netlink).items() if own[-1] in addresses}
@@ -156,7 +156,7 @@ def main(arguments: list[str]) -> int:
     def renewed() -> bool:
         return any(is_renewed(one) for one in files)
 
-    # asked again at the end: the other version may have begun to take over since
+    # Check again at the end: an upgrade may have begun in the meantime.
     if hosts and not (renewed() or is_needed(*hosts) or renewed()):
         return 1
     prolong({packed(place) for place in places})

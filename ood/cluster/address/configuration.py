@@ -10,16 +10,17 @@ from ood.errors import StartupError
 from ood.model.addresses import FloatingAddress
 
 ADVERT_SECONDS = 0.5
-"""Interval of advertisements. Another machine takes the address after three missing ones, and a
-part of the fourth interval.
+"""Interval between advertisements. Another machine takes over the address after three missed
+advertisements plus a fraction of an interval.
 """
 GARP_SECONDS = 2
-"""How often the machine with an address announces it (gratuitous ARP, or its like in IPv6): after a
-parted network has healed, routers may still have another machine's."""
+"""Interval between gratuitous ARPs (or their IPv6 equivalent): after a network partition heals,
+routers may still point to another machine.
+"""
 CHECK_SECONDS = 1
-"""Interval of the check whether ood answers visitors."""
+"""Interval between health checks."""
 CHECK_SECONDS_MAX = 5
-"""Timeout of the check, which ends earlier by itself."""
+"""Timeout for the health check, which normally times out earlier by itself."""
 ALONE_SECONDS = 40
 """Interval of advertisements without peers, VRRP's maximum."""
 PRIORITY_OWNER = 255
@@ -34,11 +35,11 @@ Interfaces = Mapping[str, Sequence[Own]]
 
 @dataclass(frozen=True)
 class Instance:
-    """A machine's configuration of an address.
+    """One machine's VRRP instance for a floating address.
 
-    :ivar router: its number in VRRP.
+    :ivar router: the virtual router ID.
     :ivar peers: the other machines' own addresses.
-    :ivar rank: how many of them have precedence.
+    :ivar rank: the number of peers with a higher priority.
     """
 
     floating: FloatingAddress
@@ -57,9 +58,9 @@ def configuration(
     secure: bool = True,
 ) -> str:
     """:param check: the command that runs :mod:`ood.cluster.address.check`.
-    :param hosts: where ood answers HTTP, this machine first; empty: nowhere.
-    :param secure: whether only root can change that program: otherwise keepalived's own check of
-        that must stay off.
+    :param hosts: ood's HTTP endpoints, this machine's first; empty if there are none.
+    :param secure: whether only root can modify the check program; if not, keepalived's script
+        security must stay off.
     """
     places = " ".join(
         f"{one.floating.address}/{one.place.length}@{one.place.interface}" for one in instances
@@ -142,7 +143,7 @@ def _peers(one: Instance) -> str:
 
 
 class NoInterfaceError(StartupError):
-    """A machine can't have an address."""
+    """No interface of this machine can carry an address."""
 
     code = "no_place"
 
@@ -175,7 +176,7 @@ def place(
         for one in addresses
         if one.version == address.version and str(one.ip) not in others and not one.ip.is_loopback
     ]
-    if address.version == 6:  # it would share the route of the machine's own, and end it
+    if address.version == 6:  # a shared route would be deleted with the address
         length: int | None = address.max_prefixlen
     else:
         length = floating.length

@@ -38,12 +38,12 @@ from ood.model.addresses import ADDRESSES, FLOATING, FloatingAddress, Trouble
 from ood.model.cluster import Machine
 
 MACHINES = f"{ADDRESSES}from/"
-"""Prefix of the machines' own data."""
+"""Key prefix for per-machine data."""
 LOOPBACK = "127.0.0.1"
 CHECK_SECONDS = 30.0
 """Interval of checks whether this machine's own addresses have changed."""
 ROUTERS_MAX = 255
-"""Maximum number of addresses, because VRRP has no more numbers."""
+"""Maximum number of addresses: VRRP has only this many router IDs."""
 
 
 class StoredAddress(msgspec.Struct, frozen=True):
@@ -52,9 +52,9 @@ class StoredAddress(msgspec.Struct, frozen=True):
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """A machine's data for the others' configuration.
+    """The data that other machines need to configure this one as a peer.
 
-    :ivar host: where it answers HTTP; empty: nowhere.
+    :ivar host: its HTTP endpoint; empty if it has none.
     :ivar sources: its source address for VRRP, by floating address that it can take.
     """
 
@@ -76,9 +76,9 @@ class MachineAddresses(msgspec.Struct, frozen=True):
 class FloatingAddresses(BackgroundService):
     """Configures keepalived on this machine.
 
-    :param directory: has keepalived's files.
-    :param machine: this one.
-    :param port: where ood answers HTTP on this machine; 0 if it doesn't.
+    :param directory: the directory for keepalived's files.
+    :param machine: this machine.
+    :param port: ood's HTTP port on this machine; 0 if there is none.
     :param belongs: returns whether this machine is still in the cluster.
     """
 
@@ -169,7 +169,7 @@ class FloatingAddresses(BackgroundService):
         self._keepalived.configure(text if instances else "")
 
     def _other_hosts(self) -> list[str]:
-        """Return the other machines' hosts that could take an address."""
+        """Return the HTTP endpoints of the other machines that could take over an address."""
         return [
             share.host
             for name, share in sorted(self._peers.items())
@@ -177,7 +177,7 @@ class FloatingAddresses(BackgroundService):
         ]
 
     def _places(self) -> dict[str, Binding]:
-        """Return the place of each address on this machine, if it can have it."""
+        """Return the binding of each address that this machine can carry."""
         interfaces, member, found = _interfaces(), self._machine.address, {}
         self._troubles = {}
         for address, stored in sorted(self._stored.items()):
@@ -224,7 +224,7 @@ class FloatingAddresses(BackgroundService):
         return MachineAddresses(sorted(own), troubles)
 
     def troubles(self) -> Iterator[str]:
-        """Yield why addresses can't come to this machine."""
+        """Yield the reasons why this machine can't take over addresses."""
         trouble = self._keepalived.trouble
         if trouble is not None:
             yield f"no floating address can come here: {trouble}"

@@ -27,12 +27,12 @@ PID_FILE = "keepalived.pid"
 VRRP_PID_FILE = "vrrp.pid"
 RENEWAL_FILE = "renewal"
 LOAD_SECONDS_MAX = 60.0
-"""Time for another version of ood to load."""
+"""Time allowed for a new version of ood to load."""
 BEGIN_SECONDS_MAX = 20.0
-"""Time after that until it answers visitors."""
+"""Time allowed for the new version to start serving once it has loaded."""
 SEE_LOG = "see why: journalctl -t Keepalived -t Keepalived_vrrp -n 20"
 RETRY_SECONDS = 5.0
-"""Pause before another attempt to start it. If it ends sooner than that, it doesn't work here."""
+"""Delay before keepalived is restarted. An exit within this time counts as a failed start."""
 
 
 class NoKeepalivedError(StartupError):
@@ -75,10 +75,10 @@ def _path() -> str:
 class Keepalived:
     """Keeps keepalived running with a configuration.
 
-    It continues while ood is replaced: the next version adopts it.
+    The process survives an upgrade of ood; the next version adopts it.
 
-    :param directory: for its files; created if missing.
-    :ivar trouble: why it doesn't run, although it should.
+    :param directory: the directory for keepalived's files; created if missing.
+    :ivar trouble: why keepalived isn't running when it should be.
     """
 
     log = Logger()
@@ -104,29 +104,29 @@ class Keepalived:
         self._background.run("running keepalived", self._run())
 
     async def stop(self) -> None:
-        """Stop managing it; it continues, because ood restarts in a moment."""
+        """Stop managing keepalived, but leave it running: ood is about to restart."""
         if self._process is not None and self._process.running:
             self._allow_downtime(LOAD_SECONDS_MAX)
         await self._background.stop()
 
     @property
     def renewal_file(self) -> Path:
-        """The file with the time until which another version of ood takes over."""
+        """The file that holds the deadline of an upgrade of ood."""
         return self._directory / RENEWAL_FILE
 
     def _allow_downtime(self, seconds: float) -> None:
-        """Keep addresses on this machine although ood doesn't answer meanwhile."""
+        """Keep the addresses on this machine for ``seconds``, even if ood doesn't respond."""
         until = self._clock.seconds() + seconds
         replace_file(self.renewal_file, str(until).encode(), durable=False)
 
     async def end(self) -> None:
-        """Stop it; another machine takes its addresses at once."""
+        """Stop keepalived; another machine takes over its addresses at once."""
         await self._background.stop()
         if self._process is not None:
             await self._process.end(self._clock)
 
     def configure(self, text: str) -> None:
-        """Set the configuration; an empty one stops it."""
+        """Set the configuration; an empty configuration stops keepalived."""
         if text != self._wanted:
             self._wanted = text
             self._changed.release()
@@ -147,7 +147,7 @@ class Keepalived:
                 await self._changed.wait().addTimeout(RETRY_SECONDS, self._clock)
 
     async def _converge(self) -> None:
-        """Start, reload or stop it as necessary.
+        """Start, reload or stop keepalived as necessary.
 
         :raises OodError: it can't run.
         """
@@ -177,7 +177,7 @@ class Keepalived:
         return True
 
     def _adopted(self) -> RunningProcess | None:
-        """Return a process that an earlier version or run of ood has left."""
+        """Return the process left running by an earlier version or run of ood, if any."""
         try:
             pid = int((self._directory / PID_FILE).read_text("ascii"))
             arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")

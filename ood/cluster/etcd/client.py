@@ -22,9 +22,9 @@ from ood.cluster.etcd.gateway import (
 from ood.errors import UnavailableError
 
 ANSWER_SECONDS = 2.0
-"""Timeout before the next endpoint is tried: some milliseconds are usual."""
+"""Timeout before the next endpoint is tried; responses usually take milliseconds."""
 CHANGE_MEMBERS_SECONDS = 8.0
-"""Maximum time that etcd takes to agree on another member."""
+"""Maximum time that etcd takes to agree on a membership change."""
 AVOIDED_SECONDS = 10.0
 """Time for which a failed endpoint is tried last."""
 
@@ -34,8 +34,8 @@ T = TypeVar("T", bound=msgspec.Struct)
 class Client:
     """Sends requests to etcd.
 
-    A read is sent to the next endpoint if one fails; a change only if the first one has certainly
-    not done it. :class:`~ood.cluster.etcd.writer.Writer` finds out.
+    A failed read is retried on the next endpoint; a write only if it was certainly not applied.
+    :class:`~ood.cluster.etcd.writer.Writer` resolves the uncertain cases.
 
     :param endpoints: URLs such as ``https://127.0.0.1:2018``, this machine's own first.
     :ivar endpoints: may be replaced at any time, as when machines join.
@@ -55,13 +55,13 @@ class Client:
         self._avoided: dict[str, float] = {}
 
     def close(self) -> Deferred[None]:
-        """Abort all connections; fire when that is done."""
+        """Abort all connections; return a Deferred that fires when they are closed."""
         return self._gateway.close()
 
     # -- values
 
     async def range(self, key: bytes, end: bytes = b"", **options: Any) -> m.RangeReply:
-        """Return the keys from ``key`` up to ``end``, or only ``key``, as the majority has them.
+        """Read the keys from ``key`` up to ``end``, or only ``key``, with quorum consistency.
 
         :raises UnavailableError: no member with a connection to the majority answers.
         """
@@ -72,8 +72,8 @@ class Client:
     async def newest(self, prefix: bytes, endpoint: str | None = None) -> m.RangeReply:
         """Return the most recently set key that begins with ``prefix``, without its value.
 
-        :param endpoint: the one to ask; any if None.
-        :raises UnavailableError: there is no answer with a majority.
+        :param endpoint: the endpoint to ask; None for any.
+        :raises UnavailableError: no member with a quorum responds.
         """
         wanted = {"key": prefix, "range_end": m.after_prefix(prefix), "keys_only": True}
         order = {"limit": 1, "sort_order": "DESCEND", "sort_target": "MOD"}
@@ -88,7 +88,7 @@ class Client:
     ) -> m.TxnReply:
         """Do ``success`` if all conditions hold, otherwise ``failure``; see :mod:`.messages`.
 
-        :raises UnavailableError: it was not done.
+        :raises UnavailableError: the transaction was not applied.
         :raises RefusedError: etcd refuses it.
         :raises NoAnswerError: the outcome is unknown, and may still change.
         """
@@ -104,8 +104,8 @@ class Client:
     ) -> None:
         """Call ``received`` with changes below ``prefix``, starting with ``revision``.
 
-        It continues until it fails or is cancelled, and fails soon after the endpoint has lost the
-        majority.
+        The watch runs until it fails or is cancelled. It fails soon after the endpoint loses
+        quorum.
         """
         wanted = {"key": prefix, "range_end": m.after_prefix(prefix), "start_revision": revision}
         await self._gateway.stream(
@@ -118,7 +118,7 @@ class Client:
     # -- leases
 
     async def grant(self, seconds: int) -> int:
-        """Return a new lease that expires after that time unless it is kept alive."""
+        """Return a new lease that expires after ``seconds`` unless it is kept alive."""
         reply = await self._ask("/v3/lease/grant", {"TTL": seconds}, m.LeaseReply, again=False)
         return reply.ID
 
@@ -140,9 +140,9 @@ class Client:
     async def add_learner(self, peer_url: str) -> m.Member:
         """Add a member, before its etcd starts for the first time.
 
-        It has no vote yet, so that it can't cost the others their majority.
+        A learner has no vote, so it can't cost the others their quorum.
 
-        :raises RefusedError: there is one with this URL, or another learner.
+        :raises RefusedError: a member with this URL, or another learner, already exists.
         """
         message = {"peerURLs": [peer_url], "isLearner": True}
         reply = await self._change_members("/v3/cluster/member/add", message)
@@ -150,7 +150,7 @@ class Client:
         return reply.member
 
     async def promote(self, number: int) -> None:
-        """Give a learner its vote.
+        """Promote a learner to a voting member.
 
         :raises RefusedError: it hasn't caught up yet.
         """
@@ -172,7 +172,7 @@ class Client:
         return self._in_order()[0]
 
     def avoid(self, endpoint: str) -> None:
-        """Ask the others first for a while."""
+        """Try ``endpoint`` last for a while."""
         self._avoided[endpoint] = self._clock.seconds() + AVOIDED_SECONDS
 
     def _in_order(self) -> list[str]:
@@ -189,7 +189,7 @@ class Client:
         endpoints: Sequence[str] | None = None,
         again: bool = True,
     ) -> T:
-        """Ask the endpoints in turn; continue after one that may have done it only if ``again``."""
+        """Try the endpoints in turn. Resend a possibly applied request only if ``again``."""
         reason = "no endpoint of etcd is known"
         for endpoint in endpoints or self._in_order():
             try:

@@ -1,4 +1,4 @@
-"""URLs of and credentials for an external etcd."""
+"""URLs and credentials for an external etcd."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ URL_ALLOWED = "a URL such as https://etcd1.example:2379"
 def endpoints(urls: Iterable[str]) -> tuple[str, ...]:
     """Normalize URLs.
 
-    :raises InvalidError: one is invalid.
+    :raises InvalidError: a URL is invalid.
     """
     return tuple(map(_endpoint, urls))
 
@@ -50,9 +50,9 @@ def _endpoint(text: str) -> str:
 
 
 def write_files(directory: Path, contents: Mapping[str, str]) -> None:
-    """Write the given ones of :data:`FILES`.
+    """Write those of :data:`FILES` that are in ``contents``.
 
-    :raises InvalidError: one can't be used.
+    :raises InvalidError: a file's content is unusable.
     """
     if ":" not in contents.get(LOGIN_FILE, ":"):
         raise InvalidError([Fault("etcd", "its login has no colon", "NAME:PASSWORD")])
@@ -76,7 +76,7 @@ class ExternalCredentials:
     """Credentials for an external etcd.
 
     :param directory: the cluster's files.
-    :ivar login: user and password, if it has them.
+    :ivar login: user and password, if etcd requires them.
     """
 
     def __init__(self, directory: Path) -> None:

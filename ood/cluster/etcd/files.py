@@ -1,7 +1,7 @@
 """The working directory of ood's own etcd, and its user.
 
-As root, ood gives etcd a user of its own, who may write to ``data/`` and read the rest. That user
-can't enter the parent directories: etcd is started in this one, and uses relative paths.
+As root, ood runs etcd as a dedicated user, who may write to ``data/`` and read the rest. That user
+can't enter the parent directories, so etcd is started in this one and uses relative paths.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from ood.errors import StartupError
 CONFIGURATION = "etcd.json"
 LOG = "etcd.log"
 LOG_BYTES_MAX = 1 << 20
-"""Size at which the log is rotated; one old part is kept."""
+"""Size at which the log is rotated; one old file is kept."""
 END_BYTES = 64 << 10
-"""How much of the log's end is searched for the reason of etcd's end: a traceback may follow it."""
+"""Size of the log's tail to search for the cause of an exit, which a traceback may follow."""
 AUTHORITY, MACHINE, REVOKED, DATA = "ca.pem", "machine.pem", "revoked.crl", "data"
-"""Names in its working directory."""
+"""File names in etcd's working directory."""
 
 
 class EtcdFiles:
@@ -62,7 +62,7 @@ class EtcdFiles:
 
     @property
     def trusts_others(self) -> bool:
-        """Whether etcd was started with other CAs than it should trust now."""
+        """Whether the trusted CAs have changed since etcd was started."""
         return (self.path / AUTHORITY).read_bytes() != (self._source / AUTHORITY).read_bytes()
 
     def refresh_authorities(self) -> None:
@@ -70,7 +70,7 @@ class EtcdFiles:
         self._write(AUTHORITY, (self._source / AUTHORITY).read_bytes())
 
     def refresh(self) -> None:
-        """Copy the present certificates, which etcd reads for each connection."""
+        """Copy the current certificates, which etcd reads for each connection."""
         for name in (MACHINE, REVOKED):
             self._write(name, (self._source / name).read_bytes())
 
@@ -98,7 +98,7 @@ class EtcdFiles:
         """Update the certificates and rotate the log, while etcd runs."""
         try:
             self.refresh()
-            if self.log.stat().st_size > LOG_BYTES_MAX:  # etcd goes on with the same file
+            if self.log.stat().st_size > LOG_BYTES_MAX:  # etcd keeps the same file open
                 replace_file(self.log.with_suffix(".log.1"), self.log.read_bytes())
                 os.truncate(self.log, 0)
         except OSError as error:
@@ -111,7 +111,7 @@ class EtcdFiles:
         return log
 
     def reason(self) -> str:
-        """Return why etcd has ended, as its log's end tells; empty if it doesn't."""
+        """Return the cause of etcd's exit from the log's tail; empty if none is logged."""
         try:
             with self.log.open("rb") as file:
                 size = os.fstat(file.fileno()).st_size
@@ -134,7 +134,7 @@ class EtcdFiles:
 
     @staticmethod
     def _chown_tree(path: Path, user: pwd.struct_passwd) -> None:
-        """Give etcd's user data that root has restored."""
+        """Transfer data that root has restored to etcd's user."""
         for _, directories, files, descriptor in os.fwalk(path):
             for name in (*directories, *files):
                 os.chown(name, user.pw_uid, user.pw_gid, dir_fd=descriptor, follow_symlinks=False)
@@ -151,8 +151,8 @@ class _Line(msgspec.Struct):
 
 
 def _reason(line: bytes) -> str:
-    """Return the reason if a line of etcd's log names one for its end."""
-    if line.startswith((b"panic: ", b"fatal error: ")):  # messages of Go itself
+    """Return the cause of an exit, if this line of etcd's log gives one."""
+    if line.startswith((b"panic: ", b"fatal error: ")):  # from the Go runtime
         return line.decode("utf-8", "replace")
     try:
         said = msgspec.json.decode(line, type=_Line)  # noqa: TID251 - etcd wrote it

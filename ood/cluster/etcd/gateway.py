@@ -28,11 +28,11 @@ from ood.net.httpsclient import (
 )
 
 CONNECT_SECONDS = 2.0
-"""Timeout of a connection within a site; then the next endpoint is tried."""
+"""Connect timeout, sized for a local network; the next endpoint is tried after it."""
 LOGIN_SECONDS = 5.0
-"""Timeout of checking a password, which takes etcd a tenth of a second on purpose."""
+"""Timeout for a password check, which etcd deliberately slows to a tenth of a second."""
 CONNECTIONS_KEPT = 2
-"""Idle connections to one endpoint."""
+"""Maximum number of idle connections per endpoint."""
 KEPT_SECONDS = 60
 """Timeout of idle connections."""
 LINE_BYTES_MAX = 64 << 20
@@ -44,17 +44,16 @@ FULL = 8
 """gRPC's code for a full database (RESOURCE_EXHAUSTED)."""
 UNAVAILABLE = 14
 TRANSIENT = frozenset({1, 2, 4, 10, 13, UNAVAILABLE, 15})
-"""Codes of errors that may be temporary, or depend on the member; the request may have been
-done.
+"""Codes of errors that may be temporary or specific to a member. The request may have been applied.
 """
 NOT_LOGGED_IN = (
     "etcdserver: user name is empty",
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
 )
-"""Messages of an etcd with passwords that needs a new token."""
+"""Error messages that mean a new authentication token is needed."""
 NOT_DONE = ("etcdserver: no leader", "etcdserver: rpc not supported for learner")
-"""Messages of a member that hasn't done anything."""
+"""Error messages that guarantee the request was not applied."""
 
 
 def url(address: str, port: int) -> str:
@@ -114,7 +113,7 @@ class Credentials:
 
 
 class Login(msgspec.Struct, frozen=True):
-    """A user of an etcd with passwords."""
+    """User name and password for an etcd with authentication."""
 
     name: str
     password: str
@@ -156,7 +155,7 @@ class Gateway:
         return await self._ask(endpoint, path, message, seconds)
 
     async def _log_in(self, endpoint: str, seconds: float) -> None:
-        """Get a token, which etcd forgets some minutes after its last use."""
+        """Get a token, which expires a few minutes after its last use."""
         answer = await self._ask(endpoint, "/v3/auth/authenticate", self._login, seconds)
         self._token = msgspec.json.decode(answer, type=_Token).token  # noqa: TID251 - etcd wrote it
 
@@ -175,12 +174,12 @@ class Gateway:
     async def stream(
         self, endpoint: str, path: str, message: Any, received: Callable[[msgspec.Raw], None]
     ) -> None:
-        """Call ``received`` with each part of the answer until it ends; cancel it to end it.
+        """Call ``received`` with each message of a streamed response. Cancel to stop.
 
-        :raises RefusedError: etcd refused, or ended it for a reason.
+        :raises RefusedError: etcd refused the stream, or ended it with an error.
         :raises NoAnswerError: the endpoint can't be reached, or the connection was lost.
         """
-        if self._token:  # etcd would only end a stream with an old one, without a reason
+        if self._token:  # with an expired token, etcd silently ends the stream
             await self._log_in(endpoint, LOGIN_SECONDS)
         rest = b""
 
@@ -199,7 +198,7 @@ class Gateway:
     def _send(
         self, endpoint: str, path: str, message: Any, received: Callable[[bytes], None]
     ) -> Deferred[int]:
-        """Fire with the status when the whole answer has been received."""
+        """Return a Deferred that fires with the status once the response is complete."""
         return cancellable(Deferred.fromCoroutine(self._request(endpoint, path, message, received)))
 
     async def _request(
@@ -226,12 +225,12 @@ class Gateway:
         return code
 
     def close(self) -> Deferred[None]:
-        """Abort all connections; fire when that is done."""
+        """Abort all connections; return a Deferred that fires when they are closed."""
         return Deferred.fromCoroutine(self._connections.close())
 
 
 class _Token(msgspec.Struct):
-    """etcd's answer to a password."""
+    """etcd's response to a login."""
 
     token: str
 
@@ -239,7 +238,7 @@ class _Token(msgspec.Struct):
 class _Refusal(msgspec.Struct):
     """etcd's error, whose format depends on the version.
 
-    :ivar error: the message again; when a stream is refused, all of the error.
+    :ivar error: a copy of the message or, when a stream is refused, the whole error.
     """
 
     message: str = ""

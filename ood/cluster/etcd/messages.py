@@ -16,7 +16,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 class Header(msgspec.Struct, frozen=True):
-    """:ivar revision: of the whole store; each transaction with changes increases it."""
+    """:ivar revision: the store's revision, which each modifying transaction increments."""
 
     revision: int = 0
     cluster_id: int = 0
@@ -24,7 +24,7 @@ class Header(msgspec.Struct, frozen=True):
 
 class KeyValue(msgspec.Struct, frozen=True):
     """:ivar mod_revision: the revision at which it was last set.
-    :ivar version: how often it was set.
+    :ivar version: the number of times it was set.
     :ivar lease: the lease with which it expires; 0: none.
     """
 
@@ -65,7 +65,7 @@ class Event(msgspec.Struct, frozen=True):
 
 
 class WatchReply(msgspec.Struct, frozen=True):
-    """A part of a watch.
+    """One message of a watch stream.
 
     :ivar compact_revision: set if the requested revision is no longer available.
     """
@@ -107,7 +107,7 @@ class KeptAliveReply(msgspec.Struct, frozen=True):
 
 
 def read(content: bytes | msgspec.Raw, kind: type[T]) -> T:
-    """:raises NoAnswerError: it is incomplete, as when etcd ends meanwhile."""
+    """:raises NoAnswerError: the message is truncated, as when etcd exits mid-response."""
     try:
         return msgspec.json.decode(content, type=kind, strict=False)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError as error:

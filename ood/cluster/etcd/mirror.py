@@ -22,11 +22,11 @@ from ood.errors import UnavailableError
 CHECK_SECONDS = 3.0
 """Interval of checks whether the watch's endpoint still has a majority, and is up to date."""
 PAUSE_SECONDS = 0.5
-"""Pause before a new watch."""
+"""Delay before the watch is restarted."""
 ELECTION_SECONDS = 3.0
-"""Time without a majority before that is reported: an election takes one or two seconds."""
+"""Grace period before a lost quorum is reported: an election takes one or two seconds."""
 REACH_SECONDS = 5.0
-"""Time to wait until the watch reports a change of this machine's own."""
+"""Time to wait for the watch to report a change made by this machine."""
 
 Changes = Mapping[bytes, "m.KeyValue | None"]
 
@@ -44,7 +44,7 @@ class _Watcher:
 
 
 class Mirror(BackgroundService):
-    """:param prefix: of the keys.
+    """:param prefix: the prefix of the keys to mirror.
     :ivar values: the known keys with their values.
     :ivar cluster: the id of the etcd cluster: revisions of another one are unrelated.
     :ivar in_touch: whether a majority of the members can be reached now.
@@ -75,9 +75,9 @@ class Mirror(BackgroundService):
     def watch(self, prefix: bytes, changed: Callable[[Changes], None]) -> Callable[[], None]:
         """Call ``changed`` with all keys that begin with ``prefix``, then with changes.
 
-        The first call comes when they are known, which may be at once. Changes of a transaction
-        come together; None in place of a value means that the key was deleted. Returns a function
-        that ends the calls.
+        The first call is made as soon as the keys are known, possibly at once. The changes of a
+        transaction arrive together; a value of None means that the key was deleted. Returns a
+        function that unsubscribes.
         """
         watcher = _Watcher(prefix, changed)
         self._watchers.append(watcher)
@@ -86,12 +86,12 @@ class Mirror(BackgroundService):
         return lambda: self._watchers.remove(watcher)
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call ``callback`` when :attr:`in_touch` changes; return a function that ends that."""
+        """Call ``callback`` when :attr:`in_touch` changes; return an unsubscribe function."""
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
     async def reach(self, revision: int) -> None:
-        """Return when subscribers know the changes up to ``revision``, or after some seconds."""
+        """Wait until subscribers have seen the changes up to ``revision``, or a few seconds."""
         end = self._clock.seconds() + REACH_SECONDS
         while self.running and self._revision < revision and self._clock.seconds() < end:
             with suppress(TimeoutError):
@@ -118,7 +118,7 @@ class Mirror(BackgroundService):
         self._set_in_touch(True)
 
     async def _catch_up(self) -> None:
-        """Read everything, unless a watch can report the changes.
+        """Reload all keys, unless a watch can resume from the last revision.
 
         :raises UnavailableError: there is no majority.
         """
@@ -162,7 +162,7 @@ class Mirror(BackgroundService):
     async def _check(self, endpoint: str) -> None:
         """Return when the watch is unreliable.
 
-        Its connection may be dead, or the endpoint no longer this machine's.
+        Its connection may be dead, or the endpoint may no longer be one that this machine uses.
         """
         while endpoint in self._client.endpoints:
             try:

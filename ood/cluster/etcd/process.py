@@ -42,23 +42,23 @@ CHANGES_IN_MEMORY_KEYS = (
     "experimental-snapshot-catch-up-entries",
     "snapshot-catchup-entries",
 )
-"""The names of that option in etcd 3.4, 3.5, and since 3.6; each ignores the others."""
+"""The option's names in etcd 3.4, 3.5, and 3.6 or later; each version ignores the others."""
 UNSUPPORTED = {"aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "s390x": "s390x"}
-"""Architectures on which etcd 3.4 needs an explicit permission, in Python's and Go's names."""
+"""Architectures on which etcd 3.4 must be explicitly enabled: Python's names mapped to Go's."""
 PROGRAM = "etcd"
 FIRST_PAUSE_SECONDS = 0.5
-"""Pause before etcd is restarted; doubled after each early end."""
+"""Delay before etcd is restarted; doubled after each early exit."""
 LONGEST_PAUSE_SECONDS = 30.0
 STEADY_SECONDS = 60.0
-"""Uptime after which an end isn't early."""
+"""Uptime after which an exit no longer counts as early."""
 BEGIN_SECONDS = 5.0
-"""Uptime after which it is believed to run."""
+"""Uptime after which etcd counts as started."""
 MAINTENANCE_SECONDS = 60.0
-"""Interval of updating its log and certificates."""
+"""Interval between log rotation checks and certificate updates."""
 OLDEST = (3, 4)
 """The first version with learners."""
 VERSION_SECONDS = 20.0
-"""Timeout of determining the version on a busy machine."""
+"""Timeout for querying etcd's version, allowing for a busy machine."""
 _VERSION = re.compile(r"(\d+)\.(\d+)")
 
 
@@ -66,8 +66,8 @@ _VERSION = re.compile(r"(\d+)\.(\d+)")
 class Options:
     """:ivar name: the machine's name.
     :ivar address: an IP address at which the others reach it.
-    :ivar members: the peer URLs of all members by name, including this one, for etcd's first start;
-        alone it creates a cluster. Not used later.
+    :ivar members: the peer URLs of all members by name, including this one. Only used for etcd's
+        first start, which creates a cluster if there is no other member.
     """
 
     name: str
@@ -82,7 +82,7 @@ class Options:
         return url(self.address, self.peers_port)
 
     def configuration(self) -> dict[str, Any]:
-        """Return etcd's configuration, with its own names."""
+        """Return the configuration under etcd's option names."""
         clients = dict.fromkeys(url(one, self.clients_port) for one in (LOOPBACK, self.address))
         security = {
             "trusted-ca-file": AUTHORITY,
@@ -100,7 +100,7 @@ class Options:
             "client-transport-security": security,
             "peer-transport-security": security,
             "pre-vote": True,  # a machine that was cut off doesn't cause an election
-            # These two have no names of their own in the file.
+            # These two options have no dedicated keys in the file.
             "ClientTLSInfo": {"CRLFile": REVOKED},
             "PeerTLSInfo": {"CRLFile": REVOKED},
             "auto-compaction-mode": "periodic",
@@ -122,19 +122,19 @@ class Options:
 
 
 def environment(path: str) -> dict[str, str]:
-    """Return etcd's environment, without ood's own, in which ``ETCD_NAME`` would take effect."""
+    """Return etcd's environment. ood's is not inherited: it might set ``ETCD_NAME``."""
     architecture = UNSUPPORTED.get(platform.machine())
     return {"PATH": path} | ({"ETCD_UNSUPPORTED_ARCH": architecture} if architecture else {})
 
 
 class NoEtcdError(StartupError):
-    """This machine doesn't have etcd."""
+    """etcd is not installed."""
 
     code = "no_etcd"
 
 
 def find_program() -> str:
-    """:raises NoEtcdError: this machine doesn't have it."""
+    """:raises NoEtcdError: etcd is not installed."""
     program = shutil.which(PROGRAM)
     if program is None:
         raise NoEtcdError(f"there is no program {PROGRAM}", "install it: apt install etcd-server")
@@ -144,7 +144,7 @@ def find_program() -> str:
 def check_version(program: str) -> None:
     """Check that an etcd is new enough; blocks.
 
-    :raises ConflictError: it isn't.
+    :raises ConflictError: it is too old.
     """
     try:
         done = run_program([program, "--version"], timeout=VERSION_SECONDS)
@@ -161,14 +161,14 @@ def check_version(program: str) -> None:
 class EtcdProcess(Service):
     """Keeps etcd running.
 
-    When ood is only replaced, this service must not be stopped: the next version adopts its etcd.
-    When ood ends, it is stopped last, after everything that uses etcd.
+    This service must not be stopped for an upgrade: the next version of ood adopts its etcd. On
+    shutdown it is stopped last, after everything that uses etcd.
 
     :param certificates: the directory with the files of :mod:`ood.cluster.membership.identity`.
     :param directory: etcd's working directory with its data; created if missing.
     :param options: ``options.members`` is required to create or join a cluster: a machine that has
         lost its data must not create another cluster.
-    :ivar trouble: why it doesn't run; empty if it does.
+    :ivar trouble: why etcd isn't running; empty if it is.
     """
 
     log = Logger()
@@ -198,7 +198,7 @@ class EtcdProcess(Service):
         self._background.run("running etcd", self._run())
 
     def maintain(self) -> None:
-        """Update its certificates, and the list of revoked ones."""
+        """Update etcd's certificates and revocation list."""
         if self._files is not None:
             self._files.maintain()
 
@@ -210,7 +210,7 @@ class EtcdProcess(Service):
 
     @deferred
     async def stopService(self) -> None:
-        """Stop it; fire when it has ended."""
+        """Stop etcd and wait for it to exit."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         if self._process is not None:
             await self._process.end(self._clock)
@@ -238,7 +238,7 @@ class EtcdProcess(Service):
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
 
     async def _run_once(self) -> None:
-        """Start etcd, or adopt a running one, and wait for its end.
+        """Start etcd, or adopt a running one, and wait for it to exit.
 
         :raises OodError: it can't be started.
         """
@@ -255,9 +255,7 @@ class EtcdProcess(Service):
         self.trouble = f"it has ended{reason and f' ({reason})'}; see {files.log}"
 
     async def _adopted(self, files: EtcdFiles) -> RunningProcess | None:
-        """Return a running etcd of an earlier version or run of ood, if its configuration is
-        right.
-        """
+        """Return the etcd that an earlier run of ood left, if its configuration still matches."""
         process = running_in(self._reactor, self._directory)
         if process is None:
             return None

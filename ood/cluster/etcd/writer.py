@@ -1,8 +1,8 @@
 """Changes that take effect exactly once, even if an answer is lost.
 
-With each change the writer sets its own key to the change's number, on condition that the key is as
-the last change left it. So a change that is sent again, or that arrives long after it was given up,
-does nothing; and the key tells whether one took effect.
+Each change also sets the writer's own key to a sequence number, on condition that the key is
+unchanged since the previous change. A change that is resent, or arrives long after it was
+abandoned, is therefore a no-op, and the key shows whether a change took effect.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ class NoMajorityError(UnavailableError, StoreError):
 class Written:
     """The result of a change.
 
-    :ivar revision: at which it took effect; None if its conditions didn't hold.
-    :ivar found: the values of the keys to read in that case.
+    :ivar revision: the revision of the change; None if its conditions didn't hold.
+    :ivar found: the values that were read because the conditions didn't hold.
     """
 
     revision: int | None
@@ -47,7 +47,7 @@ class Written:
 
 
 class Writer:
-    """Makes changes one after the other.
+    """Applies changes one at a time.
 
     :param key: its own key; no other writer may use it at the same time.
     """

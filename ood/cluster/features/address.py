@@ -24,11 +24,11 @@ from ood.model.addresses import AddressStatus, parse_address
 
 TOPIC = "addresses"
 SETTLED_SECONDS = 15.0
-"""Time until an address is assigned or released: machines agree within 3 s."""
+"""Time allowed for an address to be assigned or released: machines agree within 3 s."""
 POLL_SECONDS = 0.2
 """Interval between checks."""
 ANSWER_SECONDS = 2.0
-"""Timeout of another machine's state."""
+"""Timeout for fetching another machine's state."""
 
 
 def connect(cluster: Cluster, parts: Parts) -> None:

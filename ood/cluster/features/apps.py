@@ -1,8 +1,8 @@
 """Executes commands on all machines of a cluster, and returns when they have taken effect
 everywhere.
 
-Machines that don't answer are left out; they catch up later. A restart or purge that one has
-missed is stored as ``later/MACHINE/VERB/APP`` until it has executed it.
+Unresponsive machines are skipped and catch up later. A missed restart or purge is stored as
+``later/MACHINE/VERB/APP`` until the machine has executed it.
 """
 
 from __future__ import annotations
@@ -39,23 +39,23 @@ VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
 """Commands that a machine sends to another: see :meth:`.LocalApps.execute`."""
 PENDING = "later/"
 WORK_SECONDS_MAX = 3600.0
-"""Timeout of a machine's work, such as copying a large release over a slow line."""
+"""Timeout for a command on a machine, such as copying a large release over a slow link."""
 EXTEND_SECONDS = 3.0
-"""Interval at which trials are extended: several times in
+"""Interval between trial extensions; several fit into
 :data:`ood.cluster.features.local.TRIAL_SECONDS`.
 """
 NEW = timedelta(minutes=10)
-"""Time from an app's first release to its first start, unless its user waits with that."""
+"""Time after its first release during which an app counts as new."""
 LOCK_SECONDS_MAX = 8.0
-"""Time to wait for a machine that deploys the same app, because it may be about to finish; and for
-etcd, which may have to elect a leader because a machine has just died.
+"""Time to wait for an app's lock: another machine may be about to finish a deploy, or etcd may be
+electing a leader after a failure.
 """
 
 
 class ClusterApps(BackgroundService):
     """Executes commands on all machines; see :class:`~ood.control.machines.Cluster`.
 
-    :param local: executes them on this one.
+    :param local: executes commands on this machine.
     """
 
     log = Logger()
@@ -74,7 +74,7 @@ class ClusterApps(BackgroundService):
         super().startService()  # type: ignore[no-untyped-call]
         self.on_stop(self._shared.watch(f"{PENDING}{self._members.me}/", self._pending_changed))
 
-    # -- who runs what
+    # -- placement
 
     def pinned(self, app: App) -> App:
         return app if app.machines else structs.replace(app, machines=(self._members.me,))
@@ -89,7 +89,7 @@ class ClusterApps(BackgroundService):
         return sorted(names, key=lambda name: name != self._members.me)
 
     def _answering(self, app: App) -> list[str]:
-        """Return those of them that answer."""
+        """Return the responsive machines that run an app."""
         return [name for name in self._machines(app) if not self._is_away(name)]
 
     def _is_away(self, machine: str) -> bool:
@@ -140,7 +140,7 @@ class ClusterApps(BackgroundService):
         return await self._ask(machine, "POST", f"/cluster/{TOPIC}/{name}/{verb}", body)
 
     async def _each(self, app: App, do: Callable[[str], Awaitable[Any]]) -> dict[str, Any]:
-        """Do something on all answering machines that run an app, concurrently.
+        """Call ``do`` concurrently for all responsive machines that run an app.
 
         :raises OodError: the first failure, once all have ended.
         """
@@ -153,7 +153,7 @@ class ClusterApps(BackgroundService):
         return {one: result for one, (_, result) in zip(machines, results, strict=True)}
 
     async def _unless_gone(self, machine: str, do: Callable[[str], Awaitable[Any]]) -> Any:
-        """Do something on a machine; return None if that is gone."""
+        """Call ``do`` for a machine; return None if the machine is gone."""
         try:
             return await do(machine)
         except UnavailableError:
@@ -203,7 +203,7 @@ class ClusterApps(BackgroundService):
         return tuple(dict.fromkeys(written))
 
     async def settled(self, name: str, *, again: bool, now: bool) -> None:
-        """Wait until an app runs as in the document on every answering machine."""
+        """Wait until an app has converged to its configuration on every responsive machine."""
         app = self._store.document.apps.get(name)
         if app is None:
             return
@@ -215,7 +215,7 @@ class ClusterApps(BackgroundService):
     async def _pin_if_writing(self, name: str) -> None:
         """Restrict a new app to this machine if it writes to its own directory.
 
-        Later each machine has its own data, so only the user can decide.
+        Once each machine has its own data, only the user can make this choice.
         """
         app = self._store.document.apps.get(name)
         if app is None or app.machines or not (app.is_program and self._is_new(name)):
@@ -240,12 +240,12 @@ class ClusterApps(BackgroundService):
         )
 
     def _is_new(self, name: str) -> bool:
-        """Whether an app has had one release only, made just now."""
+        """Whether an app has a single, recent release."""
         times = [release.time for release in self._local.releases.listed(name)]
         return len(times) == 1 and times[0] > stamp(wall_time() - NEW)
 
     async def notify(self, name: str, signal: str) -> None:
-        """Send a signal to an app's program on every answering machine that runs it."""
+        """Send a signal to an app's program on every responsive machine that runs it."""
 
         app = self._store.document.apps[name]
         await self._each(app, lambda one: self._on(one, name, "notify", signal=signal))
@@ -271,7 +271,7 @@ class ClusterApps(BackgroundService):
                 done.append(machine)
         finally:
             extending.stop()
-        self._extend_trials(name, done)  # the document will contain it in a moment
+        self._extend_trials(name, done)  # the candidate is about to be committed
         if candidate is None or candidate.release == app.release:
             await self._postpone("restart", name, self._machines(app))
 
@@ -285,7 +285,7 @@ class ClusterApps(BackgroundService):
             await self._on(machine, name, "hear")
 
     async def _roll_back(self, name: str, machines: Sequence[str]) -> None:
-        """Make machines follow the document."""
+        """Revert ``machines`` to the release in the document."""
         for machine in reversed(machines):
             try:
                 await self._on(machine, name, "run")
@@ -319,7 +319,7 @@ class ClusterApps(BackgroundService):
     # -- commands for machines that are away
 
     async def _postpone(self, verb: str, name: str, machines: Iterable[str]) -> None:
-        """Store a command for those of ``machines`` that are away."""
+        """Queue a command for those of ``machines`` that are offline."""
         keys = [f"{PENDING}{one}/{verb}/{name}" for one in machines if self._is_away(one)]
         if keys:
             with suppress(UnavailableError):  # there is no majority to store it

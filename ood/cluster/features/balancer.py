@@ -1,6 +1,4 @@
-"""The L4 balancer: all machines have the same services, and each serves those with its
-addresses.
-"""
+"""The L4 balancer: services are shared, and each machine serves those on its own addresses."""
 
 from __future__ import annotations
 

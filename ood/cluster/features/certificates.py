@@ -1,4 +1,4 @@
-"""Shares certificates: one machine orders, and all serve them and answer the CA."""
+"""Shares certificates: one machine orders them, and all serve them and answer challenges."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ORDER_SECONDS = 600.0
 
 def connect(cluster: Cluster, parts: Parts) -> None:
     """Share certificates between all machines, except witnesses, which have no visitors."""
-    if read_membership(parts.home.path).machine.witness:  # it is known before the others are
+    if read_membership(parts.home.path).machine.witness:  # known before the roster is loaded
         parts.certificates.disable()
         return
     agreed = parts.home.path / CLUSTER_CERTIFICATES_FILE

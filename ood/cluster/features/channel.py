@@ -1,4 +1,4 @@
-"""The machines' connections to each other, with a port for members."""
+"""Connections between machines, and the port that members connect to."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from ood.net.listen import bind
 class Channel:
     """:param reactor: an IReactorTCP, IReactorSocket and IReactorTime.
     :param directory: ``$OOD_HOME/cluster``.
-    :param machine: this one.
+    :param machine: this machine.
     :ivar members: sends requests to the others.
     :ivar routes: for requests of others, besides the API.
     :ivar roster: the list of machines.
@@ -107,7 +107,7 @@ class _MembersPort(ApiService):
         super().startService()
 
     def stopService(self) -> Deferred[None]:
-        """Stop listening, abort connections; fire when all are closed."""
+        """Stop listening and abort connections; the Deferred fires when all are closed."""
         for joining in tuple(self._joining):
             joining.cancel()
         for unsubscribe in self._unsubscribe:
@@ -121,7 +121,7 @@ class _MembersPort(ApiService):
             self.review(lambda connection: pin_of_peer(connection) not in gone)
 
     def _resource_for_guest(self, request: WebRequest) -> IResource | None:
-        """Return the resource for a client that is no member."""
+        """Return the resource for a client that is not a member."""
         is_member = self._roster.is_member(pin_of_peer(request.channel.transport))
         return None if is_member else self._join_routes
 

@@ -35,7 +35,7 @@ FEATURES = (address, apps, balancer, certificates, databases, api, problems, vis
 
 
 def check_part(home: Path) -> None:
-    """:raises StartupError: a service that starts in ``home`` can't read its cluster's files."""
+    """:raises StartupError: the cluster files in ``home`` can't be read."""
     read_membership(home)
 
 
@@ -47,7 +47,7 @@ def make_part(
     *,
     renew: Callable[[], Deferred[None]],
 ) -> ClusterPart | DamagedCluster:
-    """Return the cluster's part, or its replacement if the files are damaged."""
+    """Return the cluster part, or a stand-in if its files are damaged."""
     try:
         return ClusterPart(reactor, clock, home, file, renew=renew)
     except StartupError as error:  # a cluster must not cost a machine its sites
@@ -134,7 +134,7 @@ class ClusterPart(Service):
             self._etcd.startService()
 
     async def close(self) -> None:
-        """Stop etcd, which others need until they have stopped."""
+        """Stop etcd. Call this last: the other parts need etcd until they have stopped."""
         await self._link.client.close()
         if self._etcd is not None:
             await self._etcd.stopService()

@@ -1,8 +1,8 @@
 """Lets sites reach their databases on other machines.
 
-``databases/APP/ENGINE`` has a database's machine and login. On each other machine the site connects
-to a port on loopback, which ood passes on to the database by the port for members.
-``databases.json`` keeps all that for a start without a majority.
+``databases/APP/ENGINE`` holds a database's machine and login. On every other machine the site
+connects to a loopback port, which ood tunnels to the database through the member port.
+``databases.json`` caches this state so that ood can start without a quorum.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ KEYS = "databases/"
 TOPIC = "databases"
 FILE = "databases.json"
 PORTS = range(20200, 30000)
-"""Ports for sites; below Linux' range for outgoing connections."""
+"""Loopback ports for sites; below Linux's ephemeral port range."""
 FORWARDED_MAX = 1000
 """Maximum number of connections of other machines to this machine's databases; each takes two
 descriptors.
@@ -58,15 +58,15 @@ RETRY_SECONDS = 5.0
 Key = tuple[str, str]
 """App and engine."""
 CONNECTIONS_MAX = 200
-"""Maximum number of connections of a site's workers on this machine to one database: PostgreSQL and
-MariaDB take some 100 from all machines, unless their administrator changes that.
+"""Maximum number of connections from a site's workers on this machine to one database. By default,
+PostgreSQL and MariaDB accept about 100 in total.
 """
 BACKLOG = 128
 """Length of the kernel's accept queue."""
 
 
 class SharedDatabase(msgspec.Struct, frozen=True):
-    """:ivar machine: the machine that has it, or that has registered an external one."""
+    """:ivar machine: the machine that hosts the database, or registered it if it is external."""
 
     machine: str
     login: Login
@@ -103,7 +103,7 @@ class DatabasePort(Factory):
 
     :param users: returns the IDs of the users who may connect, besides root and ood's own.
     :param reach: connects to the database.
-    :ivar open: the present connections.
+    :ivar open: the open connections.
     :raises CannotListenError: another program has the port.
     """
 
@@ -137,7 +137,7 @@ class DatabasePort(Factory):
         return SiteSide(self)
 
     def accept(self, site: SiteSide) -> None:
-        """Connect a site with its database, if it is the site."""
+        """Connect a client to the database, if its user is allowed."""
         transport: Any = site.transport
         peer, own = transport.getPeer(), transport.getHost()
         user = connected_user((peer.host, peer.port), (own.host, own.port))
@@ -158,7 +158,7 @@ class DatabasePort(Factory):
             site.abort()
 
     def abort_all(self) -> None:
-        """End all connections: the database is on another machine from now on."""
+        """Abort all connections, because the database has moved to another machine."""
         for site in tuple(self.open):
             site.abort()
 
@@ -203,7 +203,7 @@ class SharedDatabases(BackgroundService):
         )
 
     def stopService(self) -> Deferred[None]:
-        """Fire when all connections have ended."""
+        """Return a Deferred that fires when all connections have ended."""
         for side in tuple(self._forwarded):
             side.end()
         closing = [Deferred.fromCoroutine(port.close()) for port in self._ports.values()]
@@ -228,7 +228,7 @@ class SharedDatabases(BackgroundService):
         self._share_soon()
 
     def _share_soon(self) -> None:
-        """Announce databases that are older than the cluster."""
+        """Announce databases that predate the cluster."""
         if self._complete and self._shared.majority and not len(self._background):
             self._background.run("sharing databases", self._share())
 
@@ -261,7 +261,7 @@ class SharedDatabases(BackgroundService):
         return {app for (app, _), one in self._known.items() if one.machine != self._members.me}
 
     def check_free(self, app: str, engine: str) -> None:
-        """:raises OodError: another machine has a site's database, or may have."""
+        """:raises OodError: another machine has, or may have, this database."""
         found = self._known.get((app, engine))
         others = self._members.machines.keys() - {self._members.me}
         if found is not None and found.machine in others:
@@ -280,7 +280,7 @@ class SharedDatabases(BackgroundService):
     # -- this machine's sites
 
     def _port(self, key: Key) -> int:
-        """Return the port through which sites reach a database; it stays the same."""
+        """Return the stable port through which sites reach a database."""
         name = "/".join(key)
         if name not in self._record.ports:
             taken = {*self._record.ports.values()}
@@ -357,7 +357,7 @@ class SharedDatabases(BackgroundService):
         return side
 
     async def _diagnose(self, key: Key, machine: str, path: str) -> None:
-        """Determine why a database can't be reached, until it can."""
+        """Keep diagnosing an unreachable database until it is reachable again."""
         while key in self._faults:
             try:
                 await self._members.ask(machine, "GET", path)
@@ -368,7 +368,7 @@ class SharedDatabases(BackgroundService):
                 self._faults.pop(key, None)
 
     def troubles(self) -> Iterator[str]:
-        """Yield problems of sites with their databases, and databases that backups lack."""
+        """Yield the sites' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
             site, machine = self._store.document.apps.get(key[0]), one.machine
             if site is None:

@@ -1,7 +1,7 @@
 """Runs the cluster's apps on this machine, as soon as it has their releases.
 
-A machine that was away, or has just joined, first fetches what it lacks; until then it continues
-with what it has.
+A machine that was offline or has just joined first fetches the missing releases, and runs its
+existing ones in the meantime.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from ood.model.document import App, to_plain
 from ood.procmon.baseapp import needs_new_workers
 
 AT_ONCE = 3
-"""Releases to pack or fetch concurrently in the background: a machine that joins lacks all, and has
-visitors.
+"""Maximum number of releases to pack or fetch concurrently in the background: a new machine needs
+all of them while it serves visitors.
 """
 RETRY_SECONDS = 30.0
 """Pause before a failed transfer is tried again."""
 DOCUMENT_SECONDS_MAX = 10.0
-"""Time until another machine's document arrives here: usually milliseconds."""
+"""Time allowed for another machine's change of the document to arrive; usually milliseconds."""
 TRIAL_SECONDS = 10.0
 """Time for which a trial continues after the last message of the machine that requested it."""
 TRIAL_CHECK_SECONDS = 0.5
@@ -43,10 +43,10 @@ TRIAL_CHECK_SECONDS = 0.5
 
 @dataclass(eq=False)
 class _Trial:
-    """A candidate that runs before a document contains it.
+    """A candidate release that runs before it is committed to the document.
 
-    :ivar machine: the one that requested it.
-    :ivar until: when it ends without another message.
+    :ivar machine: the machine that requested the trial.
+    :ivar until: when the trial expires unless it is extended.
     """
 
     candidate: App
@@ -56,7 +56,7 @@ class _Trial:
 
 class LocalApps(BackgroundService):
     """:ivar releases: the releases of the cluster.
-    :ivar trouble: why an app doesn't run here as in the document, by its name.
+    :ivar trouble: why an app doesn't run here as configured, by app name.
     """
 
     log = Logger()
@@ -99,10 +99,10 @@ class LocalApps(BackgroundService):
         )
         self._follow()
 
-    # -- who runs what
+    # -- placement
 
     def runs_here(self, app: App) -> bool:
-        me = self._members.me  # it continues even if the others have removed it
+        me = self._members.me  # keeps running apps even after its removal
         return runs_on(app, self._members.machines.get(me) or Machine(name=me, address=""))
 
     def runs_elsewhere(self, app: App) -> bool:
@@ -116,7 +116,7 @@ class LocalApps(BackgroundService):
         return None if active is None else active.release
 
     def here(self, name: str, app: App) -> App:
-        """Return an app of the document as this machine can run it now."""
+        """Adapt an app's configuration to what this machine can run now."""
         if app.type == PROXY:
             return app
         if not self.runs_here(app):
@@ -176,7 +176,7 @@ class LocalApps(BackgroundService):
         try:
             async with self._transfers:
                 await self.releases.offer(name, app, release)
-        except OodError as error:  # it is tried again with the next change
+        except OodError as error:  # retried on the next change
             self.log.warn("{name} can't be copied: {error}", name=name, error=str(error))
             self._busy.discard(name)
         else:
@@ -198,9 +198,9 @@ class LocalApps(BackgroundService):
             self._busy.discard(name)
 
     async def catch_up(self, name: str) -> None:
-        """Run an app as in the document.
+        """Bring an app in line with the document.
 
-        :raises OodError: that fails; the present workers continue.
+        :raises OodError: the update failed; the current workers keep running.
         """
         async with self._lock(name):
             app = self._store.document.apps.get(name)
@@ -216,7 +216,7 @@ class LocalApps(BackgroundService):
         self.trouble.pop(name, None)
 
     async def _get(self, name: str, app: App) -> None:
-        """Provide what an app needs; report that if it takes long."""
+        """Provision an app; report a delay if that takes long."""
         if app.release is not None and not self.releases.has(name, app.release):
             self.trouble[name] = f"its release {app.release} is being copied to this machine"
         try:
@@ -234,7 +234,7 @@ class LocalApps(BackgroundService):
     ) -> Mapping[str, Any]:
         """Execute a command of any machine; return the response.
 
-        :param app: as in the present or future document.
+        :param app: the app's current or proposed configuration.
         :param body: the command's arguments; ``machine`` is its sender.
         """
         match verb:
@@ -258,11 +258,10 @@ class LocalApps(BackgroundService):
         return {}
 
     async def _prepare(self, name: str, app: App, machine: str) -> tuple[str, ...]:
-        """Provide what ``app`` needs; return the paths that it has written here and its releases
-        share.
+        """Provision ``app``; return newly found data paths that its releases must share.
 
-        :param machine: the one that executes the command, and brings its own data.
-        :raises OodError: that fails.
+        :param machine: the machine that issued the command, which handles its own data.
+        :raises OodError: provisioning failed.
         """
         async with self._lock(name):
             await self._get(name, app)
@@ -275,9 +274,9 @@ class LocalApps(BackgroundService):
         return new
 
     async def _settle(self, name: str, expected: App | None, *, again: bool, now: bool) -> None:
-        """Wait until an app runs here as in another machine's document.
+        """Wait until an app runs here with the configuration that another machine expects.
 
-        :raises OodError: it can't.
+        :raises OodError: the app can't run with that configuration.
         """
         await self._wait_for_document(name, expected)
         app = self._store.document.apps.get(name)
@@ -301,8 +300,8 @@ class LocalApps(BackgroundService):
     async def _run(self, name: str, candidate: App | None, machine: str) -> None:
         """Replace an app's workers.
 
-        :param candidate: used while ``machine`` is there, or until a document contains it; None: as
-            in the document.
+        :param candidate: runs until it is committed or ``machine`` disappears; None to run the
+            document's version.
         :raises OodError: a new worker doesn't start; the old ones continue.
         """
         self._trials.pop(name, None)
@@ -314,7 +313,7 @@ class LocalApps(BackgroundService):
             self.trouble.pop(name, None)
             return
         if self.obstacle(name, candidate):
-            return  # it will be stopped here once the document contains that
+            return  # it is stopped here once the change is committed
         await self._machines.restart_here(name, self._provisioner.with_node(name, candidate))
         if machine != self._members.me:
             trial = _Trial(candidate, machine, self._clock.seconds() + TRIAL_SECONDS)
@@ -327,10 +326,10 @@ class LocalApps(BackgroundService):
             await self._run(name, None, self._members.me)
 
     async def purge(self, name: str) -> None:
-        """Remove everything of a deleted app on this machine."""
+        """Remove all data of a deleted app from this machine."""
         await self._wait_for_document(name, None)
         if name in self._store.document.apps:
-            return  # there is a new one of that name
+            return  # a new app has the same name
         await self._databases.remove(name)
         user = await self.releases.purge(name)
         await self._logs.purge(name)

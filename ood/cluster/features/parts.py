@@ -29,9 +29,9 @@ from ood.procmon.releases.store import ReleaseStore
 class Parts:
     """The parts of this ood.
 
-    :ivar service: more services are added to it.
-    :ivar first: called in order before ood ends, while everything works; not when it is only
-        replaced.
+    :ivar service: the parent of any services that features add.
+    :ivar first: called in order at the start of a shutdown, while everything still works; not
+        called for an upgrade.
     :ivar store: the document of the whole cluster.
     :ivar http_port: the port for HTTP; 0 if there is none.
     :ivar api: this machine's API.
@@ -67,7 +67,7 @@ class Cluster:
     """The cluster that this machine is in.
 
     :ivar routes: for requests of other machines, besides the API; features add theirs.
-    :ivar troubles: return what doesn't work on this machine, in sentences; features add theirs.
+    :ivar troubles: functions that describe this machine's problems; features add theirs.
     """
 
     members: IMembers

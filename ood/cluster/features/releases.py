@@ -38,20 +38,20 @@ from ood.procmon.system.accounts import find
 KEYS = "releases/"
 TOPIC = "releases"
 PIECE_BYTES = 1 << 18
-"""Size of the pieces in which an archive is sent."""
+"""Chunk size for sending an archive."""
 WRITTEN_BYTES = 1 << 20
-"""Size of writes, each of which needs a thread."""
+"""Size of each write to disk, which runs in a thread."""
 
 
 class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar node: the versions of Node on which it can run; empty: it needs none."""
+    """:ivar node: the Node versions that the release can run on; empty if it needs no Node."""
 
     release: Release
     archive: Packed
     node: str = ""
 
     def obstacle(self) -> str:
-        """Return why it can't run on this machine; empty if it can."""
+        """Return why the release can't run on this machine; empty if it can."""
         if self.archive.platform in {"", platform()}:
             return ""
         made_for, name = self.archive.platform, self.release.name
@@ -101,7 +101,7 @@ class SharedReleases(BackgroundService):
         super().startService()  # type: ignore[no-untyped-call]
         self.on_stop(self._shared.watch(KEYS, self._changed))
 
-    # -- present state
+    # -- current state
 
     def _changed(self, values: Mapping[str, bytes | None]) -> None:
         gone = []
@@ -205,7 +205,7 @@ class SharedReleases(BackgroundService):
             raise
 
     async def purge(self, name: str) -> str:
-        """Remove everything of an app from this machine; return its files' owner."""
+        """Remove all of an app's files from this machine; return their owner."""
         user = self._files.owner(name)
         await self._copies.purge(name)
         return user
@@ -252,7 +252,7 @@ class SharedReleases(BackgroundService):
                 await self._append(machine, name, release, unfinished)
             except (UnavailableError, NotFoundError) as error:
                 reasons.append(f"{machine}: {error.message}")
-                continue  # the next one goes on where this one ended
+                continue  # the next machine resumes at this offset
             if await self._is_whole(unfinished, shared.archive):
                 unfinished.rename(path)
                 return
@@ -293,7 +293,7 @@ class SharedReleases(BackgroundService):
     # -- for the other machines
 
     async def send(self, request: WebRequest, app: str, release: str, start: str) -> None:
-        """Send the archive of a release from an offset on."""
+        """Send a release's archive, starting at an offset."""
         path = self._files.archive(app, release)
         if release not in self._known.get(app, {}) or not start.isdecimal() or not path.exists():
             raise NotFoundError(f"release {release} of {app} is not here")
@@ -328,7 +328,7 @@ class Provisioner:
         return app if node is None else structs.replace(app, node_choice=node)
 
     async def get(self, name: str, app: App) -> None:
-        """Provide the release of an app, its user, and its Node.
+        """Provision an app's release, user and Node.
 
         :raises OodError: something isn't available.
         """
@@ -349,7 +349,7 @@ class Provisioner:
         _ = find(app.user, app.group)
 
     async def bring_data(self, name: str, app: App, before: App | None) -> tuple[str, ...]:
-        """Make data on this machine available to a release; return what else is shared.
+        """Link this machine's data into a release; return newly found paths to share.
 
         :param before: the app as it runs here now, if it does.
         """

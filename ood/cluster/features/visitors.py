@@ -5,7 +5,7 @@
 ``visitors/at/NAME``    the apps that a machine can serve, and its port for forwarded requests
 ======================  =======================================================================
 
-Each machine publishes changes of its own state, so nobody is asked while a visitor waits.
+Each machine publishes its own state changes, so no request has to wait for a lookup.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ PREFIX = "visitors/"
 KEYS = f"{PREFIX}keys"
 AT = f"{PREFIX}at/"
 PAUSE_SECONDS = 0.2
-"""Delay that combines successive changes, as when workers are replaced."""
+"""Debounce delay for successive changes, as when workers are replaced."""
 RETRY_SECONDS = 2.0
 """Pause before retrying to listen, publish, or find files."""
 LIFETIME = timedelta(days=36_500)
-"""It is replaced when a machine leaves, not at a certain time, so that nobody can be too late
-for it.
+"""Effectively unlimited: the certificate is replaced when a machine leaves, so there is no renewal
+date to miss.
 """
 NAMING_BYTES = 32
 NAME = "ood: machines of a cluster"
@@ -57,16 +57,16 @@ class Keys(msgspec.Struct, frozen=True):
     machines: frozenset[str]
 
     def fit(self, machines: Set[str], gone: Set[str]) -> bool:
-        """Whether all ``machines`` have it, and no removed one has."""
+        """Whether all ``machines`` hold the certificate, and no removed machine does."""
         return machines <= self.machines and not self.machines & gone
 
 
 def keys_for(
     known: Keys | None, machines: Set[str], gone: Set[str], naming: bytes, now: datetime
 ) -> Keys:
-    """Return the present or a new certificate for these machines.
+    """Return the current certificate if it suits these machines, otherwise a new one.
 
-    :param gone: machines that have left the cluster, whose knowledge must become worthless.
+    :param gone: machines that have left the cluster, whose copy must be invalidated.
     :param naming: determines the names of cookies in a new cluster.
     """
     if known is None:
@@ -126,7 +126,7 @@ class Visitors(BackgroundService):
         )
 
     def stopService(self) -> Deferred[None]:
-        """Stop publishing; the edges close the port with all others."""
+        """Stop publishing; the edges close this port along with their other ports."""
         self._parts.edges.on_available(lambda: None)
         if self._timer is not None:
             self._timer.cancel()
@@ -155,7 +155,7 @@ class Visitors(BackgroundService):
         self._update_soon()
 
     def _answering(self) -> dict[str, MachineState]:
-        """Return the answering machines; without a majority that is unknown, and all may answer."""
+        """Return the responsive machines; without a quorum, assume that all of them are."""
         there = self._members.answering if self._shared.majority else self._names
         return {name: one for name, one in self._states.items() if name in there & self._names}
 
@@ -251,7 +251,7 @@ class Visitors(BackgroundService):
     def _absent(self) -> frozenset[str]:
         """Return the apps whose files this machine doesn't have.
 
-        For programs their workers are known, and upstreams are reachable from all machines.
+        Programs are tracked by their workers instead, and upstreams are reachable from everywhere.
         """
         apps = self._parts.store.document.apps.items()
         files = {name: app for name, app in apps if app.type == STATIC}

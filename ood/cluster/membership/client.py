@@ -51,13 +51,13 @@ from ood.net.passing import Side
 REQUESTS_AT_ONCE = 32
 """Concurrent requests to one machine; more wait, within their timeout."""
 CONNECTIONS_KEPT = 8
-"""Idle connections to one machine."""
+"""Maximum number of idle connections per machine."""
 KEPT_SECONDS = 45
-"""Less than the other side's timeout of idle connections."""
+"""Idle timeout; shorter than the server's."""
 HEAD_SECONDS = 10.0
-"""Timeout of the beginning of a stream, such as a log."""
+"""Timeout for the response headers of a stream, such as a log."""
 ANSWER_BYTES_MAX = 64 << 20
-"""Largest buffered response: ten thousand log lines have some megabytes."""
+"""Largest buffered response: ten thousand log lines take a few megabytes."""
 
 URL_CHARACTERS = "/?:@!$&'()*+,;=%~"
 """Characters that aren't escaped in paths and queries, besides letters, digits, and ``-._``."""
@@ -69,9 +69,9 @@ _PLAIN: Mapping[str, type[OodError]] = {
 }
 """Errors with only a message and a hint, by their code."""
 UPGRADE_PROTOCOL = "ood-stream"
-"""Names connections for other protocols than HTTP in the header Upgrade (RFC 9110, 7.8)."""
+"""Value of the Upgrade header for connections that switch away from HTTP (RFC 9110, 7.8)."""
 HEAD_BYTES_MAX = 16 << 10
-"""Longest head of a response: ood's own have some hundred bytes."""
+"""Maximum size of response headers: ood's own take a few hundred bytes."""
 ACCEPTED = b"HTTP/1.1 101 Switching Protocols\r\n"
 HEAD_END = b"\r\n\r\n"
 
@@ -85,13 +85,13 @@ class BrokenError(UnreachableError):
 
 
 Way = Callable[[str], "tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]"]
-"""``way(machine)`` returns how to connect to a machine; it may raise an OodError."""
+"""``way(machine)`` returns a machine's endpoint and TLS options; it may raise OodError."""
 
 
 class Client:
     """:param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
-    :param way: returns how to connect.
+    :param way: returns a machine's endpoint and TLS options.
     """
 
     def __init__(self, reactor: Any, clock: IReactorTime, way: Way) -> None:
@@ -135,7 +135,7 @@ class Client:
             raise _unreachable(machine, error) from None
 
     async def upgrade(self, machine: str, path: str) -> Side:
-        """Return a connection that a route of a machine has handed over.
+        """Request a protocol upgrade at ``path`` on a machine; return the upgraded connection.
 
         :raises UnavailableError: it refuses, or can't be reached.
         """
@@ -177,7 +177,7 @@ class Client:
         self._connections.cut(machine)
 
     async def close(self) -> None:
-        """Abort all connections; return when that is done."""
+        """Abort all connections and wait until they are closed."""
         await self._connections.close()
 
 
@@ -262,9 +262,9 @@ def accept_upgrade(connection: Any, side: Side) -> None:
 
 
 class Upgrade(Side):
-    """Asks another machine to hand a connection over to another protocol.
+    """Client side of an HTTP upgrade to another protocol.
 
-    :ivar accepted: fires when that has handed it over; fails if it refuses.
+    :ivar accepted: fires when the other machine accepts the upgrade; fails if it refuses.
     """
 
     def __init__(self, path: str) -> None:
@@ -275,7 +275,7 @@ class Upgrade(Side):
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
-        keep_alive(transport.transport.getHandle(), SILENT_SECONDS)  # of TCP, below TLS
+        keep_alive(transport.transport.getHandle(), SILENT_SECONDS)  # on the TCP socket
         transport.setTcpNoDelay(True)
         lines = (f"GET {self._path} HTTP/1.1", "Host: ood", "Connection: Upgrade")
         transport.write("\r\n".join((*lines, f"Upgrade: {UPGRADE_PROTOCOL}")).encode() + HEAD_END)

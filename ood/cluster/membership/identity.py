@@ -38,11 +38,11 @@ REVOKED_FILE = "revoked.crl"
 AUTHORITY_DAYS = 3650
 MACHINE_DAYS = 365
 RENEWED_AT = 0.5
-"""Share of its lifetime after which a certificate is renewed: a machine that was off for months is
-still accepted.
+"""Fraction of its lifetime after which a certificate is renewed, so that a machine that was off for
+months is still accepted.
 """
 BACKDATED = timedelta(days=1)
-"""Start of validity before now: clocks differ, by hours if one has local time for UTC."""
+"""Allowance for clock skew, which reaches hours if a machine mistakes local time for UTC."""
 AUTHORITY_NAME = "ood cluster"
 LOOPBACK = ("127.0.0.1", "::1")
 """Addresses at which a machine reaches its own etcd."""
@@ -53,7 +53,7 @@ T = TypeVar("T")
 class Authority(msgspec.Struct, frozen=True):
     """The CA's certificate and key as PEM, as members exchange them.
 
-    :ivar trusted: certificates of other CAs that are accepted, too, while one replaces another.
+    :ivar trusted: certificates of other CAs that are also accepted during a rollover.
     """
 
     certificate: str
@@ -83,11 +83,11 @@ class Identity:
 
     :param directory: ``$OOD_HOME/cluster``.
     :param name: the machine's name, which is in its certificate.
-    :param address: the IP address at which others reach it, which is there, too.
+    :param address: the IP address at which others reach it, which is also in its certificate.
     :param now: returns the time.
     :ivar authority: the CA's certificate.
-    :ivar certificate: this machine's.
-    :ivar key: this machine's.
+    :ivar certificate: this machine's certificate.
+    :ivar key: this machine's private key.
     :raises StartupError: a file is missing or damaged.
     """
 
@@ -150,9 +150,9 @@ class Identity:
         return Authority(_pem(self.authority), key_pem(self._signer).decode(), trusted)
 
     def adopt(self, authority: Authority) -> None:
-        """Use another CA, which issues this machine a new certificate.
+        """Switch to another CA, and have it issue a new certificate for this machine.
 
-        After an interruption, the CA's key still fits one of the certificates.
+        If this is interrupted, the stored CA key still matches one of the stored certificates.
 
         :raises OSError: a file can't be written.
         """
@@ -186,7 +186,7 @@ class Identity:
         return _read(self.authority_file, load)
 
     def _is_issued(self) -> bool:
-        """Whether the present CA has issued this machine's certificate."""
+        """Whether the current CA has issued this machine's certificate."""
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._signer.public_key())
         found = self.certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
         return found.value == issuer

@@ -1,9 +1,9 @@
 """Tokens with which machines join a cluster, and the members' records of them.
 
-A token is one word that a person copies. It contains a secret, its expiry, and a hash of both with
-the public key of the cluster's CA. The machine derives a key from the secret and uses it for its
-certificate; members know its pin, and accept nobody else. By the hash the machine recognizes the
-CA, so nobody in between can impersonate the cluster.
+A token is a single word for the user to copy. It contains a secret, its expiry, and a hash of both
+with the public key of the cluster's CA. The joining machine derives its certificate's key from the
+secret; members know that key's pin and accept no other. The hash lets the machine recognize the CA,
+so a man in the middle can't impersonate the cluster.
 
 ``invitations/PIN`` exists while a machine may join with the key of this pin.
 """
@@ -49,7 +49,7 @@ class Token:
 
     @classmethod
     def make(cls, authority_pin: str, ends: datetime) -> Token:
-        """Return a new token for the cluster whose CA has this pin; it expires at a full hour."""
+        """Return a new token for the cluster whose CA has this pin; it expires on the hour."""
         hours = -(-int(ends.timestamp()) // HOUR_SECONDS)
         secret = secrets.token_bytes(SECRET_BYTES)
         return cls(secret, _time(hours), _check(secret, hours, authority_pin))
@@ -58,7 +58,7 @@ class Token:
     def parse(cls, text: str) -> Token:
         """Parse a user's input.
 
-        :raises InvalidError: it is no token.
+        :raises InvalidError: the text is not a token.
         """
         word = "".join(text.split()).upper()
         try:
@@ -77,7 +77,7 @@ class Token:
         return base64.b32encode(self.secret + end + self.check).decode().lower()
 
     def is_of(self, authority_pin: str) -> bool:
-        """Whether it is for the cluster whose CA has this pin, and was copied correctly."""
+        """Whether the token was copied correctly and is for the CA with this pin."""
         expected = _check(self.secret, _hours(self.ends), authority_pin)
         return secrets.compare_digest(expected, self.check)
 
@@ -88,7 +88,7 @@ class Token:
 
     @property
     def pin(self) -> str:
-        """The pin of that key, with which nobody can join."""
+        """The pin of the token's key; the pin alone doesn't allow a machine to join."""
         return pin_of(self.key().public_key())
 
 
@@ -118,7 +118,7 @@ class Invitations:
         self._known: dict[str, OpenInvitation] = {}
 
     def follow(self) -> Callable[[], None]:
-        """Follow the cluster's invitations; return a function that ends that."""
+        """Watch the cluster's invitations; return a function that stops watching."""
         return self._shared.watch(INVITATIONS, self._changed)
 
     def is_open(self, pin: str) -> bool:
@@ -138,7 +138,7 @@ class Invitations:
         return token
 
     async def used(self, pin: str) -> OpenInvitation | None:
-        """Use up an invitation and return it; None if it is invalid.
+        """Consume an invitation and return it; None if it is invalid.
 
         Only one machine at a time may do so.
         """

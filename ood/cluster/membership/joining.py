@@ -39,7 +39,7 @@ JOIN_SECONDS = 60.0
 GREETING_SECONDS = 10.0
 CONNECT_SECONDS = 5.0
 CLOCK_SECONDS_MAX = 60
-"""Maximum difference of clocks. Those set by NTP differ by a fraction of a second."""
+"""Maximum clock skew. Clocks set by NTP differ by a fraction of a second."""
 
 
 class Greeting(msgspec.Struct, frozen=True):
@@ -63,7 +63,7 @@ class Application(msgspec.Struct, frozen=True):
     pin: str
 
     def __post_init__(self) -> None:
-        """Validate what becomes part of names and addresses.
+        """Validate the fields that become part of names and addresses.
 
         :raises ValueError: it is invalid.
         """
@@ -116,7 +116,7 @@ class Reception:
     async def admit(self, invitation: str, application: Application) -> Admission:
         """Admit a machine.
 
-        :param invitation: the pin of the token's key, which the machine has proved.
+        :param invitation: the pin of the token's key, which the machine has proved it holds.
         :raises OodError: it can't join; nothing was changed.
         """
         async with self._roster.changing():
@@ -152,7 +152,7 @@ class Reception:
 
 @implementer(IOpenSSLClientConnectionCreator)
 class _Guest:
-    """TLS with a cluster that is known by a token only."""
+    """Client TLS for a cluster that is identified only by a token."""
 
     def __init__(self, token: Token, now: datetime) -> None:
         self._token = token

@@ -12,7 +12,7 @@ from ood.errors import StartupError
 from ood.model.cluster import Machine
 
 ETCD_DIRECTORY = "etcd"
-"""The data of this machine's etcd."""
+"""Name of the directory with this machine's etcd data."""
 
 
 class Membership(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -21,7 +21,7 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar machine: this machine.
     :ivar etcd: URLs of etcd for clients, this machine's own first.
     :ivar runs_etcd: whether ood runs an etcd on this machine; otherwise it is external.
-    :ivar prefix: of this cluster's keys in etcd.
+    :ivar prefix: the prefix of this cluster's keys in etcd.
     :ivar secret: 32 bytes that encrypt the values there; only members have them.
     """
 

@@ -35,9 +35,9 @@ ALIVE = "alive/"
 CONNECT_SECONDS = 5.0
 """Timeout of a connection to another machine."""
 GONE_SECONDS_MAX = 20.0
-"""Time until all machines know that an unreachable one is gone: its lease has to end."""
+"""Time until all machines know that an unreachable one is gone: its lease has to expire."""
 POLL_SECONDS = 0.5
-"""Interval of checks whether they do."""
+"""Polling interval while waiting for a machine to be declared gone."""
 RENEWAL_SECONDS = 12 * 3600.0
 """Interval of checks whether certificates are due for renewal."""
 
@@ -105,7 +105,7 @@ class Members(TaskService):
 
     @deferred
     async def stopService(self) -> None:
-        """Cancel all requests; fire when all connections are closed."""
+        """Cancel all requests and wait until all connections are closed."""
         self._renewal.stop()
         for end in self._ends:
             end()

@@ -1,11 +1,11 @@
-"""The list of the cluster's machines, which decides whom its members accept.
+"""The list of the cluster's machines, which determines the peers that members accept.
 
 ======================  =======================================================================
 ``machines/NAME``       a machine, and the pin of its key
 ``removed/SERIAL``      a certificate of a removed machine, and its expiry
 ======================  =======================================================================
 
-``machines.json`` keeps the machines for a start without a majority.
+``machines.json`` caches the list so that ood can start without a quorum.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ class Roster:
             await self._shared.put({f"{MACHINES}{machine.name}": None})
 
     async def remove(self, name: str) -> None:
-        """Remove a machine; no other accepts it from then on.
+        """Remove a machine; the other members reject it from then on.
 
         :raises NotFoundError: it is not on the list.
         :raises UnavailableError: there is no majority.
@@ -161,7 +161,7 @@ class Roster:
                 raise NotFoundError(f"the cluster has no machine {name}", "see: ood cluster")
             now = stamp(self._now()).encode()
             ended = [f"{REMOVED}{one}" for one, until in self._removed.items() if until < now]
-            # A machine that never took part has no known certificate, but has got the CA's key.
+            # A machine that never took part has no known certificate, but did receive the CA's key.
             serials = entry.serials or (entry.pin[:SERIAL_DIGITS],)
             revoked = {f"{REMOVED}{one}": entry.until.encode() for one in serials}
             await self._shared.put({f"{MACHINES}{name}": None, **dict.fromkeys(ended), **revoked})
@@ -202,7 +202,7 @@ class Roster:
     # -- changes by others
 
     def _machines_changed(self, values: Mapping[str, bytes | None]) -> None:
-        # The first values are complete: others in the file are outdated.
+        # The first notification is a full snapshot, and supersedes the entries from the file.
         before = self.entries if self._known else {}
         was_listed = self.me.name in self.entries or not self._known
         self._known = True

@@ -26,7 +26,7 @@ DATE_ERRORS = frozenset(
 )
 
 Verdict = Callable[[Any, crypto.X509, int, int, int], bool]
-"""``verdict(connection, certificate, error, depth, good)`` about one certificate of a chain."""
+"""``verdict(connection, certificate, error, depth, good)`` verifies one certificate of a chain."""
 
 
 def new_context(
@@ -48,13 +48,13 @@ def new_context(
 
 
 def pin_of_peer(transport: Any) -> str:
-    """Return the pin of the key that a connection's peer has proved; empty before that."""
+    """Return the pin of the peer's key; empty until the handshake has verified it."""
     shown = transport.getPeerCertificate()
     return "" if shown is None else pin_of(shown.to_cryptography().public_key())
 
 
 class _MemberTls:
-    """This machine's certificate, for both sides; follows renewals."""
+    """This machine's certificate as client or server, reloaded after renewals."""
 
     def __init__(self, identity: Identity) -> None:
         self._identity = identity

@@ -31,7 +31,7 @@ from ood.store.file import FileStore
 DOCUMENT = "document"
 """The document's name among the cluster's values."""
 ATTEMPTS_MAX = 50
-"""Attempts at a change when other machines are faster."""
+"""Maximum number of attempts at a change that conflicts with other machines' changes."""
 RETRY_SECONDS = 1.0
 """Pause before a failed synchronization is tried again."""
 
@@ -67,8 +67,8 @@ class _Parts(msgspec.Struct):
 class DocumentCodec:
     """Encodes and decodes documents.
 
-    Decoding an app takes a fifth of a millisecond, which blocks the service. So unchanged apps
-    remain the same objects, which saves comparisons elsewhere, too.
+    Decoding an app blocks the service for 0.2 ms, so unchanged apps are reused from a cache. Their
+    identity also speeds up comparisons elsewhere.
     """
 
     def __init__(self) -> None:
@@ -101,7 +101,7 @@ class DocumentCodec:
         return content
 
     def decode(self, content: bytes) -> Document:
-        """:raises StoreError: this version of ood doesn't know everything in the document."""
+        """:raises StoreError: the document has content that this version of ood doesn't support."""
         try:
             parts = msgspec.json.decode(zlib.decompress(content), type=_Parts)  # noqa: TID251 - a member's
             apps = {name: bytes(raw) for name, raw in parts.apps.items()}
@@ -197,7 +197,7 @@ class ClusterStore(BackgroundService):
         self.on_stop(self._values.mirror.watch(self._values.key(DOCUMENT), self._changed))
 
     def stopService(self) -> Deferred[None]:
-        """Stop following changes; fire when no change is in progress."""
+        """Stop following changes; the Deferred fires when no change is in progress."""
         return super().stopService().addCallback(lambda _: self._pending.ended())
 
     # -- changes made here
@@ -205,10 +205,10 @@ class ClusterStore(BackgroundService):
     def update(self, change: Change, *, must_last: bool = True) -> Deferred[Document]:
         """Replace the document by ``change(document)`` on all machines; see :class:`IStore`.
 
-        If another machine is faster, ``change`` is called again with its result. Without a majority
-        this fails with :class:`~ood.cluster.etcd.writer.NoMajorityError`.
+        If another machine commits first, ``change`` is called again on the new document. Without a
+        quorum this fails with :class:`~ood.cluster.etcd.writer.NoMajorityError`.
 
-        :param must_last: only concerns settings of this machine.
+        :param must_last: applies only to this machine's own settings.
         """
         work = Deferred.fromCoroutine(self._update(change, must_last=must_last))
         return self._pending.wait_for(work)
@@ -218,7 +218,7 @@ class ClusterStore(BackgroundService):
         async with self._lock:
             edited = self._file.edited()
             edit = edited or self._edited_before
-            # Writing the present document needs disk space, but no majority.
+            # Saving the current document needs disk space, but no quorum.
             if self.unsaved and edit is None:
                 await self._apply(self._shared, self.document.settings, None)
             new, shared = await self._agree(change, edit, self._shared, end)
@@ -259,7 +259,7 @@ class ClusterStore(BackgroundService):
         raise UnavailableError("other machines change the configuration all the time", "try again")
 
     def _with_edit(self, shared: Document, edited: Document) -> Document:
-        """Apply somebody's edits of the file to the shared document."""
+        """Apply manual edits of the file to the shared document."""
         document = merged(self._in_file, shared_part(edited), shared)
         try:
             check_together(on_machine(document, edited.settings))
@@ -285,7 +285,7 @@ class ClusterStore(BackgroundService):
         return (await self._values.read(DOCUMENT, end)).get(DOCUMENT, Value())
 
     def _opened(self, value: Value) -> Shared:
-        """Return etcd's content; without any, this machine's document is to be written."""
+        """Decode etcd's document; if there is none yet, seed it from this machine's."""
         if not value.revision:
             return Shared(0, shared_part(self.document))
         return Shared(value.revision, self._codec.decode(value.content))
@@ -295,7 +295,7 @@ class ClusterStore(BackgroundService):
     ) -> None:
         """Apply the agreed document on this machine.
 
-        :param edited: the file's content, if somebody has edited it.
+        :param edited: the file's content, if it was edited by hand.
         """
         self._shared = shared
         save = save and await self._last.keep(self._in_file, shared.document)
@@ -356,9 +356,9 @@ def _own(document: Document) -> Settings:
 
 
 class _Content(msgspec.Struct):
-    """:ivar written: digests of the last two documents, of which ``config.json`` has one, even
-        after a crash while it was written.
-    :ivar document: the last one.
+    """:ivar written: digests of the last two documents; ``config.json`` matches one of them even
+        after a crash during a write.
+    :ivar document: the latest document.
     """
 
     written: tuple[str, ...] = ()
@@ -368,7 +368,7 @@ class _Content(msgspec.Struct):
 class LastShared:
     """The cluster's document as ood last wrote it to ``config.json``.
 
-    With it a start can tell edits of the file from an old version.
+    It lets ood distinguish manual edits from an outdated file at startup.
     """
 
     log = Logger()
@@ -383,9 +383,7 @@ class LastShared:
             self._content = _Content()
 
     def edited_from(self, document: Document) -> Document | None:
-        """Return the base of somebody's edits in ``document``; None if there are none, or it is
-        unknown.
-        """
+        """Return the base of the manual edits in ``document``; None if unedited or unknown."""
         if not self._content.written or _digest(document) in self._content.written:
             return None
         try:
@@ -396,7 +394,7 @@ class LastShared:
     async def keep(self, before: Document, now: Document) -> bool:
         """Record that ``config.json`` is about to change from ``before`` to ``now``.
 
-        Return whether that is on disk; otherwise the file must not be changed.
+        Return whether the record is on disk; if not, the file must not be changed.
         """
         digest = _digest(now)
         if digest in self._content.written[:1]:

@@ -30,7 +30,7 @@ PAUSE_SECONDS = 1.0
 
 T = TypeVar("T")
 LEASE_SECONDS = 9
-"""Time after a machine's failure until such a key is deleted."""
+"""Time after a machine's failure until its leased keys are deleted."""
 KEPT_ALIVE_SECONDS = 3.0
 """Interval of renewals: one may fail before the lease expires."""
 
@@ -53,7 +53,7 @@ class Shared(Service):
         self.setServiceParent(values)  # type: ignore[no-untyped-call]
 
     def stopService(self) -> Deferred[None]:
-        """Release everything; fire when etcd knows, or can't be told."""
+        """Release all leases; the Deferred fires once etcd confirms, or proves unreachable."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         for work in [*self._running]:
             work.cancel()
@@ -71,7 +71,7 @@ class Shared(Service):
         return self._pending.wait_for(running.addBoth(ended))
 
     def _run_detached(self, work: Coroutine[Deferred[Any], Any, None]) -> Callable[[], None]:
-        """Run a coroutine in the background; return a function that ends it."""
+        """Run a coroutine in the background; return a function that cancels it."""
 
         def failed(failure: Failure) -> None:
             if not isinstance(failure.value, CancelledError):
@@ -111,7 +111,7 @@ class Shared(Service):
         return self._values.watch(SHARED + prefix, decoded)
 
     def put(self, values: Mapping[str, bytes | None]) -> Deferred[None]:
-        """Set all these values, or none of them; local watchers know them when it fires."""
+        """Set the values atomically; local watchers have seen them when the Deferred fires."""
         return self._run(self._put(values))
 
     async def _put(self, values: Mapping[str, bytes | None]) -> None:
@@ -120,7 +120,7 @@ class Shared(Service):
             assert isinstance(done, int)
             await self._values.mirror.reach(done)
 
-    # -- what ends with this machine
+    # -- leases
 
     def announce(self, key: str, value: bytes) -> Callable[[], None]:
         return self._run_detached(self._announce(SHARED + key, value))
@@ -171,7 +171,7 @@ class Shared(Service):
 class EtcdLease:
     """A lease that is kept alive; a :class:`~ood.interfaces.Lease`.
 
-    :param number: etcd's id of it.
+    :param number: the lease's ID in etcd.
     :param asked: when it was requested, on the monotonic clock: it expires here no later than in
         etcd.
     """
@@ -185,7 +185,7 @@ class EtcdLease:
 
     @property
     def held(self) -> bool:
-        """Whether its keys certainly exist."""
+        """Whether the lease's keys are guaranteed to still exist."""
         return self._clock.seconds() < self._ends
 
     def release(self) -> None:
@@ -195,7 +195,7 @@ class EtcdLease:
             self._pause.cancel()
 
     async def keep(self) -> None:
-        """Keep it alive until it is released or lost, or this is cancelled."""
+        """Renew the lease until it is released or lost, or this call is cancelled."""
         try:
             while self.held:
                 self._pause = deferLater(self._clock, KEPT_ALIVE_SECONDS)
@@ -214,7 +214,7 @@ class EtcdLease:
             self._ends = now + LEASE_SECONDS if alive else 0.0
 
     async def end(self) -> None:
-        """Revoke it in etcd; if that fails, it expires by itself."""
+        """Revoke the lease in etcd; if that fails, it expires by itself."""
         try:
             await self._client.revoke(self._number)
         except FAILURES:
@@ -230,7 +230,7 @@ async def _set_with_lease(
 ) -> EtcdLease | None:
     """Set ``key`` with a lease; return the lease, None if the key can't be set now.
 
-    :param conditions: have to hold for it.
+    :param conditions: the conditions under which the key is set.
     """
     asked = clock.seconds()
     try:
@@ -241,7 +241,7 @@ async def _set_with_lease(
     try:
         done = (await client.txn(conditions, [m.put(key, value, number)])).succeeded
     except FAILURES:
-        pass  # if it was set nevertheless, the end of the lease removes it
+        pass  # if the key was set anyway, it expires with the lease
     finally:
         if not done:
             await lease.end()

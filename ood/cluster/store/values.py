@@ -79,7 +79,7 @@ def new_key() -> bytes:
 
 @dataclass(frozen=True)
 class Value:
-    """:ivar revision: at which it was set; 0: there is none."""
+    """:ivar revision: the revision at which the value was set; 0 if it doesn't exist."""
 
     revision: int = 0
     content: bytes = b""
@@ -88,8 +88,8 @@ class Value:
 class Values(MultiService):
     """Values by their names, which are paths such as ``shared/certs/shop.example``.
 
-    :param prefix: of this cluster's keys in etcd.
-    :param machine: the name of this machine, which makes its changes one after the other.
+    :param prefix: the prefix of this cluster's keys in etcd.
+    :param machine: the name of this machine, whose changes are serialized.
     :ivar mirror: the known values, and whether this machine is connected to a majority.
     """
 
@@ -132,8 +132,8 @@ class Values(MultiService):
     ) -> int | Mapping[str, Value]:
         """Set all ``values``; None removes one. Return the revision of the change.
 
-        :param expected: revisions at which values were last set; if one was set since, nothing is
-            changed, and the present values are returned.
+        :param expected: the revisions at which values were last set; if any has changed since,
+            nothing is written and the current values are returned.
         :param end: deadline on the monotonic clock.
         :raises NoMajorityError: see :class:`~ood.cluster.etcd.writer.Writer`.
         :raises StoreError: it is too large.
@@ -155,10 +155,10 @@ class Values(MultiService):
         return {name: self.opened(written.found.get(self.key(name))) for name in expected}
 
     async def read(self, prefix: str, end: float) -> dict[str, Value]:
-        """Return the values whose names begin with ``prefix``, as the majority has them.
+        """Read the values whose names begin with ``prefix``, with quorum consistency.
 
         :param end: deadline on the monotonic clock.
-        :raises NoMajorityError: there was none until then.
+        :raises NoMajorityError: there was no quorum before the deadline.
         """
         key = self.key(prefix)
         while True:

@@ -48,9 +48,9 @@ from ood.store.file import encode
 
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0
-"""Timeout of a machine that is being removed."""
+"""Timeout for a response from a machine that is being removed."""
 OF_MACHINES = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT)
-"""Values about this cluster's machines, which are useless for another one."""
+"""Keys that describe this cluster's machines and are meaningless in another cluster."""
 
 log = Logger()
 
@@ -93,7 +93,7 @@ class Admin:
 
     @property
     def _removed(self) -> bool:
-        """Whether the others are known to have removed this machine."""
+        """Whether this machine is known to have been removed from the cluster."""
         machines = self._channel.members.machines
         return bool(machines) and self._me.name not in machines
 
@@ -114,7 +114,7 @@ class Admin:
 
     @deferred
     async def invite(self) -> Invitation:
-        await self._replace_authority()  # which the token names
+        await self._replace_authority()  # the token identifies the CA
         token = await self._channel.invitations.invite()
         machine = self._me
         address = f"[{machine.address}]" if ":" in machine.address else machine.address
@@ -140,7 +140,7 @@ class Admin:
         await self._replace_authority()
 
     async def _responds(self, name: str) -> bool:
-        """Whether a machine is there, maybe only for other machines than this one."""
+        """Whether a machine is alive, even if only other machines can reach it."""
         members = self._channel.members
         if name not in members.answering:
             return False
@@ -150,7 +150,7 @@ class Admin:
         return not await is_gone(self._link.clock, members, name)
 
     async def _replace_authority(self) -> None:
-        """Replace the CA if a removed machine knows it."""
+        """Replace the CA if a removed machine knows its key."""
         if self._rollover is not None:
             try:
                 await self._rollover.replace()
@@ -166,7 +166,7 @@ class Admin:
         await self._channel.roster.remove(machine.name)
 
     async def _withdraw_apps(self, machine: Machine) -> None:
-        """Remove apps that only run here from the shared document; they continue here."""
+        """Remove apps pinned to this machine from the shared document; they keep running here."""
         await maybeDeferred(self._store.disownServiceParent)
         try:
             await change_document(

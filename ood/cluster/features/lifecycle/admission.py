@@ -17,8 +17,8 @@ from ood.errors import UnavailableError
 from ood.model.cluster import ETCD_PEERS_PORT, Machine
 
 SETTLED_SECONDS = 10.0
-"""Time for which etcd may refuse another member: it requires 5 s of contact with all present
-ones.
+"""Time for which etcd may refuse a new member: it requires 5 s of contact with all existing
+members.
 """
 JOINING_SECONDS = 20.0
 """Time for a machine to catch up before the next one may replace it: etcd adds one at a time."""
@@ -30,10 +30,10 @@ T = TypeVar("T")
 async def _change_members(
     clock: IReactorTime, change: Callable[[], Awaitable[T]], seconds: float = SETTLED_SECONDS
 ) -> T:
-    """Change etcd's members, repeating it while etcd refuses; return the result.
+    """Change etcd's membership, retrying while etcd refuses; return the result.
 
-    :param change: harmless if it was done before.
-    :raises UnavailableError: etcd refuses all the time.
+    :param change: must be idempotent.
+    :raises UnavailableError: etcd keeps refusing.
     """
     end = clock.seconds() + seconds
     while True:
@@ -64,10 +64,9 @@ async def remove_vote(link: Link, machine: Machine) -> None:
 
 
 class JoinData(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Data for new members only.
+    """Data that is sent only to joining members.
 
-    :ivar secret: see :class:`~ood.cluster.membership.memberfile.Membership`, also for the next
-        ones.
+    :ivar secret: see :class:`~ood.cluster.membership.memberfile.Membership`, as for ``prefix``.
     :ivar etcd: etcd's URLs for clients.
     :ivar peers: the members of ood's own etcd by name, including the new one; empty for an external
         etcd.
@@ -108,7 +107,7 @@ async def admit(link: Link, machine: Machine) -> Mapping[str, Any]:
 
 
 async def _add_learner(link: Link, peer_url: str) -> None:
-    """Add a member in place of an earlier one with this URL, and of learners that take too long."""
+    """Add a learner, replacing any member with the same URL and any stalled learners."""
     deadline = link.clock.seconds() + JOINING_SECONDS
 
     async def add() -> None:

@@ -1,6 +1,4 @@
-"""Replaces the cluster's part if its files are damaged: sites continue, but nothing can be
-changed.
-"""
+"""Stand-in for the cluster part if its files are damaged: sites run, but changes are refused."""
 
 from __future__ import annotations
 
@@ -39,9 +37,9 @@ class DamagedError(UnavailableError, StoreError):
 
 @implementer(IStore)
 class FixedStore:
-    """A document that can't be changed.
+    """A read-only document store.
 
-    :param error: the reason.
+    :param error: the error with which changes fail.
     """
 
     unsaved = False
@@ -68,7 +66,7 @@ class DamagedCluster:
     """Replaces :class:`~ood.cluster.features.clusterpart.ClusterPart`.
 
     :param known: the document in ``config.json``.
-    :param fault: the damage.
+    :param fault: what is wrong with the files.
     :param renew: restarts this ood in place.
     :ivar store: this machine's document.
     """
@@ -126,7 +124,7 @@ class DamagedCluster:
         return fail(self._error)
 
     def leave(self, *, force: bool) -> Deferred[bool]:
-        """Leave the cluster; the others count this machine until they remove it."""
+        """Leave the cluster; this machine stays on the others' roster until they remove it."""
         if not force:
             return fail(self._error)
         alone = become_standalone(

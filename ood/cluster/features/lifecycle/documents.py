@@ -16,7 +16,7 @@ from ood.model.together import check_change
 KEEP, REMOVE = "keep", "remove"
 """Choices for a machine's apps when it joins a cluster."""
 NAMES_SHOWN = 5
-"""Maximum number of apps to name in a question."""
+"""Maximum number of apps to list in a prompt."""
 
 
 def check_apps_choice(document: Document, wanted: str, *, witness: bool = False) -> None:
@@ -24,7 +24,7 @@ def check_apps_choice(document: Document, wanted: str, *, witness: bool = False)
 
     :param wanted: :data:`KEEP` or :data:`REMOVE`; empty if undecided.
     :param witness: whether the machine won't run any apps.
-    :raises QuestionError: it is undecided, and there are some.
+    :raises QuestionError: the machine has apps and no choice was made.
     """
     if wanted not in ("", KEEP, REMOVE):
         raise InvalidError([Fault("apps", "is not right", f"{KEEP}, {REMOVE}")])
@@ -65,7 +65,7 @@ def with_own_apps(shared: Document, own: Document, machine: Machine, *, root: bo
     taken = {app.port for app in shared.apps.values()}
     for name, app in own.apps.items():
         port = app.port
-        if port in taken and port >= FIRST_APP_PORT:  # ood chose it, as it does on each machine
+        if port in taken and port >= FIRST_APP_PORT:  # assigned by ood on each machine
             port = free_port(new)
         new = new.with_app(name, msgspec.structs.replace(app, machines=(machine.name,), port=port))
     check_change(shared, new, root=root)
@@ -73,9 +73,9 @@ def with_own_apps(shared: Document, own: Document, machine: Machine, *, root: bo
 
 
 def pinned_to(document: Document, machine: Machine) -> Document:
-    """Return a document for a cluster or a machine of its own.
+    """Adapt a document's app placement to a new cluster or a standalone machine.
 
-    Apps that ran on one machine only run on this one, others wherever there will be machines.
+    Apps pinned to a single machine are pinned to ``machine``; all others become unrestricted.
     """
     apps = {
         name: msgspec.structs.replace(
@@ -115,13 +115,13 @@ def founding_document(
 
 
 def standalone_document(document: Document, machine: Machine) -> Document:
-    """Return the document of a machine that leaves its cluster: with the apps that it runs."""
+    """Return the document for a machine that leaves its cluster, keeping the apps that it runs."""
     others = [name for name, app in document.apps.items() if not runs_on(app, machine)]
     return pinned_to(without(document, others), machine)
 
 
 def without_machine(document: Document, name: str) -> Document:
-    """Return the document of the remaining machines: without apps that only ran on that machine."""
+    """Return the document without the apps that ran only on the machine ``name``."""
     apps = {
         app: msgspec.structs.replace(one, machines=tuple(m for m in one.machines if m != name))
         if name in one.machines

@@ -1,4 +1,4 @@
-"""Gets a machine that stands alone into a new or existing cluster."""
+"""Turns a standalone machine into a member of a new or existing cluster."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ from ood.net.listen import port_is_free
 from ood.succession import NewVersionError, check_next
 
 READY_SECONDS = 30.0
-"""Time for etcd to answer, or to catch up: a second or two are usual."""
+"""Time allowed for etcd to respond or catch up, which usually takes a second or two."""
 POLL_SECONDS = 0.2
 
 Renew = Callable[[], "Deferred[None]"]
@@ -92,7 +92,7 @@ class Founder:
 
     :param store: the document of this machine.
     :param placed: returns an app with its real working directory.
-    :param data: tells what apps have written.
+    :param data: reports which files apps have written.
     :param renew: restarts this ood in place.
     """
 
@@ -242,7 +242,7 @@ class Founder:
                 raise
 
     async def _promote(self, link: Link, machine: Machine) -> None:
-        """Give this machine's etcd its vote, once it has caught up."""
+        """Promote this machine's etcd to a voting member once it has caught up."""
         place = url(machine.address, ETCD_PEERS_PORT)
         for member in await link.client.members():
             if place in member.peerURLs and member.isLearner:
@@ -272,7 +272,7 @@ class Founder:
         :raises OodError: something is missing.
         """
         left = running_in(self._reactor, self._directory / ETCD_DIRECTORY)
-        if left is not None:  # of an interrupted attempt
+        if left is not None:  # left by an interrupted attempt
             await left.end(self._clock)
         ports = [MEMBERS_PORT]
         if runs_etcd:
@@ -344,9 +344,9 @@ class Founder:
     async def _wait_for_etcd(
         self, etcd: EtcdProcess | None, work: Callable[[], Awaitable[object]]
     ) -> None:
-        """Repeat ``work`` until it succeeds, because etcd needs a moment.
+        """Retry ``work`` until it succeeds, because etcd takes a moment to become ready.
 
-        :raises UnavailableError: etcd has ended, or it takes too long.
+        :raises UnavailableError: etcd has exited, or the attempts timed out.
         """
         end = self._clock.seconds() + READY_SECONDS
         while True:
@@ -382,7 +382,7 @@ class Founder:
 
 
 def _machine(place: Place) -> Machine:
-    """Return this machine's data for the others."""
+    """Return the description of this machine for the roster."""
     return Machine(
         name=machine_name(place.name, socket.gethostname()),
         address=machine_address(place.address, own_addresses()),

@@ -26,7 +26,7 @@ from ood.model.document import Document
 class Link:
     """:ivar directory: ``$OOD_HOME/cluster``, with the identity's files.
     :ivar values: the encrypted values; a service.
-    :ivar shared: the same for features.
+    :ivar shared: the features' interface to those values.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ def own_etcd(
 def endpoints(own: Machine, machines: Mapping[str, Machine]) -> tuple[str, ...]:
     """Return etcd's URLs for the machine ``own``: its own first, then the others.
 
-    :param machines: the cluster's; if they have removed ``own``, only its own URL is returned.
+    :param machines: the cluster's machines; if ``own`` was removed, only its URL is returned.
     """
     others = [one for one in machines.values() if own.name in machines and one.name != own.name]
     return tuple(url(one.address, ETCD_CLIENTS_PORT) for one in (own, *others))

@@ -30,11 +30,11 @@ def machine_name(wanted: str | None, host_name: str) -> str:
 
 
 def machine_address(wanted: str | None, own: Mapping[str, Sequence[str]]) -> str:
-    """Return the ``wanted`` address, or by default the machine's only one.
+    """Return the ``wanted`` address, defaulting to the machine's only address.
 
     :param own: its addresses, by interface.
     :raises InvalidError: the machine doesn't have the wanted address.
-    :raises QuestionError: it has several.
+    :raises QuestionError: none was specified, and the machine has several.
     """
     found = {str(one): interface for interface, one in _reachable(own)}
     if wanted is not None:
@@ -77,7 +77,7 @@ def _reachable(own: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, Address]
 
 
 def own_addresses() -> dict[str, list[str]]:
-    """Return this machine's present addresses, by interface."""
+    """Return this machine's current addresses, by interface."""
     families = (socket.AF_INET, socket.AF_INET6)
     return {
         interface: [one.address.partition("%")[0] for one in found if one.family in families]
@@ -86,7 +86,7 @@ def own_addresses() -> dict[str, list[str]]:
 
 
 def parse_member(text: str) -> tuple[str, int]:
-    """Return host and port of a cluster's machine, as a user specifies it.
+    """Parse a member's host and port from user input.
 
     :raises InvalidError: it is neither a name nor an address.
     """

@@ -31,22 +31,22 @@ from ood.interfaces import IMembers, IShared
 
 TOPIC = "authority"
 PRESENT = "authority"
-"""Name of the shared value with the pin of the present CA, once an earlier one was replaced."""
+"""Key of the shared value that holds the current CA's pin, set by the first rollover."""
 CHECK_SECONDS = 10.0
 """Interval of checks whether the CA has to be replaced, or was replaced without this machine."""
 READY_SECONDS = 30.0
-"""Time for etcd to restart and to reach a majority: one or two seconds are usual."""
+"""Time allowed for etcd to restart and regain quorum, which usually takes a second or two."""
 PAUSE_SECONDS = 0.2
 QUIET_SECONDS, QUIET_SECONDS_MAX = 1.0, 10.0
-"""Time without changes after which all machines know of a removal, and its limit."""
+"""Quiet period after which all machines know of a removal, and the longest wait for one."""
 JOINING = timedelta(minutes=5)
-"""Time for a new machine to start as a member; until then its etcd knows only the present CA."""
+"""Time allowed for a new machine to start as a member; until then it trusts only the old CA."""
 
 
 class KnownAuthority(msgspec.Struct, frozen=True):
     """A machine's answer about the CA.
 
-    :ivar majority: whether the machine is connected to a majority, so that this is the present CA.
+    :ivar majority: whether the machine has a quorum, in which case its CA is current.
     """
 
     authority: Authority
@@ -65,7 +65,7 @@ def steps(old: Authority, new: Authority, others: Iterable[str]) -> Iterator[Aut
 
 
 class Rollover(BackgroundService):
-    """:param etcd: this machine's.
+    """:param etcd: this machine's etcd.
     :param endpoint: its URL for clients.
     """
 
@@ -96,7 +96,7 @@ class Rollover(BackgroundService):
         self._present_pin = ""
 
     def mount(self, routes: MemberRoutes) -> None:
-        """Add the requests of other machines."""
+        """Add the routes that other machines call."""
         requests = ((Route("GET", "/"), self._get), (Route("PUT", "/"), self._put))
         routes.mount(TOPIC, Router(requests))
 
@@ -121,7 +121,7 @@ class Rollover(BackgroundService):
             self._background.run("requesting the cluster's CA", self._catch_up_alone())
 
     def _is_late(self) -> bool:
-        """Whether this machine has missed a part of a replacement."""
+        """Whether this machine has missed a step of a rollover."""
         own = self._identity.shared_authority()
         return bool(self._present_pin) and (bool(own.trusted) or _pin(own) != self._present_pin)
 
@@ -134,11 +134,11 @@ class Rollover(BackgroundService):
             self.log.info("the cluster's CA is replaced later: {error}", error=str(error))
 
     async def replace(self) -> None:
-        """Replace the CA if a removed machine knows it; return when all others use the new one.
+        """Replace the CA if a removed machine knows its key; wait until all machines switch.
 
         Machines that don't respond follow when they are back.
 
-        :raises OodError: that is impossible now; it is tried again.
+        :raises OodError: the rollover is impossible now; it will be retried.
         """
         async with self._roster.changing() as lease:
             removed = await self._shared.read(REMOVED)
@@ -176,7 +176,7 @@ class Rollover(BackgroundService):
     def _present(self) -> list[str]:
         """Return the machines that respond.
 
-        :raises UnavailableError: without the others etcd would lose its majority.
+        :raises UnavailableError: too few respond for etcd to keep its quorum.
         """
         present = sorted(self._members.answering)
         if 2 * len(present) <= len(self._members.machines):
@@ -184,7 +184,7 @@ class Rollover(BackgroundService):
         return present
 
     async def _ask(self, machine: str) -> KnownAuthority:
-        """:raises OodError: it is away, or runs an older version, which can't replace its CA."""
+        """:raises OodError: the machine is offline, or too old to support a rollover."""
         if machine == self._members.me:
             return self._known()
         found = await self._members.ask(machine, "GET", f"/cluster/{TOPIC}/")
@@ -214,7 +214,7 @@ class Rollover(BackgroundService):
                 await self._catch_up()
 
     async def _catch_up(self) -> None:
-        """Use the CA of the others, whose etcd doesn't accept an earlier one."""
+        """Adopt the other machines' CA, because their etcd rejects earlier ones."""
         own = self._identity.shared_authority()
         for machine in self._members.machines:
             if machine == self._members.me:
@@ -233,7 +233,7 @@ class Rollover(BackgroundService):
                 return
 
     async def _adopt(self, authority: Authority) -> None:
-        """Use another CA; return when etcd does, too.
+        """Switch to another CA, and wait until etcd has switched too.
 
         :raises UnavailableError: etcd doesn't reach a majority in time.
         """

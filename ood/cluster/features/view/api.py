@@ -38,7 +38,7 @@ Runs = Callable[[str, str], bool]
 EVERYWHERE = ("list_apps", "get_app", "list_deaths", "get_history", "read_log")
 """Operations of the API that cover all machines."""
 EVENTS = "watch_events"
-"""Also covers all machines, and lists them: the web page can invite others to a single one."""
+"""Also covers all machines, but applies to a single one too: the web page invites others there."""
 
 
 class ClusterHandlers(MonitoringHandlers):

@@ -48,11 +48,11 @@ class Checkup:
         }
 
     async def here(self, request: WebRequest) -> bytes:
-        """Answer another machine."""
+        """Respond to another machine with this machine's state."""
         return answer(request, 200, self._here())
 
     async def everywhere(self, request: WebRequest) -> bytes:
-        """Answer with the state of every machine that answers."""
+        """Respond with the state of every reachable machine."""
         names = self._others.all_names()
         asked = [Deferred.fromCoroutine(self.compared(name)) for name in names]
         reports = dict(zip(names, await gatherResults(asked), strict=True))
@@ -62,9 +62,9 @@ class Checkup:
         return answer(request, 200, {**known, "machines": machines})
 
     async def refreshed(self, status: ClusterStatus) -> ClusterStatus:
-        """Return a cluster's state by what its machines answer now.
+        """Update a cluster's status by querying its machines now.
 
-        Without that, a machine that has gone would be missed only some seconds later.
+        Otherwise a failed machine would only be noticed several seconds later.
         """
         answered = await self._others.ask(VERSION_PATH, self._others.all_names())
         machines = tuple(
@@ -78,7 +78,7 @@ class Checkup:
         return msgspec.structs.replace(status, machines=machines)
 
     async def compared(self, name: str) -> dict[str, Any]:
-        """Return a machine's state with the difference of its clock; empty if it doesn't answer."""
+        """Return a machine's state with its clock offset; empty if it doesn't respond."""
         before = self._now()
         found = (await self._others.ask(MACHINES_PATH, [name])).get(name)
         if found is None:

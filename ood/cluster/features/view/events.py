@@ -14,8 +14,8 @@ from ood.events import KINDS, Event, EventBus
 LAST_EVENTS = 200
 """Past events to request whenever a machine's stream begins."""
 COMMON = "configured"
-"""Every machine reports a change of the shared configuration; only one is passed on, without a
-machine.
+"""The event that every machine reports when the shared configuration changes. Only one copy is
+forwarded, without a machine name.
 """
 DATA = b"data: "
 

@@ -24,10 +24,10 @@ from ood.interfaces import IController
 from ood.model.status import LogLine
 
 AGAIN_LINES = 1000
-"""Lines to read again after reconnecting, in case there were new ones meanwhile."""
+"""Number of lines to re-read after reconnecting, to catch any that were missed."""
 
 TAIL_LINES_MIN = 20
-"""Minimum number of last lines for a follower, to recognize those with the same time."""
+"""Minimum tail length for a follower, so that lines with equal timestamps can be told apart."""
 
 Told = Callable[[Plain], None]
 
@@ -35,7 +35,7 @@ Told = Callable[[Plain], None]
 class _Seen:
     """Recognizes new lines when a log is read again from further back.
 
-    :param lines: the last ones that were shown; None if unknown: then all further lines are new.
+    :param lines: the last lines shown; None if unknown, in which case all further lines are new.
     """
 
     def __init__(self, lines: list[Plain] | None) -> None:
@@ -65,7 +65,7 @@ class _Seen:
         identity = _identity(line)
         if self._left[identity] > 0:
             self._left[identity] -= 1
-            # After the last of them all is new, even if the machine's clock was put back.
+            # Anything after the last shown line is new, even if the machine's clock was set back.
             self._again = self._left.total() > 0
             return True
         self._again = line["time"] <= self._time
@@ -104,7 +104,7 @@ class ClusterLogs:
     ) -> Callable[[], None]:
         """Call ``first`` with the last lines, then ``told`` with each new one.
 
-        Returns a function that ends that.
+        Returns a function that stops following.
         """
         early: deque[LogLine] = deque(maxlen=LOG_LINES_MAX)
         take: Callable[[LogLine], None] = early.append
@@ -161,7 +161,7 @@ class ClusterLogs:
 
 
 def _missing(name: str) -> Plain:
-    """Return a line that says that a machine doesn't answer."""
+    """Return a log line reporting that a machine doesn't respond."""
     line = LogLine(
         time=stamp(wall_time()),
         instance=-1,
@@ -186,7 +186,7 @@ def last_lines(tails: Mapping[str, list[Plain]], lines: int) -> list[Plain]:
 class ClusterLogSearch:
     """Searches the log files of all machines, each in a separate process.
 
-    :param search: searches those of this machine.
+    :param search: searches this machine's log files.
     """
 
     def __init__(self, search: LogSearch, others: OtherMachines) -> None:
@@ -210,7 +210,7 @@ class ClusterLogSearch:
         return answer(request, 200, {"lines": last_lines(tails, wanted.lines)})
 
     async def _elsewhere(self, path: str) -> dict[str, Any]:
-        """Return the results of machines that are known to answer, since a search takes time."""
+        """Search the other machines, skipping unresponsive ones because the timeout is long."""
         names = await self._others.ask("/health")
         found = await self._others.ask(path, names, SEARCH_SECONDS_MAX + 1)
         return {name: one["lines"] for name, one in found.items()}

@@ -20,7 +20,7 @@ from ood.interfaces import IMembers, IShared, Metric
 TOPIC = "seeing"
 """Prefix below ``/cluster/`` for the API's routes about a single machine."""
 ANSWER_SECONDS = 3.0
-"""Timeout, because a user waits; answers usually take milliseconds."""
+"""Kept short because a user is waiting; responses usually take milliseconds."""
 BACKOFF_SECONDS = 5.0
 """Time for which a machine that didn't answer isn't asked again, so that 300 requests wait only
 once.
@@ -28,7 +28,7 @@ once.
 RECONNECT_SECONDS = 2.0
 """Pause before reconnecting."""
 MISSES_MAX = 2
-"""Failed attempts before a machine counts as gone, which is longer than a restart of ood."""
+"""Failed attempts before a machine counts as gone; enough to outlast a restart of ood."""
 LINE_BYTES_MAX = 4 << 20
 """Longer than any line of a log or any event."""
 
@@ -56,12 +56,12 @@ class OtherMachines:
         return self._members.me
 
     def names(self) -> list[str]:
-        """Return the others that run apps."""
+        """Return the names of the other machines that run apps."""
         machines = self._members.machines.values()
         return sorted(one.name for one in machines if one.name != self.me and not one.witness)
 
     def all_names(self) -> list[str]:
-        """Return all others, including witnesses."""
+        """Return the names of all other machines, including witnesses."""
         return sorted(self._members.machines.keys() - {self.me})
 
     def answers(self, name: str) -> bool:
@@ -74,7 +74,7 @@ class OtherMachines:
         return self._silent.get(name, self._clock.seconds()) <= self._clock.seconds()
 
     def silent(self) -> list[str]:
-        """Return the others that should run apps and don't answer."""
+        """Return the other machines that should run apps but don't respond."""
         return [name for name in self.names() if not self.answers(name)]
 
     def troubles(self, name: str) -> tuple[str, ...]:
@@ -120,7 +120,7 @@ class OtherMachines:
         Machines that refuse, or don't answer in time, are left out.
 
         :param among: the machines to ask; by default all that run apps.
-        :param seconds: timeout of each.
+        :param seconds: the timeout per machine.
         """
         names = [name for name in (self.names() if among is None else among) if self.answers(name)]
         asked = [Deferred.fromCoroutine(self._ask(name, path, seconds)) for name in names]
@@ -147,8 +147,8 @@ class OtherMachines:
         return self._members.receive(name, _whole(path), received)
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` when machines come, go, or stop answering; return a function that
-        ends that.
+        """Call ``changed`` when machines join, leave or stop responding. Returns a function that
+        unsubscribes.
         """
         return self._members.subscribe(changed)
 
@@ -163,7 +163,7 @@ class StreamFollower:
     :param name: the machine.
     :param line: called with each line.
     :param begins: called before each request.
-    :param gone: called when the machine doesn't answer; not again until it has.
+    :param gone: called once each time the machine stops responding.
     """
 
     def __init__(
@@ -202,7 +202,7 @@ class StreamFollower:
             unsubscribe()
 
     async def _read(self) -> bool:
-        """Read to the end; return whether the stream ended regularly."""
+        """Read to the end; return whether the stream ended cleanly."""
         lines = Lines(LINE_BYTES_MAX)
 
         def received(data: bytes) -> None:
@@ -228,7 +228,7 @@ class StreamFollower:
         return True
 
     def _changed(self) -> None:
-        """Abort the connection to a machine that hangs, which might stay open for ever."""
+        """Abort the connection to a hung machine, which might otherwise stay open forever."""
         if self._reading is not None and not self._others.answers(self._name):
             self._cut = True
             self._reading.cancel()

@@ -11,7 +11,7 @@ from ood.procmon.report import WORST_FIRST
 Plain: TypeAlias = dict[str, Any]
 
 STATES = (*WORST_FIRST, "online", "scheduled", "idle", "asleep")
-"""The first of these states on any machine is the app's."""
+"""States by precedence: an app has the first one that it is in on any machine."""
 _PLACES = {state: place for place, state in enumerate(STATES)}
 UNKNOWN = "unknown"
 """State of an app on a machine that doesn't answer."""
@@ -83,7 +83,7 @@ def _each_once(lists: Iterable[Sequence[Any]]) -> list[Any]:
 
 
 def _troubles(reports: Mapping[str, Plain]) -> list[str]:
-    """Return the problems, with the machines' names unless all have them."""
+    """Return the problems, naming the affected machines unless all are affected."""
     texts = _each_once(part["trouble"] for part in reports.values())
     return [
         _named(text, [name for name in reports if text in reports[name]["trouble"]], reports)
