@@ -1,7 +1,7 @@
 """Finds the service's port and token.
 
-The token must not reach other users: anybody may listen on the API's port while the service doesn't
-run. So the owner of the listening socket is checked before it is sent.
+The token must not reach other users: anybody can listen on the API's port while the service is
+down. The owner of the listening socket is therefore checked before the token is sent.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _LISTENING = "0A"
 
 
 class ApiError(OodError):
-    """An error of the API.
+    """An error returned by the API.
 
     :ivar log: an app's last log lines, if the API sent any.
     """
@@ -64,16 +64,16 @@ class ApiAccess:
 
 
 def resolve_home(named: str | None) -> Path:
-    """Return the home ``named``, or this user's default."""
+    """Return the home directory ``named``, or this user's default."""
     if named:
         return Path(named).expanduser().absolute()
     return default_home()
 
 
 def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
-    """Return how to connect to the service of ``home``.
+    """Return the port and token of the service in ``home``.
 
-    :raises OodError: it doesn't run, or this user may not use it.
+    :raises OodError: the service isn't running, or this user may not use it.
     """
     token, owner = _read_token(home)
     port = api_port(home)
@@ -89,7 +89,7 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
 
 
 def is_taken(home: Path, port: int, sockets: Path = KERNEL_SOCKETS) -> bool:
-    """Whether a program of another user has the service's port by now."""
+    """Whether another user's program has taken the service's port."""
     try:
         owner = (home / TOKEN_FILE).stat().st_uid
     except OSError:
@@ -110,7 +110,7 @@ def not_running(home: Path) -> NotRunningError:
 
 
 ANY_USER = -1
-"""Owner of a socket if the kernel doesn't report it."""
+"""Placeholder for a socket's owner when the kernel doesn't report one."""
 
 
 def listening_user(port: int, sockets: Path) -> int | None:
@@ -160,7 +160,7 @@ def _no_token(home: Path) -> OodError:
 
 
 def _is_something_else(home: Path) -> bool:
-    """Whether ``home`` has files, but none of ood's."""
+    """Whether ``home`` contains files, but none that belong to ood."""
     try:
         names = {path.name for path in home.iterdir()}
     except OSError:
@@ -187,7 +187,7 @@ def _user(number: int) -> str:
 
 
 def api_port(home: Path) -> int:
-    """Return the API's port: of the running service, or as configured."""
+    """Return the running service's API port, or else the configured one."""
     announced = _object(home / ADDRESS_FILE, linked=True).get("port")
     settings = _object(home / DOCUMENT_FILE).get("settings")
     configured = settings.get("apiPort") if isinstance(settings, dict) else None
@@ -200,7 +200,7 @@ def api_port(home: Path) -> int:
 def _object(path: Path, *, linked: bool = False) -> dict[str, object]:
     """Return the JSON object in ``path``; an empty one if there is none.
 
-    :param linked: it may be the target of a link, as a service on a full disk writes it.
+    :param linked: also accept JSON stored as a symlink's target, the fallback on a full disk.
     """
     try:
         text = os.readlink(path) if linked and path.is_symlink() else path.read_bytes()

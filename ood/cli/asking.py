@@ -1,4 +1,4 @@
-"""Questions on the terminal."""
+"""Interactive prompts."""
 
 from __future__ import annotations
 
@@ -16,27 +16,27 @@ from ood.cli.text import visible
 from ood.errors import Fault, InvalidError, OodError
 
 QUESTION = "question"
-"""Code of an error that is a question."""
+"""Code of an API error that asks the user a question."""
 PASSWORD_BYTES_MAX = 512
-"""Longest password, which is the proxy's limit, too."""
+"""Maximum password length; the proxy has the same limit."""
 
 
 class UnconfirmedError(OodError):
-    """There was no terminal for a question, and no option that confirms."""
+    """Confirmation is required, but there is no terminal and no option gave it."""
 
     code = "unconfirmed"
 
 
 def somebody_there(output: Output) -> bool:
-    """Whether a person can be asked."""
+    """Whether the user can be prompted."""
     return output.terminal and is_terminal(output.err) and not output.json and sys.stdin.isatty()
 
 
 @contextmanager
 def answering() -> Iterator[None]:
-    """Let Ctrl-C and SIGTERM end a question.
+    """Let Ctrl-C and SIGTERM interrupt a prompt.
 
-    The reactor would only handle them in its next turn, which waits for the answer.
+    Otherwise the reactor would handle them on its next iteration, which the prompt blocks.
     """
     before = {
         signal.SIGINT: signal.signal(signal.SIGINT, signal.default_int_handler),
@@ -71,9 +71,9 @@ def choose(question: str, choices: Sequence[Mapping[str, Any]]) -> str:
 
 
 def answer_to(output: Output, error: ApiError) -> dict[str, str]:
-    """Ask the question in an error of the API; return the answer by its option.
+    """Ask the question carried by an API error; return the answer, keyed by its option.
 
-    :raises ApiError: the error isn't a question, or nobody can be asked.
+    :raises ApiError: the error isn't a question, or the user can't be prompted.
     """
     if error.code != QUESTION or not somebody_there(output):
         raise error
@@ -83,7 +83,7 @@ def answer_to(output: Output, error: ApiError) -> dict[str, str]:
 def confirm(question: str, *, default: bool = False) -> bool:
     """Ask a yes-or-no question.
 
-    :param default: the answer for Enter alone.
+    :param default: the answer if the user just presses Enter.
     """
     with answering():
         return click.confirm(visible(question), default=default, err=True)
@@ -92,7 +92,7 @@ def confirm(question: str, *, default: bool = False) -> bool:
 def must_agree(output: Output, question: str, command: str) -> None:
     """Ask for confirmation; scripts have to confirm it with ``--yes``.
 
-    :raises UnconfirmedError: there is no terminal to ask at.
+    :raises UnconfirmedError: there is no terminal to prompt on.
     """
     if not somebody_there(output):
         raise UnconfirmedError("nothing was changed", f"confirm it with: {command} --yes")
@@ -103,7 +103,7 @@ def must_agree(output: Output, question: str, command: str) -> None:
 def read_password(user: str) -> str:
     """Ask for a password, twice on a terminal, and return it.
 
-    :raises InvalidError: it is empty, or the two differ.
+    :raises InvalidError: the password is empty, or the two entries differ.
     """
     if sys.stdin is not None and sys.stdin.isatty():
         from getpass import getpass
@@ -122,9 +122,9 @@ def read_password(user: str) -> str:
 
 
 ROOT = frozenset({"root", "0"})
-"""Names of root as an app's user."""
+"""Ways to specify root as an app's user."""
 NEW = "new"
-"""Requests a new user."""
+"""Value of ``user`` that requests a new account."""
 ROOT_MEANS = (
     "As root, the app and all its dependencies can read and change everything on "
     "this machine, and so can anyone who exploits a vulnerability in them."
@@ -140,7 +140,7 @@ class RootRefusedError(OodError):
 def ask_about_root(output: Output) -> None:
     """Ask for confirmation that the app should run as root.
 
-    :raises RootRefusedError: it was denied.
+    :raises RootRefusedError: the user declined.
     """
     if somebody_there(output):
         if _confirmed(output, "Run it as root anyway?"):

@@ -36,7 +36,7 @@ PROGRAMS = {
     "sftp:": ("openssh-client", "ssh"),
     "rclone:": ("rclone", "rclone"),
 }
-"""Packages that backups need, each with its program, by the prefix of the place."""
+"""Package and program that a backup location requires, by location prefix."""
 
 KEY_FILE = click.option(
     "--key-file",
@@ -235,7 +235,7 @@ async def show_key(session: CommandContext) -> None:
 async def find(
     session: CommandContext, place: str | None, key_file: str | None
 ) -> tuple[str, list[Mapping[str, Any]]]:
-    """Return a place's recovery key if it is needed, and the backups there."""
+    """Return a location's recovery key, if one is needed, and its backups."""
     if place is None:
         with session.waiting("reading the list of backups"):
             return "", (await session.client.ask("GET", "/backups/saved"))["backups"]
@@ -262,9 +262,9 @@ async def _agree(
     sites: Sequence[str],
     at: str | None,
 ) -> None:
-    """Show a person what is restored, and ask.
+    """Show what will be restored, and ask for confirmation.
 
-    :raises UnconfirmedError: sites that are here would be replaced, and nobody can be asked.
+    :raises UnconfirmedError: existing sites would be replaced, and the user can't be prompted.
     """
     what = ", ".join(sites) or "all sites and the settings"
     if somebody_there(session.output):
@@ -309,7 +309,7 @@ async def _tell(session: CommandContext, result: Mapping[str, Any], files: str |
         for name in result["replaced"]:
             await tell_way_back(session, name)
         apps = (await session.client.ask("GET", "/apps"))["apps"]
-        # Such as files that their settings name, but that the backup of another machine lacks.
+        # For example, the settings name files that another machine's backup doesn't contain.
         for text in shared_remarks(app for app in apps if app["name"] in sites):
             session.output.sentence(text)
     if failed:
@@ -320,7 +320,7 @@ async def _tell(session: CommandContext, result: Mapping[str, Any], files: str |
 async def follow(session: CommandContext, path: str, body: object = None) -> Mapping[str, Any]:
     """Run a long operation in the service, and return the result.
 
-    :raises OodError: it failed.
+    :raises OodError: the operation failed.
     """
     from twisted.internet.defer import CancelledError
 
@@ -341,7 +341,7 @@ async def follow(session: CommandContext, path: str, body: object = None) -> Map
 
 
 async def install_restic(session: CommandContext, place: str) -> None:
-    """Install the programs that are missing for a place."""
+    """Install any missing programs that a backup location requires."""
     if session.is_remote:
         return  # the service reports what is missing
     for prefix, (name, program) in PROGRAMS.items():

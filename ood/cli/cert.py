@@ -1,4 +1,4 @@
-"""``ood cert``: certificates, as the service has them."""
+"""``ood cert``: manage the service's certificates."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _show(session: CommandContext, one: Value) -> None:
 
 
 async def ask_for_terms(session: CommandContext) -> None:
-    """Ask once whether the CA's terms are accepted, if an app needs that.
+    """Ask the user, once, to accept the CA's terms if an app requires it.
 
     Only asks on a terminal; the answer is stored in ``acmeAgreeTos``.
     """

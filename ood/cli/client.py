@@ -1,4 +1,4 @@
-"""The API's client, on treq."""
+"""API client, built on treq."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from ood.cli.remote import SshTunnel
 
 CONNECT_SECONDS = 5.0
-"""Timeout of connections to the service on this machine."""
+"""Timeout for connecting to the local service."""
 NEW_VERSION = "new_version"
 """Error code if the installed version of ood doesn't start."""
 
@@ -56,7 +56,9 @@ def _encoded(body: object) -> bytes:
 
 @implementer(IStreamClientEndpoint)
 class _TunnelEndpoint:
-    """Connects through a tunnel if it still leads to ood, since the token is sent at once."""
+    """Connects through a tunnel, first checking that it still leads to ood: the token is sent
+    immediately.
+    """
 
     def __init__(self, reactor: Any, tunnel: SshTunnel) -> None:
         untyped: Any = UNIXClientEndpoint
@@ -80,7 +82,7 @@ class _Way:
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         if self._tunnel is not None:
             return _TunnelEndpoint(self._reactor, self._tunnel)
-        # A command that continues while ood restarts connects again.
+        # Commands that outlast a restart of ood reconnect.
         if is_taken(self._home, uri.port):
             raise not_running(self._home)
         return TCP4ClientEndpoint(self._reactor, LOOPBACK, uri.port, timeout=CONNECT_SECONDS)
@@ -88,7 +90,7 @@ class _Way:
 
 def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) -> ApiClient:
     """:param reactor: an IReactorTCP, IReactorUNIX and IReactorTime.
-    :param tunnel: the way to another machine.
+    :param tunnel: the ssh tunnel, if the service is remote.
     """
     untyped: Any = Agent
     agent = untyped.usingEndpointFactory(reactor, _Way(reactor, access.home, tunnel))
@@ -98,7 +100,7 @@ def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) ->
 class _Lines(Protocol):
     """Splits a response into lines.
 
-    :param line: called with each line, without its end.
+    :param line: called with each line, without its terminator.
     :ivar ended: fires at the response's end, or fails with an exception of ``line``. Cancel it to
         close the connection.
     """
@@ -122,7 +124,7 @@ class _Lines(Protocol):
             self.ended.errback(error)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Report that the response is complete or interrupted."""
+        """Fire ``ended``, whether the response was complete or interrupted."""
         if self.ended.called:
             return
         if isinstance(reason.value, ResponseDone | PotentialDataLoss):
@@ -154,7 +156,7 @@ class ApiClient:
     ) -> Any:
         """Return the API's response to a request below ``prefix``.
 
-        :raises OodError: it was refused, or there is no service.
+        :raises OodError: the request was refused, or the service isn't running.
         """
         response = await self._send(method, prefix + path, body, timeout=timeout)
         content = await self._guarded(response.content())
@@ -163,7 +165,7 @@ class ApiClient:
     async def stream(
         self, method: str, path: str, body: object, line: Callable[[dict[str, Any]], None]
     ) -> None:
-        """Call ``line`` with each object of the response to a request, as they arrive."""
+        """Send a request, and call ``line`` with each object in the response as it arrives."""
         await self._lines(method, path, body, lambda text: line(json.loads(text)))  # noqa: TID251 - the API's answer
 
     async def events(

@@ -90,7 +90,7 @@ ALIASES: Mapping[str, str] = {
     "upgrade": "update",
     "users": "user",
 }
-"""Commands of PM2, systemd, Docker, Heroku and git with an equivalent."""
+"""Equivalents of PM2, systemd, Docker, Heroku and git commands."""
 
 ELSEWHERE: Mapping[str, str] = {
     "clone": "ood init NAME https://git.example/site.git",
@@ -124,7 +124,7 @@ ELSEWHERE: Mapping[str, str] = {
     "up": "ood start all",
     "version": "ood --version",
 }
-"""Commands of theirs without an equivalent, with an alternative; NAME stands for the app."""
+"""Suggestions for other tools' commands that have no equivalent; NAME stands for the app."""
 
 
 def all_commands() -> OodGroup:

@@ -27,10 +27,10 @@ from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.units import doubt, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
-"""Beginning of ``KEY=VALUE``; a redirect's path may contain such a sign, too."""
+"""Matches the start of ``KEY=VALUE``; a redirect's path may also contain an equals sign."""
 
 EARLIER = "~"
-"""Suffix of a file that ``--export`` replaces."""
+"""Suffix for the backup of a file that ``--export`` overwrites."""
 
 
 FILE_MODE = 0o644
@@ -176,7 +176,7 @@ def _defaults(*, app: bool) -> Mapping[str, Any]:
 
 
 def set_settings(invocation: Invocation, changes: Mapping[str, str | None]) -> None:
-    """Change settings, all or none; in the home itself if the service doesn't run."""
+    """Change settings atomically; if the service is down, edit its home directly."""
     try:
         invocation.run(lambda session: set_config(session, None, changes))
     except NotRunningError as fault:
@@ -192,7 +192,7 @@ def set_settings(invocation: Invocation, changes: Mapping[str, str | None]) -> N
 
 
 def reload_config(invocation: Invocation) -> None:
-    """Make the service load its file; if it isn't running, check the file."""
+    """Make the service reload its configuration file; if it is down, just validate the file."""
 
     async def ask(session: CommandContext) -> None:
         taken = await session.client.ask("POST", "/settings/reload")
@@ -228,7 +228,7 @@ async def set_config(
     changes: Mapping[str, str | None],
     secret: Collection[str] = (),
 ) -> None:
-    """Change keys, all or none.
+    """Change keys atomically.
 
     :param secret: keys whose values must not be shown.
     """
@@ -291,7 +291,7 @@ def _show_values(
 
 
 def _unit(key: str) -> str:
-    """Return the unit of plain numbers of ``key``; empty if it is no quantity."""
+    """Return the implied unit of ``key``; empty if it isn't a quantity."""
     from ood.model.schema import APP_KEYS
 
     return APP_KEYS[key].kind.unit if key in APP_KEYS else ""
@@ -327,13 +327,13 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
 
 
 def show_trouble(session: CommandContext, status: Mapping[str, Any]) -> None:
-    """Say why an app doesn't answer everywhere it should."""
+    """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
         session.output.sentence(f"{status['name']}: {text}")
 
 
 async def export_config(session: CommandContext, app: str, file: str) -> None:
-    """Write an app's settings to ``file``, without secrets and those of the machine."""
+    """Write an app's settings to ``file``, omitting secrets and machine-specific keys."""
     from ood.model.sitefile import exported
 
     configuration = await session.client.ask("GET", app_path(app, "config"))
@@ -356,9 +356,9 @@ async def export_config(session: CommandContext, app: str, file: str) -> None:
 
 
 def _write(path: Path, content: bytes) -> bool:
-    """Write a file; return whether it replaced a different one, which is renamed.
+    """Write a file; return whether an existing file with different content was renamed to make way.
 
-    :raises UnavailableError: it can't be written.
+    :raises UnavailableError: the file can't be written.
     """
     try:
         with as_user_of(path.parent):

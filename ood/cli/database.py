@@ -33,11 +33,11 @@ from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import NONE
 
 WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
-"""A script for sh that opens a descriptor where a database's program looks for its secret."""
+"""Shell script that opens the descriptor from which a database client reads its secret."""
 
 
 class ProgramError(OodError):
-    """A database's program failed."""
+    """A database client failed."""
 
     code = "database"
 
@@ -159,7 +159,7 @@ async def add_database(
     *,
     silent: bool = False,
 ) -> None:
-    """Give an app a database, and say which."""
+    """Add a database to an app, and report the result."""
     from ood.cli.packages import install_missing
 
     path = app_path(app, "databases")
@@ -232,7 +232,7 @@ def _program(
 async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
     """Return the engine of an app's only database, or ``engine`` if the app has one there.
 
-    :raises OodError: there is none, or there are several.
+    :raises OodError: no database matches, or several do.
     """
     answer = await session.client.ask("GET", "/databases")
     own = [str(one["engine"]) for one in answer["databases"] if one["app"] == app]
@@ -248,10 +248,10 @@ async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
 
 
 def _run(program: Mapping[str, Any], output: int | None, *, talks: bool = False) -> None:
-    """Run a database's program, which finds its secret in a file without a name.
+    """Run a database client, passing its secret in an anonymous file.
 
-    :param talks: whether a person uses it, and sees its errors.
-    :raises ProgramError: it failed.
+    :param talks: whether the client is interactive, so that the user sees its errors.
+    :raises ProgramError: the client failed.
     """
     secret = os.memfd_create("secret")
     os.fchmod(secret, 0o600)
@@ -304,7 +304,7 @@ def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes
 
 @contextmanager
 def _on_disk(file: str) -> Iterator[str]:
-    """Provide the path of a file that the service can open; it can't read this process's input."""
+    """Provide a path that the service can open, since it can't read this process's stdin."""
     if file != STDIN:
         yield os.path.abspath(file)
         return

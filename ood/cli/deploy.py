@@ -63,9 +63,9 @@ def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, 
 
 
 async def carry_out(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
-    """Create a release; answer questions and install missing packages meanwhile.
+    """Create a release, prompting for answers and installing missing packages as needed.
 
-    :raises OodError: it failed, or nobody can answer.
+    :raises OodError: the deployment failed, or the user can't be prompted.
     """
     installed: list[list[str]] = []
     while True:
@@ -103,7 +103,7 @@ async def _once(session: CommandContext, path: str, body: dict[str, Any]) -> Dep
 def _there(source: str | None) -> str | None:
     """Return a source that the service's machine can reach.
 
-    :raises HereOnlyError: it is on this machine only.
+    :raises HereOnlyError: the source exists only on this machine.
     """
     if source is None or ":" in source or source.startswith("/"):
         return source

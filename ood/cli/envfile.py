@@ -24,8 +24,8 @@ def variables_in(path: str) -> dict[str, str]:
     """Return the variables that a file sets.
 
     :param path: the file; ``-`` is standard input.
-    :raises NotFoundError: it can't be read.
-    :raises InvalidError: a line is invalid, or there is none.
+    :raises NotFoundError: the file can't be read.
+    :raises InvalidError: a line is invalid, or the file sets no variables.
     """
     text = read_text(path).replace("\r\n", "\n")
     found: dict[str, str] = {}

@@ -14,7 +14,7 @@ import click
 from ood.cli.session import quick_imports
 
 Notes = Mapping[str, str | Mapping[str, str]]
-"""More sections of a help text by title: paragraphs, or terms with definitions."""
+"""Extra help sections by title: paragraphs, or definition lists."""
 NAME = "NAME"
 """Stands for an app in a suggested command."""
 SHORT_HELP_CHARACTERS = 100
@@ -40,11 +40,11 @@ PAGES: Mapping[str, str] = {
     "user": "page",
     "web": "page",
 }
-"""Commands with the topic of the manual that explains more."""
+"""Manual topic for each command that has one."""
 
 
 class _Documented(click.Command):
-    """Adds to the help of a command or a group.
+    """Adds examples and extra sections to the help of a command or group.
 
     :ivar examples: command lines.
     :ivar notes: returns more sections by title; called only when help is shown.
@@ -85,7 +85,7 @@ class OodCommand(_Documented):
         try:
             return super().parse_args(ctx, args)
         except click.UsageError as error:
-            error.ctx = error.ctx or ctx  # the parser of options doesn't know it
+            error.ctx = error.ctx or ctx  # the option parser doesn't set the context
             raise
 
 
@@ -139,7 +139,7 @@ class OodGroup(_Documented, click.Group):
         """Return a command.
 
         :param rest: the words after it; the suggestion repeats an app's name.
-        :raises click.UsageError: there is none; with a suggestion.
+        :raises click.UsageError: there is no such command; includes a suggestion.
         """
         command = self.get_command(ctx, name)
         if command is None:

@@ -38,7 +38,7 @@ class Filter:
     :ivar stream: only this stream.
     :ivar worker: only this worker.
     :ivar pattern: found anywhere in the line.
-    :ivar invert: not found.
+    :ivar invert: select the lines that don't match instead.
     """
 
     since: str = ""

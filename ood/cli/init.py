@@ -43,7 +43,7 @@ AS_GIVEN = (
     "schedule",
     "timezone",
 )
-"""Options that are settings of the same name."""
+"""Options that map directly to settings of the same name."""
 OF_SOURCES = ("ref", "directory")
 """Options that require a source."""
 
@@ -176,9 +176,9 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
 def _settle_root(output: Output, values: dict[str, Any], *, said_twice: bool) -> None:
     """Ask whether an app should really run as root.
 
-    Scripts aren't asked: in them an app whose directory belongs to root has always run as root.
+    Scripts aren't prompted: for them, an app in a root-owned directory has always run as root.
 
-    :raises RootRefusedError: it shouldn't.
+    :raises RootRefusedError: the user declined.
     """
     if os.geteuid() != 0:
         return
@@ -208,7 +208,7 @@ def _check_one_kind(options: Mapping[str, Any]) -> None:
 
 
 def _check_listening(options: Mapping[str, Any]) -> None:
-    """Check that a worker or job has no options of servers."""
+    """Reject server-only options for a worker or job."""
     for silent in ("worker", "schedule"):
         others = [name for name in OF_SITES if options[name]]
         if silent == "worker" and options["schedule"]:
@@ -336,7 +336,7 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
 
 
 def _node(choice: Mapping[str, Any] | None) -> str:
-    """Describe the selected Node, and the reason; empty where it doesn't matter."""
+    """Describe the selected Node and why it was chosen; empty if irrelevant."""
     if choice is None:
         return ""
     which = "the machine's own" if choice["version"] == "system" else choice["version"]

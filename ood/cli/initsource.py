@@ -44,7 +44,7 @@ def init_from_source(
 
 
 async def offer_sleep(session: CommandContext, app: str, status: Mapping[str, Any]) -> None:
-    """Propose that a new app sleeps while it has no visitors, if the machine is short of memory."""
+    """If memory is short, offer to let a new app sleep while it has no visitors."""
     for advice in status.get("advice", ()):
         if advice["key"] == "instances":
             from ood.cli.lifecycle import offer

@@ -10,7 +10,7 @@ from ood.errors import Fault, InvalidError, NotFoundError
 from ood.text.encoding import TextError, decode, decode_line, encoding_of
 
 STDIN = "-"
-"""Means standard input in place of a file."""
+"""File name that stands for standard input."""
 _OPEN_FILES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 """Paths of descriptors that this process has open, as for ``<(command)`` in a shell."""
 
@@ -18,9 +18,9 @@ _OPEN_FILES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 def read_file(path: str, bytes_max: int = -1) -> bytes:
     """Return the beginning of a file that the user named.
 
-    Root reads no more of a site's directory than who could have put a link there.
+    In a site's directory, root reads only what a user who could have planted a symlink can read.
 
-    :raises OSError: it can't be read.
+    :raises OSError: the file can't be read.
     """
     if path.startswith(_OPEN_FILES):
         with open(path, "rb") as file:
@@ -29,9 +29,9 @@ def read_file(path: str, bytes_max: int = -1) -> bytes:
 
 
 def read_bytes(path: str) -> bytes:
-    """Return the content of a file, or for ``-`` of standard input.
+    """Return the content of a file, or of standard input for ``-``.
 
-    :raises NotFoundError: it can't be read.
+    :raises NotFoundError: the file can't be read.
     """
     if path == STDIN:
         return b"" if sys.stdin is None else sys.stdin.buffer.read()

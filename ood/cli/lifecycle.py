@@ -23,8 +23,8 @@ from ood.model.remarks import OPEN_PORTS
 ALL = "all"
 """Means every app, unless one has this name."""
 CONFIRMED = frozenset(("destroy", "remove", "rm"))
-"""Names of ``ood delete`` that need ``--yes`` in scripts; those written for earlier releases call
-``delete`` without it.
+"""Aliases of ``ood delete`` that need ``--yes`` in scripts. ``delete`` itself is exempt, because
+scripts written for earlier releases call it without.
 """
 
 Action = Callable[[CommandContext, str], Awaitable[Status]]
@@ -58,9 +58,9 @@ async def restart_command(session: CommandContext, apps: Sequence[str]) -> None:
 
 
 async def _each(session: CommandContext, apps: Sequence[str], action: Action) -> None:
-    """Do the same with each app, in turn.
+    """Apply ``action`` to each app in turn.
 
-    :raises OodError: it failed for the only app, or for some of them.
+    :raises OodError: the action failed for at least one app.
     """
     names = await _named(session, apps, action)
     if len(names) == 1 and apps != (ALL,):
@@ -84,7 +84,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: Action) ->
 
 
 async def _named(session: CommandContext, apps: Sequence[str], action: Action) -> list[str]:
-    """Return the apps to act on; ``all`` selects those for which there is something to do."""
+    """Return the apps to act on; ``all`` selects those that the action would affect."""
     if tuple(apps) != (ALL,):
         return list(dict.fromkeys(apps))
     known = (await session.client.ask("GET", "/apps"))["apps"]

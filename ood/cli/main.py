@@ -22,7 +22,7 @@ from ood.text.locale import use_utf8
 DONE, FAILED, USAGE, NOT_AS_WANTED, INTERRUPTED = 0, 1, 2, 3, 130
 """Exit statuses; the last one as in shells after SIGINT."""
 NOT_WRITTEN = frozenset((errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EBADF))
-"""Errors of writing the output that aren't ood's fault."""
+"""Output errors that aren't ood's fault."""
 
 ood = all_commands()
 
@@ -43,10 +43,10 @@ def main() -> None:
 
 
 def hide_logins() -> None:
-    """Keep tokens in URLs out of the list of processes, which every user can read."""
+    """Hide credentials in URLs from the process list, which every user can read."""
     shown = [without_logins(one) for one in sys.argv]
     if shown != sys.argv:
-        from setproctitle import setproctitle  # takes time
+        from setproctitle import setproctitle  # slow to import
 
         setproctitle(" ".join(shown))
 
@@ -100,7 +100,7 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
 def _check_text(arguments: Sequence[str]) -> None:
     """Check that all arguments are valid text: Python passes on other bytes as lone surrogates.
 
-    :raises click.UsageError: one isn't.
+    :raises click.UsageError: an argument isn't valid text.
     """
     for argument in arguments:
         try:
@@ -123,7 +123,7 @@ def _misuse(error: click.UsageError) -> UsageError:
 
 
 def _report(output: Output, error: OodError) -> None:
-    """Report an error: for people an app's last log lines, then one line; JSON for programs."""
+    """Report an error: as JSON, or as the app's last log lines followed by a one-line message."""
     log = getattr(error, "log", ())
     if output.json:
         plain = {"code": error.code, "message": error.message, "hint": error.hint}
@@ -156,7 +156,7 @@ def _report_fault(output: Output, error: Exception) -> None:
 
 
 def _not_written(output: Output, error: OSError) -> int:
-    """Report that the output couldn't be written, unless nobody reads it, as in ``| head``."""
+    """Report an output error, unless the reader has gone away, as with ``| head``."""
     if error.errno != errno.EPIPE:
         output.err.write(f"ood: can't write the results: {error.strerror}\n")
     # otherwise the interpreter would report the unwritten buffer when it exits

@@ -35,9 +35,9 @@ TOPICS = (
     "sites",
     "upstreams",
 )
-"""Pages for administrators; those for programmers can be shown, too."""
+"""Topics for administrators; developer pages can be shown too."""
 FILES = {"clusters": "cluster", "deploying": "releases", "page": "web-page"}
-"""Names of files that differ from the topic, because a command has theirs."""
+"""File names for topics that were renamed to avoid clashing with a command."""
 SUFFIX = ".md"
 INSTALLED = "share/doc/ood"
 """Directory of the pages in an installation (``setup.cfg``)."""
@@ -58,9 +58,9 @@ def page(topic: str) -> Path | None:
 
 
 def show(topic: str) -> None:
-    """Show a page: formatted in a pager on a terminal, otherwise as it is.
+    """Show a page: formatted and paged on a terminal, otherwise verbatim.
 
-    :raises NotFoundError: there is none.
+    :raises NotFoundError: there is no such page.
     """
     path = page(topic)
     if path is None:
@@ -73,7 +73,7 @@ def show(topic: str) -> None:
     from rich.markdown import Markdown
     from rich.theme import Theme
 
-    # no colour of the background: it would be wrong on every other terminal
+    # No background colour: it would clash with many terminal themes.
     theme = Theme({"markdown.code": "bold", "markdown.code_block": "none"})
     console = Console(width=min(Console().width, WIDTH_MAX), theme=theme)
     with console.capture() as captured:

@@ -44,7 +44,7 @@ class AppName(NewAppName):
             answer = await session.client.ask("GET", "/apps", timeout=COMPLETION_SECONDS)
             names.extend(app["name"] for app in answer["apps"])
 
-        # A shell that completes has no place for errors, nor for the questions of ssh.
+        # Shell completion can't display errors or ssh prompts.
         if invocation_of(ctx).host is None:
             with suppress(Exception):
                 invocation_of(ctx).run(ask)

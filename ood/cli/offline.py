@@ -1,4 +1,4 @@
-"""Changes settings while the service doesn't run, for example because a port is in use."""
+"""Changes settings while the service is down, for example because a port is in use."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from ood.store.file import FileStore
 
 LOCK_TRIES = 40
 LOCK_PAUSE_SECONDS = 0.1
-"""Interval of attempts to get the lock, which a service that fails to start takes every second."""
+"""Retry interval for the lock, which a service that fails to start takes every second."""
 
 
 def change_settings(path: Path, changes: Mapping[str, Any], fault: OodError) -> dict[str, Any]:
-    """Change settings in the home itself, all or none; return them.
+    """Change settings atomically, directly in the home; return the new settings.
 
     :param fault: why the service couldn't be asked; raised if it runs after all, or if the home
         belongs to another user, whose service couldn't read the file.

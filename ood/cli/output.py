@@ -26,7 +26,7 @@ def sentence_lines(stream: TextIO, text: str, hang: int = HANG) -> list[str]:
 
 
 def advised(text: str) -> str:
-    """Adapt commands in ood's own messages to this user."""
+    """Adapt the commands suggested in ood's messages to the current user."""
     return with_sudo(text, os.environ, os.geteuid())
 
 
@@ -55,13 +55,13 @@ class Output:
         self.out.write(visible(text) + "\n")
 
     def advise(self, text: str) -> None:
-        """Write a line with a command to type next."""
+        """Write a line that suggests the next command."""
         self.say(advised(text))
 
     def sentence(self, text: str, *, hang: int = HANG) -> None:
         """Write a sentence, wrapped on a terminal.
 
-        :param hang: indentation of further lines.
+        :param hang: indentation of continuation lines.
         """
         for line in sentence_lines(self.out, visible(advised(text)), hang):
             self.out.write(line + "\n")
@@ -82,7 +82,7 @@ class Output:
         self.err.write(visible(advised(text)) + "\n")
 
     def painted(self, text: str, colour: str) -> None:
-        """Write a line in a colour, if there are colours."""
+        """Write a line in colour, if colours are enabled."""
         code = _ANSI.get(colour, "")
         if self.colours and code:
             self.out.write(f"\x1b[{code}m{visible(text)}\x1b[0m\n")
@@ -102,7 +102,6 @@ class Output:
         self.out.write(f"{begin}{visible(head)}{marked}\x1b[0m\n")
 
     def flush(self) -> None:
-        """Flush the output before a longer pause."""
         self.out.flush()
 
     def table(

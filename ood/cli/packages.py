@@ -1,4 +1,4 @@
-"""Installs Debian's or Ubuntu's packages that something needs."""
+"""Installs required Debian or Ubuntu packages."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class PackageError(OodError):
 
 @dataclass(frozen=True)
 class Package:
-    """:ivar program: the program that ood needs; empty: it looks for itself.
+    """:ivar program: the program that ood needs; empty if the service locates it itself.
     :ivar service: the service that the package starts and that ood doesn't want; may be empty.
     """
 
@@ -45,9 +45,9 @@ KEEPALIVED = Package("keepalived", "keepalived")
 
 
 async def install_missing(invocation: Invocation, error: ApiError) -> None:
-    """Install what an error says is missing.
+    """Install the package that an error reports as missing.
 
-    :raises ApiError: nothing is, or it can't be installed here.
+    :raises ApiError: the error names no package, or the package can't be installed here.
     """
     names = error.error.get("packages", ())
     if not names or invocation.host is not None:
@@ -66,7 +66,7 @@ def _exists(name: str) -> bool:
 async def install(output: Output, package: Package, missing: OodError) -> None:
     """Install a package, and disable its own service.
 
-    :param missing: raised if that is impossible here.
+    :param missing: raised if packages can't be installed here.
     """
     if os.geteuid() != 0 or shutil.which("apt-get") is None:
         raise missing

@@ -1,4 +1,4 @@
-"""Shows what a command waits for: on a terminal in a live line."""
+"""Shows what a command is waiting for, as a live status line on a terminal."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ BESIDE_CHARACTERS = 14
 
 
 class Progress:
-    """A context manager that shows what the command waits for, and since when."""
+    """A context manager that shows what the command is waiting for, and the elapsed time."""
 
     def __init__(self, stream: TextIO, clock: IReactorTime, what: str) -> None:
         self._stream = stream
@@ -97,7 +97,7 @@ def restarting(client: ApiClient, stream: TextIO, app: str, what: str) -> Iterat
 
 
 class Steps:
-    """Shows the steps of long work in the service.
+    """Shows the steps of a long-running operation in the service.
 
     :ivar step: the current one.
     :ivar result: the work's result.

@@ -28,11 +28,11 @@ ALIVE_SECONDS = 15
 PROGRAM_SECONDS = 30.0
 """Timeout of reading two small files after the login."""
 POLL_SECONDS = 0.02
-"""Interval of checks whether ssh has logged in."""
+"""Polling interval while waiting for ssh to log in."""
 END_SECONDS = 5.0
-"""Time for ssh to end."""
+"""Timeout for ssh to exit."""
 PLACE_BYTES_MAX = 70
-"""A socket's path has 107 bytes; the directory's name and ssh's temporary name need 34."""
+"""Socket paths are limited to 107 bytes; the directory and ssh's temporary name take 34."""
 SHORT_PLACE = "/tmp"  # noqa: S108 - the directory made there is this user's alone
 
 NO_TOKEN, NOT_RUNNING = 3, 4
@@ -51,11 +51,11 @@ grep -e sl -e " 0A " {KERNEL_SOCKETS} || :
 """
 """Prints the home, the token, the API's address, the token's owner and the sockets that listen.
 
-It is for the other machine's sh.
+Run by sh on the remote machine.
 """
 
 WAIT = "cat"
-"""Runs on the other machine until this process has ended, even if killed: ssh ends with it."""
+"""Remote command that runs until this process exits, even if killed; ssh then exits too."""
 
 PLAIN_WORDS = (
     ("Permission denied", "access denied", "try it: ssh {host}; see: ssh-copy-id"),
@@ -82,7 +82,7 @@ class SshError(OodError):
 def check_host(host: str) -> None:
     """Refuse a host that ssh would take for an option.
 
-    :raises SshError: it begins with a dash.
+    :raises SshError: the host begins with a dash.
     """
     if not host or host.startswith("-") or any(one.isspace() for one in host):
         raise SshError(f"{host!r} is not a valid host", "write it as for ssh: --host user@server")
@@ -107,7 +107,7 @@ class SshTunnel:
         self._checked = False
 
     def open(self, home: str) -> ApiAccess:
-        """Log in and forward the API; return how to use it.
+        """Log in and forward the API; return its port and token.
 
         :raises OodError: the machine, or ood on it, can't be reached.
         """
@@ -118,9 +118,9 @@ class SshTunnel:
         return access
 
     def check(self) -> None:
-        """Check that ood still has the port there, before each request after the first one.
+        """Check that ood still owns the remote port. Called before every request but the first.
 
-        :raises OodError: it has stopped, and another program may have taken the port.
+        :raises OodError: ood has stopped, and another program may have taken the port.
         """
         checked, self._checked = self._checked, False
         if not checked and self._read(self._home).port != self._port:
@@ -131,11 +131,11 @@ class SshTunnel:
         return [self._ssh, "-S", str(self._control), *self._there(words)]
 
     def _there(self, words: Sequence[str]) -> tuple[str, ...]:
-        # ssh gives the words to the other user's shell, so they are quoted for one.
+        # ssh passes the words to the remote shell, so they must be quoted.
         return "-T", "--", self.host, shlex.join(words)
 
     def check_owner(self, directory: str) -> None:
-        """:raises SshError: a directory there belongs to another user than the one logged in."""
+        """:raises SshError: the remote directory isn't owned by the login user."""
         if self._run(*self._there(("test", "-O", directory))).returncode != 0:
             raise SshError(
                 f"{directory} on {self.host} belongs to another user",
@@ -148,7 +148,7 @@ class SshTunnel:
         return done.stdout.partition(" ")[0].strip()
 
     def address(self) -> str:
-        """Return the other machine's address, as ssh's configuration has it."""
+        """Return the remote machine's address according to ssh's configuration."""
         for line in self._run("-G", "--", self.host).stdout.splitlines():
             key, _, value = line.partition(" ")
             if key == "hostname":
@@ -199,7 +199,7 @@ class SshTunnel:
             raise self._refused()
 
     def _refused(self) -> SshError:
-        """Translate ssh's message."""
+        """Translate ssh's error message to an SshError."""
         said = self._said.read_text("utf-8", "replace").strip()
         for part, meaning, hint in PLAIN_WORDS:
             if part in said:
@@ -280,7 +280,7 @@ def _place() -> str:
 def tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
     """Return a context manager with the connection to the API of ``host``.
 
-    :param home: the home there; empty: its user's default.
+    :param home: the remote home; empty for the remote user's default.
     :raises OodError: the connection failed.
     """
     check_host(host)

@@ -58,10 +58,11 @@ async def rollback(session: CommandContext, app: str, body: Mapping[str, str | N
 
 
 async def take_back(session: CommandContext, app: str, release: str | None, *, yes: bool) -> None:
-    """Go back to a copy, once a person has agreed to what is lost.
+    """Restore a copy, after the user has accepted the data loss.
 
     :param release: the wanted release; None: the one before the last update.
-    :raises OodError: there is no copy, nobody can be asked, or the app doesn't start with it.
+    :raises OodError: there is no copy, the user can't be prompted, or the app doesn't start with
+        it.
     """
     copies = await _copies(session, app)
     copy = _chosen(app, copies, release)
@@ -83,9 +84,9 @@ async def take_back(session: CommandContext, app: str, release: str | None, *, y
 
 
 async def tell_way_back(session: CommandContext, app: str, known: str = "") -> None:
-    """Tell how to return to the newest copy, which a replacement of the data has made.
+    """Show how to undo a data replacement by restoring the copy that it made.
 
-    :param known: the newest one before; if it still is, nothing was replaced.
+    :param known: the previously newest copy; if it is still the newest, nothing was replaced.
     """
     copies = await _copies(session, app)
     if copies and copies[0]["name"] != known:
@@ -103,7 +104,7 @@ async def _copies(session: CommandContext, app: str) -> Sequence[Mapping[str, An
 def _chosen(
     app: str, copies: Sequence[Mapping[str, Any]], release: str | None
 ) -> Mapping[str, Any]:
-    """Return the newest copy that fits.
+    """Return the newest copy that matches ``release``.
 
     :raises NotFoundError: there is none.
     """

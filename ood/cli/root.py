@@ -17,7 +17,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 VARIABLE = "_OOD_COMPLETE"
-"""The environment variable with which the shell requests completions."""
+"""Environment variable through which the shell requests completions."""
 
 
 def _set_home(ctx: click.Context, _: click.Parameter, value: str | None) -> None:

@@ -1,4 +1,4 @@
-"""Context of a run of the ood command."""
+"""Context for one invocation of the ood command."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ class ServiceStoppedError(OodError):
 
 
 class HereOnlyError(OodError):
-    """The command only works on its own machine, but another one was specified."""
+    """The command only works locally, but a remote machine was specified."""
 
     code = "here_only"
 
 
 class NotAsWantedError(Exception):
-    """The result isn't as requested, which scripts see by the exit status."""
+    """The result isn't the requested state; reported to scripts through the exit status."""
 
 
 @dataclass
@@ -104,16 +104,16 @@ class Invocation:
     def must_be_here(self, command: str) -> None:
         """Check that no other machine was specified.
 
-        :raises HereOnlyError: one was.
+        :raises HereOnlyError: a remote machine was specified.
         """
         if self.host is not None:
             hint = f"run it there: ssh {quote(self.host)} ood {command}"
             raise HereOnlyError(f"ood {command} only works on the local machine", hint)
 
     def run(self, work: Work) -> None:
-        """Run a command to its end.
+        """Run a command to completion.
 
-        :raises OodError: it failed.
+        :raises OodError: the command failed.
         """
         (self.runner or run_on_reactor)(self, work)
 
@@ -127,7 +127,7 @@ def invocation_of(ctx: click.Context) -> Invocation:
 def run_on_reactor(invocation: Invocation, work: Work) -> None:
     """Run ``work`` with the real service.
 
-    :raises OodError: it failed, or there is no service.
+    :raises OodError: the command failed, or the service isn't running.
     """
     with ExitStack() as stack:
         ssh = None
@@ -161,7 +161,7 @@ def run_coroutine(begin: Callable[[], Coroutine[Any, Any, None]]) -> None:
             reactor.stop()
 
     def interrupted() -> None:
-        # Errors that the end of its connections causes don't matter.
+        # Ignore errors caused by closing the connections.
         if not results:
             results.append(ServiceStoppedError("stopped"))
             for one in running:

@@ -86,7 +86,7 @@ def password_command(invocation: Invocation, app: str, user: str, remove: bool) 
 
 
 async def set_password(session: CommandContext, app: str, user: str, secret: str | None) -> None:
-    """Set a user's password, or (None) remove the user."""
+    """Set a user's password, or remove the user if ``secret`` is None."""
     import secrets
 
     from ood.model.passwords import SALT_BYTES, make_hash

@@ -16,7 +16,7 @@ from ood.common.paths import ADDRESS_FILE
 from ood.errors import OodError
 
 START_SECONDS_MAX = 30.0
-"""Timeout of the service's start, which takes little time."""
+"""Timeout for the service to start, which is normally quick."""
 
 
 APPS_SECONDS_MAX = 90.0
@@ -28,16 +28,16 @@ RETRY_SECONDS = 0.2
 
 
 STATUS_SECONDS_MAX = 10.0
-"""Timeout for the state of the service's apps."""
+"""Timeout for fetching the apps' status."""
 
 
 def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: bool) -> list[str]:
     """Switch the service to this ood; return the apps that were online and no longer are.
 
-    :param restart: starts the service anew.
-    :param renewable: whether one that runs may become this ood, while its apps keep running.
-    :raises OodError: it does not answer within :data:`START_SECONDS_MAX`, or this ood does not
-        start there, and the old one keeps running.
+    :param restart: restarts the service.
+    :param renewable: whether a running service may be upgraded in place, keeping its apps running.
+    :raises OodError: the service doesn't respond within :data:`START_SECONDS_MAX`, or the new
+        version fails to start, in which case the old one keeps running.
     """
 
     lost: list[str] = []
@@ -57,7 +57,7 @@ def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: boo
 
 
 class _Service:
-    """The service of a home, which is found anew for each request: it may have restarted."""
+    """The service of a home, looked up for each request because it may have restarted."""
 
     def __init__(self, reactor: Any, invocation: Invocation) -> None:
         self._reactor = reactor
@@ -80,7 +80,7 @@ class _Service:
     async def renew(self) -> bool:
         """Switch to the installed ood while apps continue; return False if it has to be restarted.
 
-        :raises ApiError: this ood doesn't start there; the old one continues.
+        :raises ApiError: the new version fails to start; the old one keeps running.
         """
         deadline, before = self._clock.seconds() + START_SECONDS_MAX, self._announced()
         try:
@@ -103,7 +103,7 @@ class _Service:
     async def answering(self) -> None:
         """Wait until the service answers, and serves visitors.
 
-        :raises OodError: it doesn't in time; with the last error.
+        :raises OodError: the wait timed out; includes the last error.
         """
         deadline = self._clock.seconds() + START_SECONDS_MAX
         with Progress(self._err, self._clock, "waiting for ood to respond"):
@@ -117,7 +117,7 @@ class _Service:
                 await deferLater(self._reactor, RETRY_SECONDS)
 
     async def back_online(self, apps: set[str]) -> list[str]:
-        """Wait until these apps are online again; return those that aren't in time."""
+        """Wait for these apps to come back online; return those that don't make it in time."""
         deadline = self._clock.seconds() + APPS_SECONDS_MAX
         with Progress(self._err, self._clock, "waiting for the apps to respond"):
             while (missing := apps - await self.online()) and self._clock.seconds() <= deadline:

@@ -19,13 +19,13 @@ PACKAGED = "# Belongs to the Debian package ood."
 OPEN_FILES_MAX = 1_048_576
 """Open files of ood and of each worker: a busy site has a socket for every visitor."""
 SOCKETS_KEPT_MAX = 16
-"""Sockets that systemd keeps for ood; two ports of two families are four."""
+"""Maximum number of sockets that systemd stores for ood; two ports in two families need four."""
 SYSTEM_PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
 """Default PATH of services."""
 
-# Change users and owners, signal their processes, bind ports below 1024, read what a
-# site keeps from others, raise limits, for the balancer set up IPVS, and in a cluster have
-# addresses move to a machine and tell the network of it; take rights from what it starts.
+# Needed to switch users, change owners, signal apps' processes, bind ports below 1024, read sites'
+# private files, raise limits, set up IPVS, claim and announce floating addresses, and drop the
+# privileges of child processes.
 CAPABILITIES = (
     "CAP_SETUID",
     "CAP_SETGID",
@@ -44,7 +44,7 @@ CAPABILITIES = (
 
 
 LIMITING = UNIT / "cgroup.subtree_control"
-"""Lists the controllers that are enabled for the groups in the unit's."""
+"""Lists the controllers enabled for the unit's child cgroups."""
 NO_CONTROLLERS = " ".join(f"-{one}" for one in CONTROLLERS)
 """Content that disables these controllers."""
 AT_NEXT_START = ("Delegate=", "ReadWritePaths=", "ExecStopPost=")

@@ -13,11 +13,11 @@ from typing import Any
 from ood.text.encoding import without_colours
 
 _CONTROL = re.compile(
-    # C0 without tab, DEL, C1, and what turns the direction of text around.
+    # C0 except tab, DEL, C1, and bidirectional controls.
     "[\x00-\x08\x0a-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]"
 )
 HANG = 4
-"""Indentation of a sentence's further lines."""
+"""Indentation of continuation lines."""
 _COMMAND = re.compile(
     r"(?<=[:;]) (?=(?:sudo )?(?:apt|cd|chown|journalctl|npm|ood|sed|ss|systemctl) [^;]+$)"
 )
@@ -67,7 +67,7 @@ def folded(text: str, columns: int, hang: int = HANG) -> list[str]:
 
     A command at its end gets a line of its own without wrapping, so that it can be copied.
 
-    :param hang: indentation of further lines.
+    :param hang: indentation of continuation lines.
     """
     if len(text) <= columns:
         return [text]

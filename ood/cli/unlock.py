@@ -17,9 +17,9 @@ from ood.errors import Fault, InvalidError, NotFoundError
 from ood.text.certificates import PasswordError, read_certificates, read_key, without_password
 
 ATTEMPTS_MAX = 3
-"""Attempts at a password, as usual."""
+"""The customary number of password attempts."""
 SUFFIX = ".ood.pem"
-"""Suffix of a copy, which is beside its original."""
+"""Suffix of the decrypted copy, which is stored next to the original."""
 
 
 def unlocked(certificate: str, key: str) -> tuple[str, str, tuple[str, ...]]:
@@ -74,7 +74,7 @@ def _opened(path: str, content: bytes) -> bytes:
 def _ask_password(locked: str, *, again: bool) -> str:
     """Ask for the password of a file.
 
-    :param again: the previous one was wrong.
+    :param again: whether the previous attempt was wrong.
     :raises NotFoundError: there is no terminal.
     """
     if sys.stdin is None or not sys.stdin.isatty():

@@ -91,7 +91,7 @@ def open_page(url: str, env: Mapping[str, str]) -> bool:
 
 
 def _write(directory: Path, url: str) -> Path:
-    """Write the file that redirects to the page, readable only by its owner from the beginning."""
+    """Write the file that redirects to the page, creating it readable only by its owner."""
     path = directory / "ood-web.html"
     path.unlink(missing_ok=True)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW

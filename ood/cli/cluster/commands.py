@@ -1,4 +1,4 @@
-"""``ood cluster``: its commands; those that change the membership continue in ``forming``."""
+"""``ood cluster`` and its subcommands; membership changes are implemented in ``forming``."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ADDRESSES = "/cluster/addresses"
 
 
 ADD_SECONDS = 60.0
-"""Time for a machine to take an address."""
+"""Timeout for a machine to acquire a floating address."""
 
 
 class BackupError(OodError):
@@ -100,7 +100,7 @@ def _row(one: Value, status: Value) -> list[str]:
 
 
 def _meaning(status: Value) -> list[str]:
-    """Explain the state of the machines to their administrator."""
+    """Explain the machines' state to the administrator."""
     machines = status["machines"]
     needed = len(machines) // 2 + 1
     if status["removed"]:
@@ -306,7 +306,7 @@ async def _show_addresses(session: CommandContext) -> None:
 
 
 def _troubles(addresses: Iterable[Value]) -> Iterable[str]:
-    """Return why machines can't take addresses, without duplicates."""
+    """Return the distinct reasons why machines can't acquire addresses."""
     from ood.model.addresses import NO_KEEPALIVED
 
     return dict.fromkeys(
@@ -357,9 +357,9 @@ def restore(invocation: Invocation, file: str, **place: str | None) -> None:
 
 
 def read_backup(file: str) -> dict[str, Any]:
-    """Read a file of ``ood cluster backup``.
+    """Read a file written by ``ood cluster backup``.
 
-    :raises BackupError: it is invalid, or can't be read.
+    :raises BackupError: the file is invalid or unreadable.
     """
     try:
         content = json.loads(read_file(file))  # noqa: TID251 - ood wrote it

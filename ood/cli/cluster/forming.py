@@ -1,4 +1,4 @@
-"""Gets machines into a cluster, or out of one, while their sites continue."""
+"""Adds machines to a cluster, or removes them, while their sites keep running."""
 
 from __future__ import annotations
 
@@ -17,9 +17,7 @@ from ood.model.apptypes import PROXY
 from ood.model.cluster import NO_ETCD
 
 READY_SECONDS_MAX = 60.0
-"""Time for the service to restart as a member, or without a cluster: its etcd has to find the
-others.
-"""
+"""Timeout for the service to restart after joining or leaving: its etcd has to find its peers."""
 LOOK_SECONDS = 0.2
 """Interval between checks."""
 RESTART = "sudo systemctl restart ood"
@@ -28,7 +26,7 @@ Value = Mapping[str, Any]
 
 
 async def begin(session: CommandContext, path: str, order: dict[str, Any]) -> None:
-    """Create a cluster of this machine, and show how the next one joins it."""
+    """Create a single-machine cluster, and show how to add the next machine."""
     with session.waiting("making a cluster of this machine"):
         await _enter(session, f"/cluster{path}", order)
     if not session.output.json:
@@ -52,7 +50,7 @@ async def _tell_bound(session: CommandContext) -> None:
 
 
 def _tell_floating(session: CommandContext, addresses: Sequence[str], why: str) -> None:
-    """Print how the cluster of this machine gets the floating addresses of an earlier one."""
+    """Explain how to add a previous cluster's floating addresses to the new cluster."""
     if addresses:
         session.output.sentence(
             f"{', '.join(addresses)}: not on this machine, because {why}. "
@@ -140,7 +138,7 @@ async def _settled(
 ) -> Value | None:
     """Wait until the service has restarted; return the cluster, None if there is none.
 
-    :raises OodError: that takes too long, or it has to be restarted first.
+    :raises OodError: the wait timed out, or the service must be restarted first.
     """
     if not answer["renewed"]:
         raise UnavailableError(

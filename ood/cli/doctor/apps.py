@@ -13,7 +13,7 @@ ADDRESSES_SHOWN = 3
 
 
 def check_apps(facts: MachineFacts) -> Iterator[Finding]:
-    """Each app's user exists and can read it, and what it needs is there."""
+    """Check that each app can start: its user exists, and its files are present and readable."""
     for name, app in facts.apps.items():
         if app.obstacle:
             yield Finding(FAIL, "app", f"{name}: {app.obstacle}", app.fix)
@@ -22,7 +22,7 @@ def check_apps(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_names(facts: MachineFacts) -> Iterator[Finding]:
-    """Each public name leads to this machine, or to others of its cluster."""
+    """Check that each public name resolves to this machine or to a cluster member."""
     own, who = facts.addresses, "this machine"
     for one in facts.cluster.get("machines", ()):
         own, who = own | {one["address"], *one.get("addresses", ())}, "a machine of the cluster"
@@ -43,7 +43,7 @@ def check_names(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
-    """Apps whose clients need one worker have one, or only clients that don't."""
+    """Warn about multi-worker apps that need sticky sessions but have them turned off."""
     for name, app in facts.configured.items():
         known = facts.apps.get(name)
         used = sorted(known.packages & STAYING.keys()) if known else []
@@ -57,7 +57,7 @@ def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_upstreams(facts: MachineFacts) -> Iterator[Finding]:
-    """The certificates of apps' TLS servers are verified."""
+    """Check that the certificates of TLS upstreams are verified."""
     for name, app in facts.configured.items():
         for address in unverified(app.upstreams):
             text = (

@@ -10,7 +10,7 @@ from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.text import count
 
 CLOCKS_APART_MS = 1000
-"""More than the delay of answers: logs of several machines get out of order."""
+"""Clock skew to report: it exceeds the response latency, and misorders merged logs."""
 DAYS_FEW = 60
 """Machines renew their certificates half a year before they expire, so fewer days mean a
 failure.
@@ -18,7 +18,7 @@ failure.
 
 
 def check_majority(facts: MachineFacts) -> Iterator[Finding]:
-    """A majority answers, and would without one more machine."""
+    """Check that the cluster has a quorum, and would keep it if another machine failed."""
     machines = facts.cluster.get("machines", ())
     if not machines:
         return
@@ -42,7 +42,7 @@ def check_majority(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_data(facts: MachineFacts) -> Iterator[Finding]:
-    """No app keeps data in files of its own on several machines."""
+    """Check that no app that runs on several machines keeps data in local files."""
     servers = [one["name"] for one in facts.cluster.get("machines", ()) if not one["witness"]]
     for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
@@ -52,8 +52,8 @@ def check_data(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_machines(facts: MachineFacts) -> Iterator[Finding]:
-    """Programs of the cluster run everywhere, clocks and versions are equal, and certificates
-    between machines are valid for long.
+    """Check that cluster programs run everywhere, clocks and versions agree, and member
+    certificates aren't about to expire.
     """
     for one in facts.cluster.get("machines", ()):
         for text in one.get("troubles", ()):
@@ -66,7 +66,7 @@ def check_machines(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_floating(facts: MachineFacts) -> Iterator[Finding]:
-    """Each floating address is on one machine."""
+    """Check that each floating address is held by exactly one machine."""
     for one in facts.floating:
         address, machines = one["address"], one["machines"]
         if len(machines) == 1:

@@ -50,17 +50,17 @@ def examine(facts: MachineFacts) -> list[Finding]:
 
 COLOURS = {OK: "", WARN: "yellow", FAIL: "red"}
 ANSWER_SECONDS = 5.0
-"""Timeout of the service; a healthy one takes a millisecond."""
+"""Timeout for the service's response; a healthy service takes a millisecond."""
 
 
 class UnhealthyError(OodError):
-    """A finding keeps ood from working."""
+    """A check found a problem that keeps ood from working."""
 
     code = "unhealthy"
 
 
 def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
-    """Return the service's data, and why it is missing."""
+    """Query the service; return its answers, and the error if the query failed."""
     answers: dict[str, Any] = {}
 
     async def work(session: CommandContext) -> None:
@@ -86,7 +86,7 @@ def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
 def report(output: Output, facts: MachineFacts) -> None:
     """Show the findings.
 
-    :raises UnhealthyError: something doesn't work.
+    :raises UnhealthyError: a check failed.
     """
     findings = examine(facts)
     failed = sum(one.level == FAIL for one in findings)

@@ -69,7 +69,7 @@ class Owned:
 class AppFacts:
     """Facts about an app on this machine.
 
-    :ivar obstacle: why its configuration doesn't allow a start; empty if it does.
+    :ivar obstacle: why the app can't start as configured; empty if it can.
     :ivar fix: what to do about that.
     :ivar packages: its dependencies.
     """
@@ -107,7 +107,7 @@ class MachineFacts:
     :ivar service_version: the running service's version; empty if none answers.
     :ivar service_fault: why none answers.
     :ivar service_fix: what to do about that.
-    :ivar forbidden: whether this user may not use a service that may run.
+    :ivar forbidden: whether this user is denied access to the service, which may be running.
     :ivar service_pids: the service's processes, itself first.
     :ivar statuses: the apps' states, from the service.
     :ivar cluster: its machines, from the service; empty if there are no others.

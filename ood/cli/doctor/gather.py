@@ -47,7 +47,7 @@ from ood.net.interfaces import addresses
 from ood.procmon.system.preflight import NodeRuntime, command, package
 
 RESOLVE_SECONDS = 4.0
-"""Timeout of resolving all names; a resolver that doesn't answer is a finding."""
+"""Timeout for resolving all names; an unresponsive resolver is reported as a finding."""
 MODULE_PLACES = ("etc/modules-load.d", "usr/lib/modules-load.d", "lib/modules-load.d")
 """Directories with modules that the kernel loads at boot."""
 PROGRAM_SECONDS = 5.0
@@ -57,7 +57,7 @@ PRIVATE_ENDS = tuple(f".{suffix}" for suffix in LOCAL_SUFFIXES)
 TIME_ERROR = 5
 """Result of adjtimex while the clock isn't synchronized."""
 TIMEX_BYTES = 512
-"""More than the size of the kernel's struct timex."""
+"""Upper bound on the size of the kernel's struct timex."""
 
 
 def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> MachineFacts:
@@ -146,7 +146,7 @@ class _Member(msgspec.Struct):
 
 
 def own_machine(path: Path) -> Machine | None:
-    """Return this machine as its cluster knows it; None if it is in none."""
+    """Return this machine's cluster entry, or None if it isn't in a cluster."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Member).machine  # noqa: TID251 - the service's file
     except (OSError, msgspec.DecodeError):
@@ -258,7 +258,7 @@ def _upstream_facts(name: str, app: App) -> AppFacts:
 
 
 def public_names(apps: Mapping[str, App]) -> list[str]:
-    """Return the names under which visitors look for the apps."""
+    """Return the apps' public host names."""
     names = (host for name, app in apps.items() for host in app.hosts(name))
     return [one for one in names if "." in one and "*" not in one and not _is_private(one)]
 
@@ -310,7 +310,7 @@ def _rooms(home: Path) -> dict[str, Room]:
 
 
 def _open_files(pid: int) -> int:
-    """Return a process's hard limit of open files: ood raises its own limit."""
+    """Return a process's hard limit on open files; ood raises its soft limit itself."""
     try:
         return resource.prlimit(pid, resource.RLIMIT_NOFILE)[1]
     except (OSError, ValueError):

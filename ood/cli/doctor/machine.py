@@ -11,13 +11,13 @@ from ood.cli.text import size
 from ood.model.nodeversions import GUARDED_SINCE, parse_version, shortcoming
 
 FREE_PART_LEAST = 0.02
-"""A disk with a smaller free part is as good as full."""
+"""A disk with less than this fraction free counts as full."""
 FREE_PART_LITTLE = 0.10
 FREE_BYTES_LEAST = 100 << 20
-"""Less space isn't enough for a day's logs, or a release."""
+"""Minimum free space: enough for a day's logs, or a release."""
 FREE_BYTES_LITTLE = 1 << 30
 OPEN_FILES_LEAST = 4096
-"""Each visitor takes one or two: with fewer, a busy site refuses some."""
+"""Minimum limit on open files: each visitor needs one or two, so a busy site would refuse some."""
 OPEN_FILES_FEW = 65_536
 DOWNLOADED = "ood downloads Node.js for the apps"
 KTLS_AT_BOOT = (
@@ -26,7 +26,7 @@ KTLS_AT_BOOT = (
 
 
 def check_node(facts: MachineFacts) -> Iterator[Finding]:
-    """There is a Node for the apps: the machine's, or downloaded ones."""
+    """Check that the apps have a Node, either system-wide or downloaded."""
     yield from _ended(facts)
     if facts.node is None:
         yield Finding(OK, "node", f"Node.js is not installed; {DOWNLOADED}")
@@ -44,7 +44,7 @@ def check_node(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_npm(facts: MachineFacts) -> Iterator[Finding]:
-    """There is an npm, which deployments use to install packages."""
+    """Check for npm, which deployments use to install packages."""
     if facts.npm:
         yield Finding(OK, "npm", f"npm in {facts.npm}")
     elif facts.node is not None:
@@ -52,7 +52,7 @@ def check_npm(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def _ended(facts: MachineFacts) -> Iterator[Finding]:
-    """Name versions of Node without security fixes, each once, with its apps."""
+    """Report each end-of-life Node version once, with the apps that use it."""
     apps: dict[str, list[str]] = {}
     for name, app in facts.configured.items():
         version = parse_version(app.node_version())
@@ -65,7 +65,7 @@ def _ended(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_kernel(facts: MachineFacts) -> Iterator[Finding]:
-    """The kernel supports what makes ood fast."""
+    """Check for the kernel features that ood's performance depends on."""
     services = bool(facts.document and facts.document.services)
     engine = facts.document.settings.balancer_engine if facts.document else "auto"
     if facts.ktls and (facts.ktls_at_boot or facts.unit is None):
@@ -89,7 +89,7 @@ def check_kernel(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_disk(facts: MachineFacts) -> Iterator[Finding]:
-    """There is space for logs and releases."""
+    """Check that there is space for logs and releases."""
     for what, room in facts.rooms.items():
         free, total = room.free_bytes, max(room.total_bytes, 1)
         least = free < FREE_BYTES_LEAST or free / total < FREE_PART_LEAST
@@ -106,7 +106,7 @@ def check_disk(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_files(facts: MachineFacts) -> Iterator[Finding]:
-    """The service may open a file for every visitor."""
+    """Check that the limit on open files is high enough for a busy site."""
     whose = "the service" if facts.service_pids else "a service started here"
     text = f"{whose} can open {facts.open_files} files"
     if facts.open_files >= OPEN_FILES_FEW:
@@ -118,7 +118,7 @@ def check_files(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_clock(facts: MachineFacts) -> Iterator[Finding]:
-    """The clock is right, which certificates need."""
+    """Check that the clock is synchronized, as certificates require."""
     if facts.synchronised:
         yield Finding(OK, "clock", "the clock is synchronised")
     elif facts.synchronised is False:

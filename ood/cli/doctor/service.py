@@ -13,13 +13,13 @@ from ood.common.paths import DOCUMENT_FILE, TOKEN_FILE
 from ood.model.apptypes import PROGRAMS
 
 DAYS_FEW = 14
-"""Certificates of a CA are renewed earlier, so fewer days mean a failure."""
+"""CA certificates are renewed earlier than this, so fewer days left mean that renewal failed."""
 SYSTEMD_PID = 1
 """The process that keeps the sockets of a stopped service."""
 
 
 def check_service(facts: MachineFacts) -> Iterator[Finding]:
-    """The service answers, and has the installed version."""
+    """Check that the service responds and runs the installed version."""
     if not facts.service_version:
         level = WARN if facts.forbidden else FAIL
         yield Finding(level, "service", facts.service_fault, _start(facts))
@@ -43,7 +43,7 @@ def _restart(facts: MachineFacts) -> str:
 
 
 def check_unit(facts: MachineFacts) -> Iterator[Finding]:
-    """Systemd starts the service at boot."""
+    """Check that systemd starts the service at boot."""
     unit = facts.unit
     if unit is None:
         return
@@ -61,7 +61,7 @@ def check_unit(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_document(facts: MachineFacts) -> Iterator[Finding]:
-    """The configuration can be read."""
+    """Check that the configuration is readable."""
     if facts.document is not None:
         names = ", ".join(facts.document.apps) or "none yet"
         yield Finding(OK, "config", f"the configuration in {facts.home} is valid; apps: {names}")
@@ -72,7 +72,7 @@ def check_document(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_rights(facts: MachineFacts) -> Iterator[Finding]:
-    """Nobody else can read secrets, or change trusted files."""
+    """Check that other users can't read secrets or modify trusted files."""
     for name, owned in facts.owned.items():
         path = f"{facts.home}/{name}".rstrip("/.")
         others = 0o077 if name in {TOKEN_FILE, DOCUMENT_FILE} else 0o022
@@ -88,7 +88,7 @@ def check_rights(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_ports(facts: MachineFacts) -> Iterator[Finding]:
-    """The service has its ports, or can get them."""
+    """Check that the service holds its ports, or can bind them."""
     for key, port in facts.ports.items():
         holder = facts.listeners.get(port)
         free = _free_fix(facts, key, port)
@@ -131,7 +131,7 @@ def _is_service(facts: MachineFacts, holder: ListeningPort) -> bool:
 
 
 def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
-    """Ood has the privileges that it needs, and no others."""
+    """Check that ood has the privileges it needs, and no more."""
     if facts.root:
         yield Finding(OK, "user", "as root, ood can run each app as its own user")
         users = {one["name"]: one["user"] for one in facts.statuses}
@@ -150,7 +150,7 @@ def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_certificates(facts: MachineFacts) -> Iterator[Finding]:
-    """No certificate is missing, or about to expire."""
+    """Check that no certificate is missing or about to expire."""
     for one in facts.certificates:
         end = one.get("notAfter")
         level, text = _certificate(one, facts.days_until(end) if end else None)
@@ -177,7 +177,7 @@ def _certificate(one: Mapping[str, Any], days: int | None) -> tuple[str, str]:
 
 
 def check_states(facts: MachineFacts) -> Iterator[Finding]:
-    """Every started app answers."""
+    """Check that every started app responds."""
     for status in facts.statuses:
         name = status["name"]
         if not is_as_wanted({**status, "certificate": None}):  # these have their own check

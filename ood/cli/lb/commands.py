@@ -33,7 +33,7 @@ from ood.cli.session import CommandContext, Invocation
 WATCH_SECONDS = 2.0
 """Interval at which the kernel updates its rates."""
 SHORTEST_WATCH_SECONDS = 0.2
-"""Shorter intervals would be unreadable."""
+"""Minimum refresh interval; faster updates would be unreadable."""
 
 STATISTICS = "?statistics=true"
 
@@ -248,7 +248,7 @@ async def watch(session: CommandContext, interval: float, count: int | None) -> 
 
 
 def _hint(message: str) -> str:
-    """Return the hint for a message, whose beginning is the same for all clients of the API."""
+    """Return the hint for an error message, whose prefix is the same for all API clients."""
     from ood.model.schema.services import BAD_FORWARDER, BAD_FORWARDER_PORT, BAD_SCHEDULER
     from ood.model.services import FORWARDERS, SCHEDULERS, TYPES
 

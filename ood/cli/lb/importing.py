@@ -45,7 +45,7 @@ class NothingToImportError(OodError):
 def import_services(
     invocation: Invocation, file: str, imported: Imported, *, dry_run: bool
 ) -> None:
-    """Add the services of ``file``; one with an existing id replaces it.
+    """Add the services in ``file``, replacing any with the same id.
 
     :raises OodError: there are none, or they were refused; then nothing is changed.
     """
@@ -74,7 +74,7 @@ def _notes(file: str, imported: Imported) -> list[str]:
 
 
 async def _add(session: CommandContext, services: list[Fields]) -> None:
-    """Add services, all or none."""
+    """Add services atomically."""
     standing = await session.client.ask("GET", "/services", prefix="")
     by_id = {service["id"]: service for service in standing}
     fresh = {read_service(service).id: service for service in services}

@@ -88,7 +88,7 @@ def _take(
 ) -> None:
     """Add the service or server that the options describe.
 
-    :raises ValueError: ood doesn't support it.
+    :raises ValueError: ood doesn't support the entry.
     """
     names = [(kind, options[name]) for name, kind in _KINDS.items() if name in options]
     if "--sctp-service" in options or not names:

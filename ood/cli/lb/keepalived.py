@@ -40,7 +40,7 @@ class Statement:
 
     @property
     def value(self) -> str:
-        """Return its first argument; empty if there is none."""
+        """The first argument, or an empty string."""
         return self.words[1] if len(self.words) > 1 else ""
 
 
@@ -67,7 +67,7 @@ def read_statements(text: str, imported: Imported) -> list[Statement]:
 
 
 def _lines(text: str, imported: Imported) -> Iterator[tuple[int, str]]:
-    """Yield the lines with definitions replaced."""
+    """Yield the lines with definitions expanded."""
     values: dict[str, str] = {}
     within = False
     for number, line in enumerate(text.splitlines(), 1):
@@ -102,7 +102,7 @@ CHECK_FIELDS = {
     "retry": "retries",
     "virtualhost": "host",
 }
-"""Settings of checks that are also valid for the virtual and the real server."""
+"""Check settings that may also appear on a virtual or real server."""
 
 _DEFAULTS: Fields = {"interval": 60, "timeout": 5, "retries": 1}
 """keepalived's defaults; ood's intervals are shorter."""
@@ -200,7 +200,7 @@ def _dns(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fie
     asked = b"".join(bytes([len(label)]) + label.encode() for label in labels if label)
     asked += b"\0" + _QUERY_TYPES.get(kind.value if kind else "SOA", 6).to_bytes(2, "big")
     asked += b"\0\1"
-    head = b"\0\1\1\0\0\1\0\0\0\0\0\0"  # number 1, recursion wanted, one question
+    head = b"\0\1\1\0\0\1\0\0\0\0\0\0"  # ID 1, recursion desired, one question
     return {"type": "udp", "send": _escaped(head + asked), "expect": _escaped(asked)}
 
 
@@ -279,7 +279,7 @@ _ELSEWHERE = {
 
 
 def read_keepalived(text: str) -> Imported:
-    """Return the services of a configuration, and by line what couldn't be imported."""
+    """Parse a configuration into services, noting each line that couldn't be imported."""
     imported = Imported()
     statements = read_statements(text, imported)
     groups = {one.value: one.block for one in statements if one.name == "virtual_server_group"}

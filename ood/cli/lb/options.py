@@ -43,7 +43,7 @@ def read_json(_: click.Context, parameter: click.Parameter, text: str | None) ->
 
 
 def port_beside(host: str) -> Callable[[click.Context, click.Parameter, int | None], int | None]:
-    """Return a port's callback, which accepts the port in the option ``host``."""
+    """Return a callback for a port option that also accepts ``HOST:PORT`` in option ``host``."""
 
     def port(context: click.Context, _: click.Parameter, value: int | None) -> int | None:
         match = ADDRESS_AND_PORT.fullmatch(context.params.get(host) or "")

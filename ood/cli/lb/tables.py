@@ -26,7 +26,7 @@ COLUMNS = (
 )
 """Columns of ``ood lb show-services``."""
 PEOPLE_COLUMNS = tuple(column for column in COLUMNS if column != "server")
-"""The same on a terminal, where servers are indented below their service."""
+"""Columns on a terminal, where servers are indented below their service."""
 SERVER_COLUMNS = COLUMNS[2:]
 NUMBERS = {*COLUMNS[4:-1]}
 """Right-aligned columns."""

@@ -14,7 +14,7 @@ _HOME = re.compile(r"(?!ssh://)(.+?):(/.*)")
 
 
 def server_of(typed: str) -> tuple[str, str]:
-    """Return a server for ssh, and the home of its ood, which may follow as a path for scp."""
+    """Split an scp-style ``SERVER[:PATH]`` into the ssh destination and the remote ood's home."""
     home = _HOME.fullmatch(typed)
     return (home[1], home[2]) if home else (typed, "")
 
@@ -46,6 +46,6 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
         with tunnel(host, home_there) as (ssh, access):
             peer = Peer(ssh, access, address or ssh.address())
             invocation.run(lambda session: move(session, peer, app))
-    except SshError as error:  # --home is that of the ood here
+    except SshError as error:  # --home refers to the local ood
         error.hint = error.hint.replace("with --home", f"as in {host}:/srv/ood")
         raise

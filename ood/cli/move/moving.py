@@ -1,4 +1,4 @@
-"""Moves a site: asks both machines for their steps, and carries the files between them."""
+"""Moves a site: drives the steps on both machines, and transfers the files between them."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ from ood.model.moves import (
 )
 
 CONNECT_SECONDS = 10.0
-"""Timeout of a connection to the other machine's port for visitors."""
+"""Timeout for connecting to the other machine's public port."""
 
 
 INTERNAL = "internal"
-"""Code of an error that may come after the decision."""
+"""Code of an error that may occur after the cutover."""
 PASSED = "passthrough"
-"""The setting ``tls`` of a site that has its certificate itself."""
+"""Value of ``tls`` for a site that terminates TLS itself."""
 SETTINGS = ("acmeAgreeTos", "acmeEmail")
 """Settings for renewing certificates, copied unless the other machine has its own."""
 
@@ -61,7 +61,7 @@ class UnreachableError(OodError):
 
 
 class UncertainError(OodError):
-    """ood ended in the moment in which the site changed its machine."""
+    """ood exited during the cutover, so it is unknown which machine has the site."""
 
     code = "uncertain"
 
@@ -70,7 +70,7 @@ class UncertainError(OodError):
 class Peer:
     """The other machine.
 
-    :ivar access: how to use its API.
+    :ivar access: port and token of its API.
     :ivar address: where visitors reach its sites.
     """
 
@@ -82,7 +82,7 @@ class Peer:
 async def move(session: CommandContext, peer: Peer, app: str) -> None:
     """Move a site.
 
-    :raises OodError: it failed, and the site stays where it was.
+    :raises OodError: the move failed, and the site stays where it was.
     """
     from twisted.internet import reactor
 
@@ -95,10 +95,10 @@ async def move(session: CommandContext, peer: Peer, app: str) -> None:
 
 
 class Side:
-    """One machine's part, which lasts as long as the response to its first request.
+    """One machine's side of a move, which lasts while the response to its first request is open.
 
     :param steps: shows progress.
-    :param host: the machine's name for ssh; empty: this one.
+    :param host: the machine's name for ssh; empty for the local machine.
     """
 
     def __init__(self, client: ApiClient, steps: Steps, app: str, host: str = "") -> None:
@@ -114,8 +114,8 @@ class Side:
     async def begin(self, ended: Callable[[OodError], None]) -> None:
         """Begin the move.
 
-        :param ended: called if the machine ends it.
-        :raises OodError: it was refused.
+        :param ended: called if the machine ends the move.
+        :raises OodError: the machine refused the move.
         """
         order = {"arriving": bool(self._host)}
         stream = self._client.stream("POST", self._path, order, self._take)
@@ -145,7 +145,7 @@ class Side:
     async def step(self, step: str, **values: object) -> Mapping[str, Any]:
         """Execute the next step on the machine.
 
-        :raises OodError: it failed.
+        :raises OodError: the step failed.
         """
         body = {"step": step, **values}
         try:
@@ -155,7 +155,7 @@ class Side:
         return done
 
     def _named(self, error: OodError) -> OodError:
-        """Return an error that says on which machine it is."""
+        """Return ``error`` labelled with the machine that it came from."""
         if not self._host or error.message.startswith(f"{self._host}: "):
             return error
         if not isinstance(error, ApiError):
@@ -190,7 +190,7 @@ class _Move:
         self._signs = Periodic(session.client.clock, ALIVE_SECONDS, self._tell_alive)
 
     async def carry_out(self) -> Mapping[str, Any]:
-        """Do all steps, as long as both machines take part; return the site's last copy."""
+        """Run all steps, unless either machine drops out; return the site's final copy."""
         errors: list[OodError] = []
         work: list[Deferred[Mapping[str, Any]]] = []
 
@@ -217,7 +217,7 @@ class _Move:
                 side.leave()
 
     async def _abandon(self) -> None:
-        """Restore the state from before the move on both machines."""
+        """Roll back the move on both machines."""
         with suppress(OodError):
             await self._here.step(ABANDON)
             self._session.output.remark(f"{self._app} stays on this machine.")
@@ -226,7 +226,7 @@ class _Move:
 
     def _tell_alive(self) -> None:
         sign = Deferred.fromCoroutine(self._there.step(ALIVE))
-        _ = sign.addErrback(lambda _: None)  # the first request ends, too
+        _ = sign.addErrback(lambda _: None)  # the first request fails as well
 
     async def _steps(self) -> Mapping[str, Any]:
         here, there, ssh = self._here, self._there, self._peer.ssh
@@ -251,14 +251,14 @@ class _Move:
             await there.step(KEEP)
             if status["urls"]:
                 await self._configure()
-        except OodError as error:  # the site is there, whatever else is missing
+        except OodError as error:  # the site has moved, even if some settings are missing
             self._session.output.remark(f"the settings there may lack something: {error}")
         return last
 
     async def _give_away(self, upstream: str) -> None:
-        """Have this machine send its visitors to the other one, which is the decision.
+        """Cut over: make this machine forward its visitors to the other one.
 
-        :raises UncertainError: it isn't known whether it does.
+        :raises UncertainError: it is unknown whether the cutover happened.
         """
         self._given_away = True
         try:
@@ -274,8 +274,8 @@ class _Move:
             ) from None
 
     async def _configure(self) -> None:
-        """Have the other machine believe who the visitors are that this one sends, and renew their
-        site's certificate.
+        """Make the other machine trust this one as a proxy, and copy the settings for certificate
+        renewal.
         """
         here = await self._session.client.ask("GET", "/settings")
         there = await self._client.ask("GET", "/settings")
@@ -297,7 +297,7 @@ def _name(status: Mapping[str, Any]) -> str:
 def check_reach(address: str, target: Mapping[str, Any]) -> None:
     """Connect to the other machine as visitors do.
 
-    :raises UnreachableError: that is impossible from here.
+    :raises UnreachableError: the machine can't be reached from here.
     """
     port = target["httpPort"] or target["httpsPort"]
     try:
@@ -310,7 +310,7 @@ def check_reach(address: str, target: Mapping[str, Any]) -> None:
 
 
 def upstream_of(address: str, target: Mapping[str, Any], name: str) -> str:
-    """Return where to send visitors: encrypted if the site has a certificate that browsers trust.
+    """Return the upstream to forward visitors to; HTTPS if the site has a trusted certificate.
 
     :param name: a name in the site's certificate; may be empty, or :data:`PASSED`.
     """

@@ -1,4 +1,4 @@
-"""Sends directories to another machine, by tar through ssh."""
+"""Sends directories to another machine with tar over ssh."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ EXTRACT = (
     "--delay-directory-restore",
 )
 CHANGES = 1
-"""tar's status if a file has changed meanwhile: packages in a copy are those of the running site,
-and get another link with each copy.
+"""tar's exit status if a file changed while being read. This is expected: copies hard-link the
+running site's packages, so each new copy changes their link count.
 """
 
 
@@ -36,12 +36,12 @@ class TransferError(OodError):
 
 
 def whole(copy: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the arguments of tar for a first copy."""
+    """Return tar's arguments for the initial, full copy."""
     return f"--directory={copy['directory']}", "."
 
 
 def rest(copy: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the arguments of tar for what differs in a further copy."""
+    """Return tar's arguments for an incremental copy."""
     lists = copy["lists"]
     names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")
     return f"--directory={copy['directory']}", *names, f"--directory={lists}", UNCHANGED
@@ -51,7 +51,7 @@ async def send(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None
     """Write files into a directory of the other machine.
 
     :param what: arguments of tar.
-    :raises TransferError: it failed.
+    :raises TransferError: the transfer failed.
     """
     pipe = _Pipe([*CREATE, *what], tunnel.command(*EXTRACT, f"--directory={directory}"))
     try:
@@ -61,7 +61,7 @@ async def send(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None
 
 
 class _Pipe:
-    """A command whose output another one reads."""
+    """A pipeline of two commands."""
 
     def __init__(self, source: list[str], target: list[str]) -> None:
         self._source = source
@@ -69,12 +69,12 @@ class _Pipe:
         self._running: list[subprocess.Popen[bytes]] = []
 
     def run(self) -> None:
-        """Wait for both, in a thread."""
+        """Wait for both commands; runs in a thread."""
         with tempfile.TemporaryFile() as said:
             source = self._start(self._source, said, stdout=subprocess.PIPE)
             target = self._start(self._target, said, stdin=source.stdout, stdout=subprocess.DEVNULL)
             assert source.stdout is not None
-            source.stdout.close()  # so that the first one notices the end of the other
+            source.stdout.close()  # so that the source gets SIGPIPE if the reader exits
             statuses = source.wait(), target.wait()
             said.seek(0)
             lines = said.read().decode(errors="replace").strip().splitlines()

@@ -27,7 +27,9 @@ from ood.model.apptypes import JOB, NODE, PROGRAMS, SITES, WORKER
 
 
 async def _add(session: CommandContext, one: Imported) -> None:
-    """Add an app, stopped: PM2 may still run it. If its Node is unavailable, it gets another."""
+    """Add an app, stopped, since PM2 may still be running it. Fall back to another Node if the
+    requested one is unavailable.
+    """
     try:
         added = await session.client.ask("POST", "/apps", {"name": one.name, **one.values})
     except ApiError as error:
@@ -42,7 +44,7 @@ async def _add(session: CommandContext, one: Imported) -> None:
 
 
 def _tell_apart(found: Sequence[Imported]) -> None:
-    """Number apps whose names have become equal."""
+    """Append numbers to app names that collide after conversion."""
     taken: set[str] = set()
     for one in found:
         name, number = one.name, 1
@@ -73,7 +75,7 @@ def _settle_saving(one: Imported) -> None:
 
 
 def _next_steps(found: Sequence[Imported]) -> Iterator[str]:
-    """Yield the next steps for added apps, which PM2 didn't need."""
+    """Yield follow-up steps for the added apps that PM2 didn't require."""
     yield "To start one: ood start APP"
     kinds = [(one, one.values.get("type", NODE)) for one in found]
     if any(kind in SITES and "." not in one.name for one, kind in kinds):

@@ -65,7 +65,7 @@ NEEDLESS: Mapping[str, str] = {
     "name": "",
     "version": "read from package.json",
 }
-"""Keys without an equivalent that aren't needed, and why."""
+"""Keys that ood has no need for, each with the reason."""
 
 STOP_SIGNAL = "SIGINT"
 """PM2's stop signal, for which apps have handlers."""
@@ -135,7 +135,7 @@ def translate(
     processors: int = 1,
     find: Find = _no_program,
 ) -> Imported:
-    """Convert an entry of PM2's.
+    """Convert a PM2 entry.
 
     :param base: the directory of relative paths.
     :param choice: the ``env_<choice>`` to merge into the environment.
@@ -292,7 +292,7 @@ WHOLE_DIGITS_MAX = 21
 
 
 def as_text(value: Any) -> str:
-    """Return a value as in an app's environment under PM2."""
+    """Format a value as PM2 does for an app's environment."""
     if isinstance(value, str):
         return value
     if isinstance(value, int | float) and not isinstance(value, bool):
@@ -331,11 +331,11 @@ _LETTERS = str.maketrans(
         "ω": "o",
     }
 )  # fmt: skip
-"""Transliterations of letters that host names can't have."""
+"""Transliterations of letters that aren't allowed in host names."""
 
 
 def fitting_name(text: str) -> str:
-    """Return ``text`` as a valid name of an app."""
+    """Convert ``text`` to a valid app name."""
     latin = unicodedata.normalize("NFC", text.lower()).translate(_LETTERS)
     bare = (one for one in unicodedata.normalize("NFKD", latin) if not unicodedata.combining(one))
     plain = "".join(bare).translate(_LETTERS)
@@ -374,7 +374,7 @@ def site_of(
     if told.get("BASIC_AUTH") == "true":
         user = told.get("BASIC_AUTH_USERNAME", "")
         password = told.get("BASIC_AUTH_PASSWORD", "")
-        # the same each time, so that a second import changes nothing
+        # Deterministic, so that a second import changes nothing.
         salt = hashlib.sha256(f"{name}\0{user}".encode()).digest()[:SALT_BYTES]
         values["basicAuth"] = {user: make_hash(password.encode(), salt)}
     notes = ["script: ood serves the files itself"]

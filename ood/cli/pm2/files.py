@@ -27,7 +27,7 @@ from ood.text.encoding import decode, encoding_of
 from ood.text.jsontext import parse_as_node
 
 FILE_BYTES_MAX = 16 << 20
-"""Longest file: a dump of hundreds of apps is shorter."""
+"""Maximum file size; even a dump of hundreds of apps is smaller."""
 EVALUATE_SECONDS_MAX = 20
 """Timeout for evaluating an ecosystem file."""
 
@@ -38,7 +38,7 @@ _TELL = (
     "text !== given[name])) : value;"
     "process.stdout.write('\\n\\u0001' + JSON.stringify(m && m.default ? m.default : m, own))"
 )
-"""Prints the result, without the environment of this evaluation if ``env`` has all of it."""
+"""Prints the result. If ``env`` copies ``process.env``, the inherited variables are dropped."""
 _MODULE = (
     "(async () => { const path = process.argv[1]; let m;"
     "const text = require('fs').readFileSync(0, 'utf8'); const Module = require('module');"
@@ -59,14 +59,14 @@ _EXPRESSION = (
 """Evaluates an object literal."""
 
 _PASSED = re.compile(r"PORT|HOST|HOSTNAME|NODE_ENV|TZ|LANG|LC_\w+")
-"""What an ecosystem file sees of the environment of ``ood import``: it may be root's."""
+"""Variables that ``ood import`` passes to an ecosystem file; the environment may be root's."""
 _ERROR = re.compile(r"\w*Error\b")
 
 
 def load(path: Path, node: str | None) -> Any:
     """Load an ecosystem file or a dump.
 
-    :raises InvalidError: it can't be read.
+    :raises InvalidError: the file can't be read.
     """
     try:
         data = read_file(str(path), FILE_BYTES_MAX + 1)
@@ -89,7 +89,7 @@ def load(path: Path, node: str | None) -> Any:
     except ValueError as error:
         if node is None:
             raise _refused(path, f"is not valid JSON: {error}") from None
-    return _evaluate(_EXPRESSION, path, node, text)  # comments and the like: PM2 does so, too
+    return _evaluate(_EXPRESSION, path, node, text)  # may contain comments; PM2 evaluates it too
 
 
 def _yaml(path: Path, text: str) -> Any:
@@ -143,7 +143,7 @@ def _entry(part: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def beside(plain: Any) -> list[str]:
-    """Return notes on a file's content besides apps."""
+    """Return notes about the parts of a file that aren't apps."""
     if not isinstance(plain, dict) or "apps" not in plain:
         return []
     others = {"deploy": "not imported; use: ood deploy APP GIT-URL --ref REF"}
@@ -159,7 +159,7 @@ def _refused(path: Path, why: str) -> InvalidError:
 def evaluation_environment(user: Identity | None) -> dict[str, str]:
     """Return the environment in which an ecosystem file is evaluated.
 
-    :param user: who evaluates it; None: this process's own user.
+    :param user: the user to evaluate it as; None for the current user.
     """
     passed = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
     uid = os.geteuid() if user is None else user.uid
@@ -204,9 +204,9 @@ SESSION = re.compile(
     r"SSH_\w+|SUDO_\w+|GPG_\w+|NVM_\w+|npm_\w+|TMUX\w*|STY|INVOCATION_ID|JOURNAL_STREAM|"
     r"PM2_\w+|pm_\w+|unique_id|NODE_APP_INSTANCE|NODE_CHANNEL_\w+|_"
 )
-"""Variables of a login, a terminal, or PM2's own, which are no app's."""
+"""Variables set by the login, the terminal or PM2, which belong to no app."""
 ALWAYS_OWN = re.compile(r"NODE_ENV|PM2_SERVE_\w+")
-"""Variables of apps even if all have the same value."""
+"""Variables that belong to the apps even if every app has the same value."""
 
 Entry = Mapping[str, Any]
 
@@ -216,9 +216,9 @@ def is_dump(entries: Sequence[Entry]) -> bool:
 
 
 def gather(entries: Sequence[Entry], shell: Mapping[str, str]) -> list[dict[str, Any]]:
-    """Return an entry for each app; ``env`` has its likely own variables.
+    """Return one entry per app, with ``env`` reduced to the variables that are probably its own.
 
-    :param shell: the present environment: equal variables come from a shell.
+    :param shell: the current environment; matching variables are assumed to be inherited.
     """
     groups: dict[str, list[Entry]] = {}
     for one in entries:

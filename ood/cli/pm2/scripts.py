@@ -1,7 +1,7 @@
-"""Parses PM2's notations of commands.
+"""Parses PM2's command notations.
 
 PM2 accepts a file, a program in PATH, or a whole command as ``script``, and chooses the interpreter
-by the file's ending. These functions are pure.
+by the file extension. These functions are pure.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SPELLINGS: Mapping[str, str] = {
 INTERPRETERS: Mapping[str, str] = {
     ".sh": "bash", ".py": "python3", ".rb": "ruby", ".pl": "perl", ".php": "php",
 }  # fmt: skip
-"""PM2's interpreters by file ending; the default is node."""
+"""PM2's interpreters by file extension; the default is node."""
 
 _RUNNERS = ("npm", "pnpm", "yarn")
 _NODE = re.compile(r"(?:node|nodejs)(?:@(?P<version>.*))?")
@@ -42,7 +42,7 @@ _FOR_A_SHELL = re.compile(r"[;&|<>$`*]")
 _IN_DIRECTORY = re.compile(r"\s*cd\s+([\w./@-]+)\s*&&\s*(.+)")
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _NO_SCRIPTS = frozenset({"dlx", "exec", "node", "workspace", "workspaces", "x"})
-"""Commands of npm, pnpm and yarn that run something else than a script of package.json."""
+"""npm, pnpm and yarn commands that run something other than a package.json script."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ def words_of(args: Any) -> list[str]:
 
 
 def spelled_out(entry: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an entry with PM2's main names of keys, and a ``script`` of one word."""
+    """Return an entry with canonical key names and a single-word ``script``."""
     plain: dict[str, Any] = {}
     for key, value in entry.items():
         known = key in _AS_IT_IS or not key[:1].islower() or key.startswith("env_")
@@ -83,7 +83,7 @@ def spelled_out(entry: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _split(entry: dict[str, Any]) -> None:
-    """Split a command, which PM2 gives to a shell."""
+    """Split a command line that PM2 would pass to a shell."""
     script = entry.get("script")
     if not isinstance(script, str):
         return
@@ -137,7 +137,7 @@ def package_script(entry: Mapping[str, Any]) -> PackageScript | None:
     if rest[:1] == ["--"]:
         rest = rest[1:]
     elif runner == "npm" and any(one.startswith("-") for one in rest):
-        return None  # options of npm's own
+        return None  # options for npm itself
     return PackageScript(runner, name, tuple(rest))
 
 

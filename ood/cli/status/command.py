@@ -71,9 +71,9 @@ def app_report(output: Output, app: Status) -> None:
 
 
 def chosen(apps: Sequence[Status], names: Sequence[str]) -> list[Status]:
-    """Return the apps with these ``names`` in their order; all without names.
+    """Return the named apps in the given order, or all apps if ``names`` is empty.
 
-    :raises NotFoundError: there is none with one of the names.
+    :raises NotFoundError: a name matches no app.
     """
     by_name = {app["name"]: app for app in apps}
     for name in names:
@@ -151,7 +151,7 @@ async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
 
 
 async def _backups(session: CommandContext) -> Mapping[str, Any] | None:
-    """Return how the backups are; None if the service is older than this command."""
+    """Return the backup status; None if the service is older than this command."""
     try:
         status: Mapping[str, Any] = await session.client.ask("GET", "/backups")
     except ApiError:
@@ -160,13 +160,13 @@ async def _backups(session: CommandContext) -> Mapping[str, Any] | None:
 
 
 def _show_backups(output: Output, backups: Mapping[str, Any]) -> None:
-    """Show the backups to people; programs that read the table only see their troubles."""
+    """Show the backup status; programs that parse the table only get its problems."""
     if output.terminal or is_trouble(backups):
         output.sentence(backup_sentence(backups, wall_time()))
 
 
 def is_trouble(status: Mapping[str, Any]) -> bool:
-    """Whether wanted backups fail, or are late."""
+    """Whether backups that the user enabled are failing or overdue."""
     return bool(status["wanted"]) and status["state"] in TROUBLES
 
 

@@ -16,7 +16,7 @@ Status: TypeAlias = Mapping[str, Any]
 UNKNOWN = "unknown"
 """State of an app on a machine that doesn't answer."""
 NAMES_SHOWN = 3
-"""Apps to name that have the same problem."""
+"""Maximum number of apps to name for a shared problem."""
 LOOP_DEATHS = 3
 """Number of deaths after which an online worker may soon die again."""
 LOOP_MILLISECONDS = 15_000
@@ -70,7 +70,7 @@ def _traffic(app: Status) -> str:
 
 
 def _cache(use: Status | None) -> str:
-    """Return how the cache is used; empty without one."""
+    """Describe cache usage; empty if the app has no cache."""
     if use is None:
         return ""
     asked = use["hits"] + use["misses"]
@@ -92,7 +92,7 @@ def _https(certificate: Status | None) -> str:
 
 
 def with_parts(app: Status) -> str:
-    """Return an app's name, with the apps that are parts of it."""
+    """Return an app's name together with the names of its parts."""
     parts = app.get("parts")  # absent on a machine with an older ood
     return f"{app['name']} (with {', '.join(parts)})" if parts else str(app["name"])
 
@@ -118,7 +118,7 @@ def one_line_status(app: Status) -> str:
 
 
 def is_as_wanted(app: Status) -> bool:
-    """Whether all wanted workers of a started app answer, everywhere they should."""
+    """Whether a started app has all its workers online and is fully reachable."""
     if not app["running"]:
         return True
     if app["type"] == "job":
@@ -152,7 +152,7 @@ def remarks(app: Status) -> Iterable[str]:
 
 
 def shared_remarks(apps: Iterable[Status]) -> Iterable[str]:
-    """Yield the problems of several apps, each once with the names of those that have it."""
+    """Yield each distinct problem once, with the names of the affected apps."""
     having: dict[str, list[str]] = {}
     for app in apps:
         for text in dict.fromkeys(remarks(app)):
@@ -176,7 +176,7 @@ def on_machine(there: Status) -> str:
 
 
 def closed_ports(app: Status) -> Iterable[str]:
-    """Yield how to open ports that the app offers; they may be closed on purpose."""
+    """Yield advice on opening the app's ports, which may be closed on purpose."""
     found = (one for one in app.get("advice", ()) if one["key"] == OPEN_PORTS)
     yield from (advice_line(app["name"], one) for one in found)
 
@@ -200,7 +200,7 @@ def _died_lately(worker: Status) -> bool:
 
 
 def _dies(app: Status) -> bool:
-    """Whether workers end before they answer."""
+    """Whether workers exit before they start responding."""
     if app["state"] == "launching":
         return any(worker["restarts"] and worker["reason"] for worker in app["workers"])
     return app["state"] in {"errored", "waiting-restart"}

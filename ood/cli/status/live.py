@@ -1,4 +1,4 @@
-"""The present state of all apps, by events of the service, or by polling."""
+"""Tracks the state of all apps through the service's events, or by polling."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ class LiveApps:
             await self._ask()
 
     async def _ask(self) -> None:
-        """Poll a service without events."""
+        """Poll a service that doesn't support events."""
         while True:
             path = app_path(self._app) if self._app else "/apps"
             answer = await self._client.ask("GET", path)

@@ -28,7 +28,7 @@ from ood.model.status import ACCESS_STREAM
 from ood.model.units import parse_duration_ms
 
 MOMENTS = "10m, 2h, 3d, today, yesterday, 14:30, 2026-01-02 or 2026-01-02T03:04:05Z"
-"""Notations of times, for help and errors."""
+"""Accepted time formats, for help and error messages."""
 
 
 _CLOCK = re.compile(r"(\d{1,2}):(\d{2})(?::(\d{2}))?")
@@ -62,7 +62,7 @@ async def log(session: CommandContext, wanted: LogOptions) -> None:
     """Show the last lines, and new ones if following."""
     if wanted.app:
         apps = [wanted.app]
-        answer = await session.client.ask("GET", app_path(wanted.app))  # is there such an app?
+        answer = await session.client.ask("GET", app_path(wanted.app))  # check that the app exists
     else:
         answer = await session.client.ask("GET", "/apps")
         apps = [app["name"] for app in answer["apps"]]
@@ -182,8 +182,8 @@ def speaker(line: Line) -> str:
 def parse_moment(option: str, text: str, now: datetime) -> str:
     """Convert a time to the format of log lines.
 
-    :param now: the present, with the default time zone.
-    :raises click.BadParameter: it is invalid.
+    :param now: the current time, in the default time zone.
+    :raises click.BadParameter: the time is invalid.
     """
 
     try:
@@ -263,7 +263,7 @@ def log_command(
 def log_filter(options: Mapping[str, Any]) -> Filter:
     """Return the conditions in the options.
 
-    :raises click.UsageError: they are contradictory.
+    :raises click.UsageError: the options conflict.
     """
     now = wall_time().astimezone()
     since, until = (

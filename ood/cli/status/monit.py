@@ -42,7 +42,7 @@ COLUMNS = (
     "uptime",
     "restarts",
 )
-"""Columns, in order of their use for finding problems."""
+"""Columns, the most useful for troubleshooting first."""
 DISPENSABLE = (
     *("restarts", "errors/s", "instance", "p95", "pid", "uptime", "lag", "memory"),
     *("requests/s", "cpu"),
@@ -53,9 +53,9 @@ GAP = 2
 STREAMS = (None, *LOG_STREAMS)
 """Streams of the log pane; None means all."""
 LOG_PART = 3
-"""Fraction of the screen for the log."""
+"""The log pane gets the screen height divided by this."""
 OTHER_LINES = 4
-"""The first line, the table's head, the rule above the log, and the keys."""
+"""Fixed lines: the title, the table header, the rule above the log, and the key help."""
 MARK = "▸ "
 """Marks the selected app, for terminals without colours."""
 HELP = "↑ ↓ app    ← → log stream    q quit"
@@ -195,7 +195,7 @@ def _cell(column: str, text: str) -> Text:
 
 
 class _Monit:
-    """Updates the log."""
+    """Connects the view to the screen, the apps' state and the log."""
 
     def __init__(self, session: CommandContext) -> None:
         self._client = session.client

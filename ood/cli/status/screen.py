@@ -36,11 +36,11 @@ NAMED = {
     b"q": "quit",
     b"Q": "quit",
 }
-"""Meanings of keys; letters as in vi and less."""
+"""Actions by key; letters follow vi and less."""
 
 
 DRAW_SECONDS = 1.0
-"""Interval of redrawing, because times change."""
+"""Redraw interval, which keeps displayed times current."""
 
 
 Draw = Callable[[int, int], RenderableType]
@@ -54,7 +54,7 @@ class NoTerminalError(OodError):
 
 
 def meanings(data: bytes) -> list[str]:
-    """Return the meanings of keys; unknown ones are ignored."""
+    """Translate keystrokes to actions, ignoring unknown keys."""
     found = []
     while data:
         length = 3 if data[:2] in {b"\x1b[", b"\x1bO"} else 1
@@ -72,7 +72,7 @@ class KeyReader:
     """Reads keys without echo until it is stopped; then restores the terminal.
 
     :param fd: the terminal.
-    :param pressed: called with each key's meaning; ``quit`` at the end of input.
+    :param pressed: called with each key's action; ``quit`` at the end of input.
     """
 
     def __init__(self, reactor: IReactorFDSet, fd: int, pressed: Callable[[str], None]) -> None:
@@ -112,7 +112,7 @@ class KeyReader:
 class Screen:
     """Shows the result of ``draw`` until the user quits.
 
-    :param pressed: called with each key's meaning.
+    :param pressed: called with each key's action.
     :param second: called each second before drawing.
     """
 
@@ -140,7 +140,7 @@ class Screen:
     async def show(self, apps: LiveApps) -> None:
         """Follow ``apps`` and show them until the user quits.
 
-        :raises OodError: they can't be followed.
+        :raises OodError: the apps can't be followed.
         """
         following = Deferred.fromCoroutine(apps.run())
         _ = following.addErrback(self._failed)

@@ -136,7 +136,7 @@ def troubles(cluster: Status) -> Iterable[str]:
 
 
 def remark_silent(output: Output, answer: Status, what: str) -> None:
-    """Say which machines are missing in an answer."""
+    """Report the machines that are missing from a response."""
     silent = answer.get("silent") or [
         one["name"]
         for one in answer.get("machines", ())
@@ -151,7 +151,7 @@ def apps_over_machines(
 ) -> tuple[list[str], list[list[str]], set[str]]:
     """Return headers, rows, and the columns with numbers.
 
-    :param width: of the terminal; None if there is none.
+    :param width: terminal width; None without a terminal.
     """
     names = [one["name"] for one in machines if not one["witness"]]
     room = sum(len(name) + GAP for name in names)

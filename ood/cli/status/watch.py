@@ -26,8 +26,8 @@ from ood.cli.text import visible
 
 
 async def watch(session: CommandContext, names: Sequence[str]) -> None:
-    """Show the present state of all apps or of those with ``names``; for programs one JSON value
-    a line after every change.
+    """Show the live state of the named apps, or of all apps. In JSON mode, write one line per
+    change.
     """
     if session.output.json:
         await _lines(session, names)

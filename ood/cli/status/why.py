@@ -1,4 +1,4 @@
-"""``ood why``: explains workers' deaths, and changes of their number."""
+"""``ood why``: explains worker deaths and changes in the worker count."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def _show_resizings(output: Output, app: str, resizings: Sequence[Mapping[str, A
 def _telling(deaths: Sequence[Death], number: int) -> list[Death]:
     """Return the newest deaths, preferring different causes.
 
-    An app that can't start dies every few seconds, perhaps no longer of the first cause.
+    An app that can't start dies every few seconds, and the cause may have changed since.
     """
     first: dict[tuple[Any, ...], int] = {}
     for position, death in enumerate(deaths):
