@@ -97,7 +97,7 @@ POLICY = "; ".join(
         "base-uri 'none'",
     )
 )
-"""Content security policy: only own files, and no inline scripts or styles."""
+"""Content Security Policy: same-origin resources only, and no inline scripts or styles."""
 
 
 class AdminPage(LeafResource):
@@ -146,7 +146,7 @@ class AdminPage(LeafResource):
         return self._enter(request, made)
 
     def _log_in(self, request: WebRequest) -> bytes | int:
-        """Log in by the form, or by a script of the page, which gets JSON."""
+        """Handle a login from the form, or from the page's script, which gets a JSON response."""
         fields = dict(parse_qsl(request.content.read().decode("ascii", "replace")))
         code, token, name = (fields.get(field, "") for field in ("code", "token", "user"))
         if name.strip():

@@ -1,4 +1,4 @@
-"""Authentication of requests from the web page by a session instead of the token.
+"""Authenticates requests from the web page by session rather than by token.
 
 Besides the two secrets of :mod:`ood.api.sessions`, a request has to show that it comes from the
 page's own scripts: by a header that no form and no foreign page can send, and by the browser's own
@@ -23,8 +23,8 @@ _log = Logger(namespace="ood.api")
 
 
 def cookie_name(request: WebRequest) -> str:
-    """Return the name of the session's cookie, which includes the port: others may belong to
-    other oods.
+    """Return the session cookie's name, which includes the port because other ports may belong to
+    other ood instances.
     """
     return f"ood-{getattr(request.getHost(), 'port', 0)}"
 
@@ -43,9 +43,9 @@ def set_cookie(request: WebRequest, value: str) -> None:
 
 
 def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
-    """Check that ``request`` comes from the page of a session, and remember whose.
+    """Check that ``request`` comes from a logged-in page, and record its user.
 
-    :raises OodError: it does not, or they may not change anything.
+    :raises OodError: the session is invalid, or a read-only user attempts a change.
     """
     _check_source(request)
     key = request.getHeader(KEY_HEADER) or ""
@@ -74,7 +74,7 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
 
 
 def who_asks(request: WebRequest) -> Who:
-    """Return the session's user; a request without a session has the token."""
+    """Return the session's user, or the token holder if the request has no session."""
     who: Who = getattr(request, "who", TOKEN_HOLDER)
     return who
 
@@ -82,7 +82,7 @@ def who_asks(request: WebRequest) -> Who:
 def check_role(request: WebRequest, role: Role) -> None:
     """Check that the request's user has a role.
 
-    :raises ForbiddenError: they don't.
+    :raises ForbiddenError: the user lacks the role.
     """
     who = who_asks(request)
     if who.read_only and role > Role.VIEWER:
@@ -90,7 +90,7 @@ def check_role(request: WebRequest, role: Role) -> None:
 
 
 def _check_source(request: WebRequest) -> None:
-    """Check the browser's metadata about a request's origin."""
+    """Check the browser-supplied headers that describe a request's origin."""
     site = request.getHeader("sec-fetch-site")
     unsafe = request.method not in SAFE_METHODS
     if (site or "same-origin") != "same-origin":

@@ -29,11 +29,9 @@ from ood.interfaces import IController
 STREAMS_MAX = 64
 """Maximum number of clients: each keeps a connection and a backlog in memory."""
 TICK_SECONDS = 1.0
-"""Interval at which changes of the state are determined."""
+"""Interval between checks for state changes."""
 HEARTBEAT_TICKS = 15
-"""Ticks after which something is written, so that lost connections are noticed and tunnels stay
-open.
-"""
+"""Ticks between heartbeats, which detect lost connections and keep tunnels open."""
 RETRY_MS = 2000
 """Delay before a browser reconnects."""
 HEARTBEAT = b":\n\n"
@@ -93,7 +91,7 @@ class EventStreams:
         self._beside = beside
         self._events = events
         self._clock = clock
-        self._run = secrets.token_hex(4)  # events' ids start again with each run of the service
+        self._run = secrets.token_hex(4)  # event ids restart with each run of the service
         self._streams: dict[Follower, EventFilter] = {}
         self._may_go_on: dict[Follower, Callable[[], bool]] = {}
         self._snapshot: SharedState | None = None
@@ -202,7 +200,7 @@ class EventStreams:
         )
 
     async def _present(self) -> SharedState:
-        """Return the clients' known state, which is refreshed for the first client."""
+        """Return the state last sent to clients, refreshing it for the first client."""
         async with self._looking:
             if self._snapshot is None:
                 state = SharedState()

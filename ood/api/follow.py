@@ -17,13 +17,13 @@ from ood.errors import OodError
 from ood.model.release import Step
 
 BACKLOG_BYTES_MAX = 1 << 20
-"""Maximum backlog of a client, after which it misses objects.
+"""Maximum backlog per client; further objects are dropped.
 
-A larger buffer would only hide that it never catches up.
+A larger buffer would only hide that the client never catches up.
 """
 
 Apology = Callable[[int], object]
-"""``apology(count)`` returns a replacement for ``count`` objects."""
+"""``apology(count)`` returns a placeholder for ``count`` dropped objects."""
 
 T = TypeVar("T")
 
@@ -32,7 +32,7 @@ T = TypeVar("T")
 class Follower:
     """Writes objects to a response, one JSON line each, until either side ends it.
 
-    :param media_type: of the response.
+    :param media_type: the response's media type.
     :param encode: encodes an object, by default as a JSON line.
     :param apology: replaces objects that a slow client missed; without it, its connection is
         closed.
@@ -92,7 +92,7 @@ class Follower:
             self._request.channel.forceAbortClient()
 
     def end(self, value: object) -> None:
-        """Write ``value`` in any case, as the last one, and end the response."""
+        """Write a final ``value`` regardless of the backlog, and end the response."""
         if not self._finished:
             self._apologize()
             self._keep(self._encode(value))
@@ -149,7 +149,7 @@ class CancelledDeploymentError(OodError):
 
 
 class ProgressStream(Generic[T]):
-    """The response to a request for long work, such as a deployment.
+    """The response to a long-running request, such as a deployment.
 
     Errors before the first step are ordinary responses with a status; then follows one object a
     line. If the client disconnects, the work is cancelled, unless it is ``detached``.

@@ -36,10 +36,10 @@ from ood.errors import OodError
 BODY_BYTES_MAX = 2 << 20
 """Longest body: ten thousand servers of the balancer, some 110 bytes each."""
 BODY_DISCARDED_BYTES_MAX = 16 << 20
-"""Excess size after which the connection is closed.
+"""Size at which an oversized body causes the connection to be closed.
 
-Up to here the rest is read and discarded, so that a client that sends before it reads gets the
-response 413.
+Below this, the excess is read and discarded, so that a client that sends before it reads gets the
+413 response.
 """
 FORM_TYPES = (b"multipart/form-data", b"application/x-www-form-urlencoded")
 """Media types of forms, which twisted.web would parse."""
@@ -63,7 +63,7 @@ class LimitedRequest(Request):
         self.too_large = length is not None and length > BODY_BYTES_MAX
 
     def handleContentChunk(self, data: bytes) -> None:
-        """Store a piece of the body, or discard it."""
+        """Store a chunk of the body, or discard it if over the limit."""
         self._received_bytes += len(data)
         self.too_large = self.too_large or self._received_bytes > BODY_BYTES_MAX
         if not self.too_large:
@@ -91,7 +91,7 @@ class LimitedRequest(Request):
 
 
 PROXIES_SAY = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
-"""Header fields of proxies."""
+"""Header fields that proxies add."""
 HOST_NAMES = (LOOPBACK, "localhost", "[::1]")
 """Names of the loopback interface in Host and Origin."""
 NOT_SERVED = frozenset({"certs", "errors", "routes", "vips"})
@@ -107,7 +107,7 @@ class Mount:
     :ivar resource: handles everything below its path segment.
     :ivar token_header: alternative header for the token.
     :ivar checks_token: whether it checks tokens itself, with the responses that its clients know.
-    :ivar is_open: whether requests from this machine need no token now.
+    :ivar is_open: whether local requests are currently allowed without a token.
     """
 
     resource: IResource
@@ -118,7 +118,7 @@ class Mount:
 
 @implementer(IResource)
 class Branch:
-    """A resource that passes every request on: even ``/`` has a path segment, the empty one."""
+    """A resource that always delegates to a child: even ``/`` has a path segment, the empty one."""
 
     isLeaf = False
 
@@ -186,7 +186,7 @@ class Guard(Branch):
     def _answering(self, request: WebRequest, mount: Mount | None) -> IResource:
         if mount is not None:
             return mount.resource
-        # The routes below match the whole path, so the segment taken off goes back.
+        # The inner routes match the whole path, so put the consumed segment back.
         request.postpath.insert(0, request.prepath.pop())
         return self.inner
 
@@ -220,7 +220,7 @@ class Guard(Branch):
 
         Resources that check tokens themselves then get the token.
 
-        :raises OodError: it has a session's cookie, but doesn't come from the page.
+        :raises OodError: the request has a session cookie, but doesn't come from the page.
         """
         cookie = cookie_of(request)
         shows_token = request.getHeader("authorization") is not None

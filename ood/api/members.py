@@ -14,14 +14,14 @@ from ood.errors import OodError
 class MemberRoutes(Branch):
     """Routes for members only: below ``/cluster/``, with a resource for each feature.
 
-    On the machine that answers::
+    On the server::
 
         async def checksum(request: WebRequest, app: str) -> object:
             return {"sha256": ...}
 
         cluster.routes.mount("releases", Router([(Route("GET", "/{app}"), checksum)]))
 
-    On the one that asks::
+    On the client::
 
         await cluster.members.ask("server2", "GET", "/cluster/releases/shop.example")
 
@@ -78,7 +78,7 @@ class MembersRoot(Branch):
             return Refusal(error)
         entrance = self._entrance(request)
         if entrance is not None:
-            # Its routes match the whole path, so the segment taken off goes back.
+            # The routes match the whole path, so put the consumed segment back.
             request.postpath.insert(0, request.prepath.pop())
             return entrance
         return self._routes if path == b"cluster" else self._guard.admit(path, request)

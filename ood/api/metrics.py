@@ -23,15 +23,15 @@ if TYPE_CHECKING:
     from prometheus_client import Metric as MetricFamily
 
 PIECE_METRICS = 64
-"""Metrics to write at once."""
+"""Number of metrics per chunk."""
 PIECES_PER_TURN = 4
-"""Pieces to write before the reactor gets a turn: a histogram takes some 50 µs."""
+"""Chunks to write before yielding to the reactor; a histogram takes about 50 µs."""
 Measured = Metric | Histogram
 Collect = Callable[[], Awaitable[Sequence[Measured]]]
 
 
 def families(metrics: Iterable[Measured]) -> list[MetricFamily]:
-    """Group ``metrics`` to Prometheus' families, one for each name."""
+    """Group ``metrics`` into Prometheus families, one per name."""
     from prometheus_client import core  # noqa: PLC0415 - see the module's docstring
 
     found: dict[str, Any] = {}
@@ -49,7 +49,7 @@ def families(metrics: Iterable[Measured]) -> list[MetricFamily]:
 
 
 def _cumulative(metric: Histogram) -> list[tuple[str, int]]:
-    """Return cumulative buckets, as Prometheus has them."""
+    """Return cumulative buckets, as Prometheus expects."""
     count = 0
     buckets = []
     for bound, number in metric.buckets:
@@ -76,7 +76,7 @@ async def render(clock: IReactorTime, metrics: Iterable[Measured]) -> tuple[str,
 def _text(metrics: Sequence[Measured], *, with_head: bool) -> bytes:
     """Format metrics of one name.
 
-    :param with_head: whether to include the two lines that describe them.
+    :param with_head: whether to include the HELP and TYPE lines.
     """
     from prometheus_client import generate_latest  # noqa: PLC0415
 
@@ -86,7 +86,7 @@ def _text(metrics: Sequence[Measured], *, with_head: bool) -> bytes:
 
 
 class MetricsResource(LeafResource):
-    """:param collect: returns all present metrics."""
+    """:param collect: returns all current metrics."""
 
     def __init__(self, collect: Collect, clock: IReactorTime) -> None:
         self._collects = [collect]

@@ -1,4 +1,4 @@
-"""How operations are declared, and what their handlers share."""
+"""The ``@operation`` decorator, and the base class of handlers."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Operation:
     :ivar lines: whether the response is a stream of objects, one a line.
     :ivar media: the response's media type, if it is neither JSON nor JSON lines.
     :ivar body: the request's body, or the name of its schema; empty without a body.
-    :ivar errors: error statuses besides those that follow from the rest.
+    :ivar errors: error statuses in addition to those implied by the other fields.
     """
 
     name: str
@@ -94,7 +94,7 @@ def operation(route: str, answer: str = "", **fields: Any) -> Callable[[F], F]:
 
 
 def available(part: T | None, lacking: str) -> T:
-    """Return a part that a service may be composed without."""
+    """Return an optional part of the service, or raise UnavailableError if it is absent."""
     if part is None:
         raise UnavailableError(f"this service {lacking}")
     return part
@@ -125,10 +125,10 @@ class Handlers:
             waiting.errback(stopping())
 
     async def _run(self, begin: Callable[[], Deferred[T]]) -> T:
-        """Wait for a command of the controller, which continues if the client disconnects.
+        """Wait for a controller command, which keeps running if the client disconnects.
 
-        A closed terminal must not leave a command half done. So its Deferred isn't the one that the
-        request's end cancels.
+        A closed terminal must not leave a command half done, so its Deferred is shielded from the
+        request's cancellation.
         """
         if self._stopping:
             raise stopping()
@@ -149,7 +149,7 @@ class Handlers:
 
     @contextmanager
     def _open(self, follower: Follower) -> Iterator[None]:
-        """Keep a stream among those that :meth:`stop` ends."""
+        """Register a stream so that :meth:`stop` ends it."""
         self._followers.add(follower)
         try:
             yield

@@ -1,4 +1,4 @@
-"""Errors of the API: always a JSON object with the same format."""
+"""API errors, which all share one JSON format."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def encode(value: object) -> bytes:
 
 
 def answer(request: WebRequest, status: int, value: object) -> bytes:
-    """Set status and type of the response; return its body."""
+    """Set the response's status and content type; return its body."""
     request.setResponseCode(status)
     body = encode(value)
     request.setHeader(b"Content-Type", JSON_TYPE.encode())

@@ -31,7 +31,7 @@ _TYPES = {"string": str, "integer": int, "boolean": bool, "object": dict, "null"
 def typed(
     schema: Schema, allowed: str, problem: str = WRONG, valid: Callable[[Any], bool] | None = None
 ) -> ValueType:
-    """Return the type of JSON values that have a ``type`` of ``schema`` and are ``valid``.
+    """Return a type for JSON values that match the ``type`` in ``schema`` and satisfy ``valid``.
 
     The schema's other constraints only document what the operation itself checks.
     """
@@ -104,7 +104,7 @@ def read_query(request: WebRequest, parameters: Sequence[Parameter]) -> dict[str
 class Body:
     """A JSON object in a request.
 
-    :ivar name: of its schema in the OpenAPI document.
+    :ivar name: the name of its schema in the OpenAPI document.
     :ivar missing: the error for a ``required`` key that is absent.
     """
 
@@ -154,7 +154,7 @@ def _parsed(
 def json_body(request: WebRequest) -> Mapping[str, Any]:
     """Return the JSON object in the request's body.
 
-    :raises OodError: the body isn't one.
+    :raises OodError: the body isn't a JSON object.
     """
     kind = (request.getHeader("content-type") or "").partition(";")[0].strip().lower()
     if kind != JSON_TYPE:
@@ -171,7 +171,7 @@ def json_body(request: WebRequest) -> Mapping[str, Any]:
 def parse_order(body: Mapping[str, Any], kind: type[T]) -> T:
     """Convert a request's body to a struct.
 
-    :raises InvalidError: it is invalid.
+    :raises InvalidError: the body is invalid.
     """
     if faults := _unknown(body, kind.__struct_encode_fields__):
         raise InvalidError(faults)

@@ -78,7 +78,7 @@ class Router(LeafResource):
         """
         segments = [part.decode("utf-8") for part in request.postpath] or [""]
         if len(segments) > 1 and not segments[-1]:
-            segments.pop()  # a trailing slash means the same
+            segments.pop()  # ignore a trailing slash
         method = request.method.decode("ascii", "replace")
         allowed = set()
         for operation, pattern, methods, handler in self._routes:

@@ -24,24 +24,24 @@ from zope.interface import implementer
 from ood.api.site import ApiSite
 
 CONNECTIONS_MAX = 256
-"""Maximum number of connections for HTTP: far above a few terminals, pages and scrapers."""
+"""Maximum number of HTTP connections; far more than a few terminals, pages and scrapers need."""
 LISTEN_BACKLOG = 64
 """Length of the kernel's accept queue."""
 GOODBYE_SECONDS = 2.0
 """Time for clients to read their last responses when the service stops."""
 
 TLS_HANDSHAKE = b"\x16"
-"""First byte of a TLS handshake, with which no HTTP request begins."""
+"""First byte of a TLS handshake; no HTTP request starts with it."""
 TLS_REFUSAL = b"\x15\x03\x01\x00\x02\x02\x28"
 """A TLS record with the fatal alert handshake_failure."""
 
 
 @implementer(IHandshakeListener)
 class _Connection(ProtocolWrapper):
-    """Refuses clients that try TLS on a plain port at once, because they would wait.
+    """Rejects TLS on a plain port immediately, because the client would otherwise hang.
 
     :ivar proven: whether the client has an accepted certificate.
-    :ivar upgraded: whether it serves another protocol than HTTP.
+    :ivar upgraded: whether it serves a protocol other than HTTP.
     """
 
     _begun = False
@@ -72,7 +72,7 @@ class _Connection(ProtocolWrapper):
         self._http = http
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Tell both protocols."""
+        """Notify both the original and the upgraded protocol."""
         untyped: Any = super()
         untyped.connectionLost(reason)
         if self._http is not None:
@@ -80,7 +80,7 @@ class _Connection(ProtocolWrapper):
 
 
 class _Connections(WrappingFactory):
-    """Counts connections, and waits for their end."""
+    """Tracks open connections, so that they can be limited and closed."""
 
     protocol = _Connection
 
@@ -101,13 +101,13 @@ class _Connections(WrappingFactory):
         """If there are too many connections, close the one that was idle longest; return False if
         all are busy.
 
-        Every program on this machine can connect and stay silent, and must not lock out others. If
+        Any local program can connect and stay silent, which must not lock out other clients. If
         client certificates are required, connections without one are closed first.
         """
         others = sum(one.upgraded for one in self.protocols)
         if len(self.protocols) - others - len(self._aborted) < CONNECTIONS_MAX:
             return True
-        # a dict: the oldest comes first
+        # dicts keep insertion order, so the oldest comes first
         for connection in sorted(self.protocols, key=lambda one: one.proven):
             if connection not in self._aborted and connection not in self._site.working:
                 self._aborted.add(connection)
@@ -142,7 +142,7 @@ class ApiService(Service):
     """:param site: the API.
     :param sock: a bound stream socket, owned by the service.
     :param reactor: accepts its connections.
-    :param clock: for the timeout of last responses.
+    :param clock: times out the final responses at shutdown.
     :param tls: TLS options; None means plain HTTP, for loopback.
     """
 
@@ -173,7 +173,7 @@ class ApiService(Service):
 
             factory = TLSMemoryBIOFactory(self._tls, False, factory)
         self._port = self._reactor.adoptStreamPort(self._sock.fileno(), self._sock.family, factory)
-        # The reactor works on a duplicate of its own.
+        # The reactor uses its own duplicate of the descriptor.
         self._sock.close()
 
     def review(self, may_stay: Callable[[Any], bool]) -> None:

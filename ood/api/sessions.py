@@ -29,7 +29,7 @@ SESSIONS_MAX = 64
 
 @dataclass(frozen=True)
 class LogIn:
-    """The two secrets for a browser."""
+    """A session's two secrets, issued to a browser at login."""
 
     cookie: str
     key: str
@@ -62,7 +62,7 @@ def _same(given: str, expected: str) -> bool:
 
 
 def _digest(secret: str) -> bytes:
-    """Return a secret's hash, so that the duration of a lookup reveals nothing."""
+    """Hash a secret, so that lookup timing reveals nothing about it."""
     return hashlib.sha256(secret.encode("utf-8", "replace")).digest()
 
 
@@ -100,7 +100,7 @@ class Sessions:
         return self.begin(TOKEN_HOLDER) if _same(token, self._token) else None
 
     def fits(self, cookie: str, key: str) -> Who | None:
-        """Return the user of the session with both secrets, if it exists; counts as activity."""
+        """Return the user of the session that matches both secrets, if any, and record activity."""
         self._forget_idle()
         session = self._sessions.get(_digest(cookie))
         if session is None or not _same(key, session.key):
@@ -125,7 +125,7 @@ class Sessions:
             del self._sessions[digest]
 
     def begin(self, who: Who) -> LogIn:
-        """Create a session for a user with the right password."""
+        """Create a session for an authenticated user."""
         self._forget_idle()
         while len(self._sessions) >= SESSIONS_MAX:
             del self._sessions[min(self._sessions, key=lambda one: self._sessions[one].used)]

@@ -69,16 +69,16 @@ NO_FILES = PageFiles()
 
 
 class Api:
-    """The API as a resource; operations of parts that it isn't given respond with 503.
+    """The API as a resource. Operations respond with 503 if the part that they need is absent.
 
     :ivar root: the resource: guard, mounts and routes.
     :ivar sessions: the web page's sessions.
     :param token: the clients' token.
     :param mounts: additional resources at the root, by first path segment.
     :param events: the event bus; none by default.
-    :param clock: measures intervals; stands still by default.
+    :param clock: measures intervals; by default a clock that never advances.
     :param tls_hosts: valid values of Host in requests with TLS.
-    :param cluster: the machine's cluster, or a way to get into one.
+    :param cluster: the machine's cluster, or a way to create or join one.
     :ivar streams: the clients of the event stream.
     :ivar beside: returns additional data for the event stream.
     :ivar address_handlers: get the floating addresses in a cluster.
@@ -161,4 +161,4 @@ class ApiSite(Site):
         self.working: set[object] = set()
 
     def log(self, request: WebRequest) -> None:
-        """Write no access log: commands are logged by their effects."""
+        """Skip the access log; the effects of commands are logged instead."""

@@ -39,7 +39,7 @@ def _change(before: Plain, now: Plain) -> Plain:
 
 
 class SharedState:
-    """The state that clients know."""
+    """The state last sent to clients."""
 
     def __init__(self) -> None:
         self._apps: dict[str, Plain] = {}
@@ -54,8 +54,8 @@ class SharedState:
     def update(self, states: Iterable[Plain], beside: Plain | None = None) -> Plain | None:
         """Replace the state; return the change, None if there is none.
 
-        :param states: each app's, as plain values.
-        :param beside: additional data; sent completely when it has changed.
+        :param states: each app's state, as plain values.
+        :param beside: additional data; sent in full whenever it changes.
         """
         beside = beside or {}
         other = {name: value for name, value in beside.items() if self._beside.get(name) != value}

@@ -49,7 +49,7 @@ LOG_LINES_MAX = 10_000
 SEARCH_SECONDS_MAX = 20
 """Timeout of a search in log files: ten files of 10 MB take a second."""
 LOG_STREAMS = ("out", "err", "ood", "access")
-"""Streams of a log: the worker's two, ood's own messages; and the access log."""
+"""Log streams: a worker's stdout and stderr, ood's own messages, and the access log."""
 
 
 UPLOAD_BYTES_MAX = 2 << 30

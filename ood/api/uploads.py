@@ -1,7 +1,7 @@
 """Archives that the web page uploads for a new app or release, and files of certificates.
 
-A file is sent in pieces, each in its own request: so each is checked like every other request, none
-needs more memory than others, and the browser knows its progress.
+A file is sent in chunks, one per request. That way the usual checks and size limit apply to each
+chunk, and the browser can show progress.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from ood.errors import Fault, InvalidError, NotFoundError, UnavailableError
 UPLOADS_MAX = 8
 """Maximum number of files; a new one replaces the oldest."""
 KEPT_SECONDS = 3600
-"""Lifetime of a file after its last piece."""
+"""Lifetime of a file after its last chunk."""
 ID_BYTES = 12
 """Random bytes of a name."""
 NAME = re.compile(r"[^/\x00-\x1f\x7f]{1,200}")
-"""Valid original names, whose suffix may tell the file's type."""
+"""Valid original file names; the suffix may indicate the file's type."""
 
 
 @dataclass
@@ -37,7 +37,7 @@ class _Upload:
 
 
 class Uploads:
-    """:param directory: for exclusive use.
+    """:param directory: a directory that nothing else uses.
     :param kept: the directory of files that stay until they are discarded.
     """
 
@@ -57,9 +57,10 @@ class Uploads:
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def keep(self, path: str) -> str:
-        """Return where a file will stay: an upload moves, others are left where they are.
+        """Move an upload to permanent storage and return its new path; return other paths
+        unchanged.
 
-        :raises UnavailableError: it can't be moved.
+        :raises UnavailableError: the upload can't be moved.
         """
         key = next((key for key, file in self._files.items() if str(file.path) == path), None)
         if key is None or self._kept is None:
@@ -73,7 +74,7 @@ class Uploads:
         return str(place / Path(path).name)
 
     def discard(self, paths: Iterable[str]) -> None:
-        """Remove those files that were kept."""
+        """Remove files stored by :meth:`keep`; ignore other paths."""
         for place in {Path(path).parent for path in paths}:
             if self._kept is not None and place.parent == self._kept:
                 shutil.rmtree(place, ignore_errors=True)
@@ -114,9 +115,9 @@ class Uploads:
         shutil.rmtree(self._files.pop(key).path.parent, ignore_errors=True)
 
     def add(self, key: str, offset: int, piece: bytes) -> int:
-        """Write a piece of a file; return its present size.
+        """Write a chunk of a file; return the file's new size.
 
-        :raises OodError: there is no such file, or the piece doesn't fit.
+        :raises OodError: there is no such file, or the chunk doesn't fit.
         """
         file = self._files.get(key)
         if file is None:

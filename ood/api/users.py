@@ -20,12 +20,12 @@ from ood.model.passwords import SALT_BYTES, make_hash, verify
 NAME_CHARACTERS_MAX = 64
 """Longest name of a user."""
 PASSWORD_BYTES = (8, 512)
-"""Shortest and longest password: a user may run programs on this machine."""
+"""Minimum and maximum password length; a login allows running programs on this machine."""
 USERS_MAX = 100
 WRONG_SECONDS = 1.0
 """Delay of the response to a wrong password."""
 WAITING_MAX = 16
-"""Logins that may wait while another one is checked."""
+"""Maximum number of logins queued while another is being checked."""
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -41,7 +41,7 @@ class _Entry(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_def
 
 
 class Users:
-    """:param path: their file; None stores nothing.
+    """:param path: the users file; None disables persistence.
     :raises StartupError: the file can't be read.
     """
 
@@ -58,7 +58,7 @@ class Users:
     def read(self) -> None:
         """Read the file, which may come from a backup.
 
-        :raises StartupError: it can't be read.
+        :raises StartupError: the file can't be read.
         """
         path = self._path
         if path is not None and path.exists():
@@ -112,7 +112,7 @@ class Users:
 
         Only one login is checked at a time, so that guessing is slow and doesn't delay others.
 
-        :raises TooManyError: too many are waiting already.
+        :raises TooManyError: too many logins are queued.
         """
         if len(self._turn.waiting) >= WAITING_MAX:
             raise TooManyError("too many logins are in progress", "try again in a minute")

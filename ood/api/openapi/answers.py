@@ -38,7 +38,7 @@ LISTS = {
     "KeptCopyList": ("copies", "KeptCopy"),
     "ReleaseList": ("releases", "Release"),
 }
-"""Objects that have only a list: its key, and the schema of its items."""
+"""Objects that wrap a single list: the list's key, and the schema of its items."""
 
 
 def answers() -> Schema:

@@ -1,7 +1,7 @@
 """The balancer's routes in the OpenAPI document.
 
-They are at the API's root, with the words and codes that clients of the original API know, so they
-aren't ordinary operations.
+They are at the API's root, with the messages and codes that the original API's clients expect, so
+they aren't ordinary operations.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ def layer4_schemas() -> Schema:
     for name, choices in CHOICES.items():
         for field, allowed in choices.items():
             schemas[name]["properties"][field]["enum"] = list(allowed)
-    # ood chooses it for requests without it
+    # ood picks a value if the request omits it
     del schemas["L4Server"]["properties"]["forwarder"]["default"]
     for schema in schemas.values():
         schema["description"] = schema["description"].partition("\n\n")[0].replace("\n", " ")

@@ -106,7 +106,7 @@ def _tidy(schema: Schema) -> Schema:
 
 
 def _order(schema: Schema) -> Schema:
-    """Return the schema of a deployment's parameters, without empty strings."""
+    """Return the schema of a deployment's parameters, disallowing empty strings."""
     properties = dict(schema["properties"])
     for name in ("source", "ref", "script"):
         properties[name] = {**properties[name], "minLength": 1}

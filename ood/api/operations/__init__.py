@@ -1,4 +1,4 @@
-"""All operations of the API, each declared at its handler."""
+"""All operations of the API, each declared on its handler."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ MAINTAIN = Body(
     "Maintain",
     {
         "on": typed(_ON, "true, false", _NO_BOOLEAN),
-        # The type of the setting checks these two together.
+        # The setting's type validates these two together.
         "message": ValueType(lambda value: value, "", _MESSAGE),
         "hold": ValueType(lambda value: value, "", _HOLD),
     },
@@ -78,14 +78,16 @@ MAINTAIN = Body(
 
 
 class AppCommands(Handlers):
-    """Base of operations that report whether they have changed an app."""
+    """Base class for operations that report whether they changed an app."""
 
     def __init__(self, controller: IController) -> None:
         super().__init__()
         self._controller = controller
 
     def _comparison(self, app: str) -> Callable[[], bool]:
-        """Return a predicate for a change of the app's configuration."""
+        """Return a predicate that tells whether the app's configuration has changed since this
+        call.
+        """
 
         def configuration() -> Mapping[str, Any] | None:
             try:
@@ -109,7 +111,7 @@ class AppHandlers(AppCommands):
         name = values.pop("name", None)
         if not isinstance(name, str):
             raise InvalidError([Fault("name", "is missing or not a string", "the new app's name")])
-        with suppress(ValueError):  # the controller names every fault at once
+        with suppress(ValueError):  # the controller reports all errors at once
             name = parse_app_name(name)
         configuration = await self._run(lambda: self._controller.init(name, values))
         request.setHeader("Location", f"{PREFIX}/apps/{quote(name, safe='')}")

@@ -1,4 +1,4 @@
-"""Operations for backups, and for sites' moves to other machines."""
+"""Operations for backups, and for moving sites to other machines."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class BackupHandlers(Handlers):
 
 
 def tell_end(failure: Failure) -> Failure:
-    """Add the reason to an error of cancelled work: only the end of the service cancels it."""
+    """Add the reason to a cancellation error: only service shutdown cancels this work."""
     if isinstance(failure.value, CancelledError):
         raise stopping()
     return failure

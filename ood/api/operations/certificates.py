@@ -106,7 +106,7 @@ class CertificateHandlers(Handlers):
         self._discard_unused(files)
 
     def _discard_unused(self, files: Iterable[str]) -> None:
-        """Remove uploaded files, except those of present certificates."""
+        """Remove uploaded files that no certificate uses."""
         used = {path for one in self._admin.certificates() for path in one.files}
         self._uploads.discard(set(files) - used)
 

@@ -42,9 +42,9 @@ class DatabaseHandlers(Handlers):
         return available(self._given, "keeps no databases")
 
     def _of(self, app: str) -> IDatabaseAdmin:
-        """Return the administration, if the app exists or has left a database."""
+        """Return the database admin, provided that the app exists or has left a database behind."""
         if self._given is None or all(one.app != app for one in self._given.databases()):
-            self._controller.status(app)  # reports that there is no such app
+            self._controller.status(app)  # raises if there is no such app
         return self._admin
 
     @operation("GET /databases", "DatabaseList", role=Role.VIEWER)

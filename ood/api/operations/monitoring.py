@@ -1,4 +1,4 @@
-"""Operations that show what apps do: state, deaths, statistics, logs and events.
+"""Monitoring operations: status, deaths, statistics, logs and events.
 
 In a cluster, a subclass answers for all machines.
 """
@@ -175,7 +175,7 @@ class MonitoringHandlers(Handlers):
     async def get_history(self, request: WebRequest, app: str) -> object:
         """Statistics of an app over hours and days: requests, errors, latency, memory."""
         hours = hours_of(request)
-        self._controller.status(app)  # reports that there is no such app
+        self._controller.status(app)  # raises if there is no such app
         return await available(self._local_history, "keeps no history").history(app, hours)
 
     @operation(
@@ -246,7 +246,7 @@ class MonitoringHandlers(Handlers):
         return b""
 
     def _session_of(self, request: WebRequest) -> Callable[[], bool]:
-        """Return a predicate for the existence of the request's session."""
+        """Return a predicate that tells whether the request's session still exists."""
         cookie = cookie_of(request)
         if cookie is None or request.getHeader("authorization") is not None:
             return lambda: True
@@ -254,6 +254,6 @@ class MonitoringHandlers(Handlers):
 
 
 def _missed(count: int) -> LogLine:
-    """Return the line that replaces those that a slow client missed."""
+    """Return a placeholder for the lines that a slow client missed."""
     text = f"{count} lines came faster than they were read; the log has them"
     return LogLine(time=stamp(wall_time()), instance=-1, stream="ood", text=text)

@@ -58,7 +58,7 @@ _ORDER = Body(
         "ifNew": _SWITCH,
     },
 )
-"""Only validates: the schema is generated from :class:`~ood.model.release.Order`."""
+"""Used for validation only; the schema is generated from :class:`~ood.model.release.Order`."""
 
 _RELEASE = text("A release, or cwd for the app's own directory; by default the previous release.")
 _COPY = text(
@@ -121,7 +121,7 @@ class ReleaseHandlers(AppCommands):
         )
 
     def _started(self, app: str, begin: Begin, told: Callable[[Step], None]) -> Deferred[AppStatus]:
-        """Start a new app, once it has been created; its state shows whether that worked."""
+        """Start a newly created app; its status shows whether it started."""
 
         async def work() -> AppStatus:
             await begin(told)
@@ -171,7 +171,9 @@ class ReleaseHandlers(AppCommands):
 
 
 class BuildHandlers(Handlers):
-    """Builds belong to the service, not to the client that began them."""
+    """Operations for builds, which belong to the service rather than to the client that started
+    them.
+    """
 
     def __init__(self, controller: IController, builds: IBuilds | None) -> None:
         super().__init__()
@@ -185,9 +187,9 @@ class BuildHandlers(Handlers):
         )
 
     def _of(self, app: str) -> IBuilds:
-        """Return the builds, if the app exists or has some."""
+        """Return the build registry, provided that the app exists or has builds."""
         if self._builds is None or not self._builds.listed(app):
-            self._controller.status(app)  # reports that there is no such app
+            self._controller.status(app)  # raises if there is no such app
         return available(self._builds, "records no builds")
 
     @operation("GET /apps/{app}/builds", "BuildList", role=Role.VIEWER)
@@ -229,5 +231,5 @@ class BuildHandlers(Handlers):
 
 
 def _missed(count: int) -> bytes:
-    """Return the line that replaces those that a slow client missed."""
+    """Return a placeholder for the lines that a slow client missed."""
     return encode(Step(step="", elapsed_ms=0, line=f"... {count} more lines ..."))
