@@ -23,12 +23,12 @@ from ood.model.document import Settings
 from ood.text.encoding import TextError, decode_line
 
 NONCE_TRIES = 60
-"""Attempts at a request whose nonce is refused: if a CA refuses 60 % on purpose, one of 10^13
-requests fails.
+"""Attempts at a request whose nonce is rejected. Even if a CA deliberately rejects 60 %, only one
+request in 10^13 fails.
 """
 BROKEN_TRIES = 2
-"""Attempts after the CA closed a kept connection; a request that did arrive has used up its
-nonce.
+"""Attempts after the CA closes a persistent connection. Resending is safe: a request that did
+arrive has used up its nonce.
 """
 NONCES_KEPT = 20
 """Nonces expire, so few are kept."""
@@ -75,7 +75,7 @@ Keep = Callable[[AccountRecord | None], None]
 
 
 def decoded(kind: type[T], body: bytes) -> T:
-    """Decode the JSON in an answer.
+    """Decode the JSON body of a response.
 
     :raises AcmeError: it is invalid.
     """
@@ -136,9 +136,9 @@ class AcmeSession:
     async def send(
         self, method: str, url: str, data: bytes | None = None, accept: str = JSON_TYPE
     ) -> Reply:
-        """Send a request; return a successful answer.
+        """Send a request and return its successful response.
 
-        :raises AcmeError: it failed, or there is no answer.
+        :raises AcmeError: the CA returned an error, or didn't respond.
         """
         headers = {"Accept": accept}
         if data is not None:
@@ -163,14 +163,14 @@ class AcmeSession:
             return None
 
     async def post(self, url: str, payload: Any = None, accept: str = JSON_TYPE) -> Reply:
-        """Send a request signed by the account; a payload of None only reads."""
+        """Send a request signed by the account; a payload of None means POST-as-GET."""
         account = await self.account()
         try:
             return await self._post(url, payload, accept, kid=account)
         except AcmeError as error:
             if error.kind != "accountDoesNotExist":
                 raise
-        self._account = ""  # the CA has forgotten it, as test CAs do with every start
+        self._account = ""  # unknown to the CA, as after a test CA restarts
         self._remember(None)
         return await self._post(url, payload, accept, kid=await self.account())
 
@@ -234,7 +234,7 @@ class AcmeSession:
         return account
 
     async def _existing(self) -> Reply | None:
-        """Return the key's account if a binding, which may be used up, created it earlier."""
+        """Look up an existing account for the key, since its binding may already be used up."""
         if self._binding is None:
             return None
         url = (await self.directory()).new_account
@@ -275,7 +275,7 @@ def _plain(body: bytes) -> Any:
 
 
 TERMS_SECONDS = 5.0
-"""Timeout, because a user waits."""
+"""Timeout for fetching the terms; short because a user is waiting."""
 
 
 async def find_terms(reactor: Any, clock: IReactorTime, settings: Settings) -> str:
@@ -298,7 +298,7 @@ async def find_terms(reactor: Any, clock: IReactorTime, settings: Settings) -> s
 
 
 SECRET_BYTES_MAX = 4096
-"""Longest secret of an external account."""
+"""Maximum size of an external account's secret."""
 
 
 @dataclass(frozen=True)

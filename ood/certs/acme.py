@@ -90,7 +90,7 @@ class AccountFiles:
             return AccountKey.load(self._key.read_bytes())
         except FileNotFoundError:
             key = AccountKey.generate()
-            self.keep(None)  # that was another key's
+            self.keep(None)  # it belonged to another key
             write_private(self._key, key.pem())
             return key
 
@@ -112,9 +112,9 @@ class AccountFiles:
 
 
 class Acme:
-    """A CA as configured, with the service that gets certificates from it.
+    """The configured CA, and the service that gets certificates from it.
 
-    :param responders: those that answer through the proxy.
+    :param responders: the responders that answer challenges through the proxy.
     :param ended: called after each attempt to get a certificate.
     :param ours: whether an IP address leads to ood.
     :param replicated: fires when the directory's changes are replicated to other machines.
@@ -184,7 +184,7 @@ class Acme:
             await self.hook.remove_leftovers()
 
     async def stop(self) -> None:
-        """Cancel everything; return when that is done."""
+        """Cancel all work and wait for it to end."""
         await self.service.stopService()
         await self._http.close()
 

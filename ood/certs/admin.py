@@ -25,7 +25,7 @@ from ood.model.names import parse_domain
 from ood.model.status import CertificateStatus
 
 UPLOADED = "uploaded"
-"""Directory for certificates whose files are on another machine, below that of all certificates."""
+"""Subdirectory for certificates whose files are on another machine."""
 
 
 class CertificateAdmin:
@@ -146,7 +146,7 @@ class CertificateAdmin:
         return self._manager.acme
 
     async def revoke(self, name: str) -> CertificateStatus:
-        """Get a certificate with a new key, then have the old one revoked."""
+        """Get a certificate with a new key, then revoke the old one."""
         status = self.status(name)
         if forwarded := self._manager.forward("revoke", status):
             return await forwarded
@@ -177,10 +177,10 @@ class CertificateAdmin:
         text = f"the certificate of {status.name} is removed"
         self._manager.tell(status.name, text, "removed")
 
-    # -- certificates that go with copies of sites
+    # -- certificates in copies of sites
 
     def copies(self, names: Iterable[str]) -> Mapping[str, bytes]:
-        """Return key and chain of the certificates for hosts, each by the first host it serves."""
+        """Return key and chain of the certificates for ``names``, by the first name each serves."""
         found: dict[str, bytes] = {}
         seen = set()
         for name in names:

@@ -21,7 +21,7 @@ from ood.certs.jose import b64
 from ood.certs.pem import make_request, split_pem, to_der, top_issuer
 
 POLL_SECONDS = 300.0
-"""Timeout of a validation or signature: some CAs validate from several places."""
+"""Timeout for validation or issuance: some CAs validate from several locations."""
 POLL_FIRST_SECONDS = 0.5
 POLL_LONGEST_SECONDS = 15.0
 """Range of the interval between polls, which grows if the CA doesn't specify one."""
@@ -30,7 +30,7 @@ POLL_NAMED_MAX_SECONDS = 60.0
 ARI_INTERVAL_SECONDS = (3600.0, 86_400.0)
 """Range of the interval between requests for renewal information."""
 ARI_USUAL_SECONDS = 21_600.0
-"""The same interval if the CA doesn't specify one (RFC 9773, 4.3.3)."""
+"""Default interval between requests for renewal information (RFC 9773, 4.3.3)."""
 KEY_COMPROMISE = 1
 """Reason code for revocation (RFC 5280, 5.3.1)."""
 CHAINS_MAX = 8
@@ -50,7 +50,7 @@ class AcmeOrder(msgspec.Struct):
 
 
 class OneChallenge(msgspec.Struct):
-    """A way to validate a name."""
+    """A challenge as listed in an authorization."""
 
     type: str
     url: str = ""
@@ -82,14 +82,13 @@ class RenewalInfo(msgspec.Struct, rename="camel"):
 
 
 class Challenge:
-    """A challenge for responders, with the attributes of acme.challenges that txacme's responders
-    use.
+    """A challenge, with the attributes of acme.challenges that txacme's responders use.
 
     :ivar typ: its type.
     :ivar token: the CA's token.
     :ivar key_authorization: the answer to http-01.
     :ivar digest: its SHA-256, the answer to tls-alpn-01.
-    :ivar validation: the same as text, for the TXT record of dns-01.
+    :ivar validation: the digest as text, for the TXT record of dns-01.
     """
 
     def __init__(self, typ: str, token: str, thumbprint: str) -> None:
@@ -124,7 +123,7 @@ class AcmeClient:
     ) -> list[bytes]:
         """Return the chain of a new certificate, leaf first.
 
-        :param key: its private key; with ``order``, the one that was generated for that.
+        :param key: its private key; with ``order``, the key that was generated for that order.
         :param responders: in order of preference.
         :param replaces: renewal id of the certificate to be replaced.
         :param preferred_chain: issuer of the last certificate in the chain, if the CA offers
@@ -159,7 +158,7 @@ class AcmeClient:
             try:
                 other = await self.session.post(url, accept=CHAIN_TYPE)
             except AcmeError:
-                continue  # a certificate by another root is better than none
+                continue  # a chain to another root is better than none
             found = split_pem(other.body)
             if found[:1] == chain[:1] and top_issuer(found) == wanted:
                 return found
@@ -181,7 +180,7 @@ class AcmeClient:
                 return await self._place(directory.new_order, {**payload, "replaces": replaces})
             except AcmeError as error:
                 if error.kind not in {"alreadyReplaced", "malformed", "unauthorized", "conflict"}:
-                    raise  # these say that the other certificate was replaced, or isn't theirs
+                    raise  # only the listed errors can be caused by "replaces"
         return await self._place(directory.new_order, payload)
 
     async def _place(self, url: str, payload: Any) -> AcmeOrder:
@@ -244,7 +243,7 @@ class AcmeClient:
         return value, self.session.retry_after(reply)
 
     async def _poll(self, url: str, kind: type[T], moving: set[str]) -> T:
-        """Poll until the status is none of ``moving``."""
+        """Poll until the status is no longer in ``moving``."""
         end = self._clock.seconds() + POLL_SECONDS
         pause = POLL_FIRST_SECONDS
         while True:
@@ -266,10 +265,9 @@ class AcmeClient:
             await deferLater(self._clock, wait)
 
     async def renewal_info(self, ari_id: str) -> tuple[float, float, float] | None:
-        """Return start and end of the suggested renewal window, and the seconds until the next
-        request.
+        """Return the suggested renewal window's start and end, and the seconds until the next poll.
 
-        None: the CA has no renewal information.
+        Returns None if the CA has no renewal information.
         """
         directory = await self.session.directory()
         if not directory.renewal_info or not ari_id:

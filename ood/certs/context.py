@@ -1,4 +1,4 @@
-"""Context of the objects that keep certificates."""
+"""Resources shared by the objects that manage certificates."""
 
 from __future__ import annotations
 

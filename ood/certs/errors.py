@@ -1,4 +1,4 @@
-"""Errors of certificates and of CAs, in plain words."""
+"""Certificate and CA errors, with plain-language messages."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ MEANINGS: Mapping[str, str] = {
 }
 """Meaning of RFC 8555's error types."""
 DETAIL_CHARACTERS = 300
-"""Length of the CA's message that is shown."""
+"""Maximum number of characters of the CA's message to show."""
 
 
 def in_words(kind: str, detail: str) -> str:
@@ -88,6 +88,6 @@ def problem_of(plain: Any, status: int = 0, retry_after: float | None = None) ->
     if isinstance(parts, Sequence) and not isinstance(parts, str):
         said = [str(part.get("detail", "")) for part in parts if isinstance(part, dict)]
         detail = "; ".join(filter(None, [detail, *said]))
-    # results of a validation have no status; an answer to a request has
+    # Validation results have no HTTP status; responses to requests do.
     meant = "account" if kind == "unauthorized" and status else kind
     return AcmeError(kind, in_words(meant, detail), status=status, retry_after=retry_after)

@@ -35,10 +35,9 @@ def write_private(path: Path, content: bytes) -> None:
 
 
 def read_record(path: Path, kind: type[T], otherwise: D) -> T | D:
-    """Return the value of ``kind`` that a file contains as JSON.
+    """Decode a JSON file as ``kind``; return ``otherwise`` if it is missing.
 
-    A damaged file is renamed and counts as missing: everything in these files can be determined
-    anew.
+    A damaged file is renamed and treated as missing: all of these records can be rebuilt.
     """
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)  # noqa: TID251 - ood's own record

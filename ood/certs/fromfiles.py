@@ -1,4 +1,4 @@
-"""Users' own certificates, read from files and again when these change."""
+"""User-supplied certificates, read from files and reloaded when the files change."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from ood.text.certificates import PasswordError, read_certificates, read_key
 from ood.text.encoding import decode_line
 
 OWN_DIRECTORY = "own"
-"""Directory of their list, below that of all certificates."""
+"""Subdirectory that holds the list of user-supplied certificates."""
 LIST_FILE = "list.json"
 FILE_BYTES_MAX = 1 << 20
-"""Maximum size: a chain has some kilobytes."""
+"""Maximum file size: a chain takes a few kilobytes."""
 
 T = TypeVar("T")
 Stamp = tuple[tuple[int, int, int], ...]
@@ -39,8 +39,8 @@ Stamp = tuple[tuple[int, int, int], ...]
 class CertificatePaths(msgspec.Struct, frozen=True, omit_defaults=True):
     """:ivar cert: the certificate, followed by the intermediates.
     :ivar key: its private key.
-    :ivar chain: a file with the intermediates, if they aren't in the first.
-    :ivar password: a file whose first line decrypts the others, if necessary.
+    :ivar chain: a file with the intermediates, if they aren't in ``cert``.
+    :ivar password: a file whose first line is the password for the other files, if needed.
     :ivar names: the host names for which it was added.
     """
 
@@ -58,7 +58,7 @@ class CertificatePaths(msgspec.Struct, frozen=True, omit_defaults=True):
 class FileCertificate:
     """A certificate from files.
 
-    :ivar trouble: why the files' present content isn't used; empty if it is.
+    :ivar trouble: why the files' current content isn't used; empty if it is.
     :ivar lacking: why many clients won't trust it.
     """
 
@@ -89,10 +89,10 @@ class FileCertificate:
 
 
 def import_certificates(directory: Path, pems: Mapping[str, str]) -> None:
-    """Store certificates whose files are on another machine as users' own.
+    """Import certificates whose files are on another machine as user-supplied certificates.
 
-    :param directory: that of :class:`FileCertificates`, which reads it at the next start.
-    :param pems: key and chain of each, by its name.
+    :param directory: the directory of :class:`FileCertificates`, which reads it at the next start.
+    :param pems: key and chain by certificate name.
     """
     places = _read_list(directory / LIST_FILE)
     for name, pem in pems.items():
@@ -115,8 +115,8 @@ def _read_list(path: Path) -> dict[str, CertificatePaths]:
 class FileCertificates:
     """All certificates from files.
 
-    :param directory: has the list, and a copy of each certificate's last valid content, so that a
-        restart while its files are wrong doesn't lose it.
+    :param directory: holds the list, and a copy of each certificate's last valid content, so that
+        the certificate survives a restart while its files are invalid.
     :param useful: returns the apps that can use a certificate for these names.
     """
 
@@ -195,7 +195,7 @@ class FileCertificates:
         return [name for name in tuple(self.certificates) if self._refresh(name)]
 
     def _refresh(self, name: str) -> bool:
-        """Return whether something changed.
+        """Reload a certificate if necessary; return whether anything changed.
 
         Rejected files are read each time: they can become valid with time, readable by new
         permissions, or useful to a new app, without being changed.
@@ -261,7 +261,7 @@ class FileCertificates:
 def _limited(
     place: CertificatePaths, certificate: Certificate, leaf: Leaf
 ) -> tuple[Certificate, Leaf]:
-    """Have a certificate serve only the names it was added for, if a site can renew its files.
+    """Limit a certificate to the names it was added for, if a site can modify its files.
 
     Otherwise that site could take over its neighbours' names.
     """
@@ -297,7 +297,7 @@ def _unused(place: CertificatePaths, error: CertificateError) -> str:
 def _converted(read: Callable[[bytes], T], path: str) -> T:
     """Read a file.
 
-    :raises CertificateError: that failed; the message names the file.
+    :raises CertificateError: the file is unreadable or invalid; the message names it.
     """
     try:
         return read(_content(path))

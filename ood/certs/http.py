@@ -1,4 +1,4 @@
-"""HTTPS requests to a CA, limited in number, time and size."""
+"""HTTPS requests to a CA, with limits on concurrency, time and size."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ from ood.net.httpsclient import (
 from ood.text.certificates import read_certificates
 
 REQUEST_SECONDS = 40.0
-"""Timeout of an answer: public CAs take up to half a minute."""
+"""Response timeout: public CAs take up to half a minute."""
 CONNECT_SECONDS = 15.0
 """Timeout of a connection."""
 REPLY_BYTES_MAX = 1 << 20
-"""Largest answer: a certificate with its chain has some kilobytes."""
+"""Maximum response size: a certificate with its chain takes a few kilobytes."""
 REQUESTS_AT_ONCE = 4
 """Concurrent connections to a CA."""
 KEPT_SECONDS = 30
@@ -48,7 +48,7 @@ _ALTERNATE = re.compile(r'<([^<>]*)>\s*;[^<]*?\brel="?alternate\b', re.IGNORECAS
 
 @dataclass(frozen=True)
 class Reply:
-    """An answer with its whole body."""
+    """An HTTP response with its complete body."""
 
     status: int
     headers: Headers
@@ -70,7 +70,7 @@ class Http(Interface):
     def request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
     ) -> Deferred[Reply]:
-        """Fire with the answer, whatever its status; fail with :class:`AcmeError`."""
+        """Fire with the response, whatever its status; fail with :class:`AcmeError`."""
 
 
 class CaHttp:
@@ -129,7 +129,7 @@ class CaHttp:
             raise AcmeError("broken", f"the connection to the CA broke: {said}") from None
 
     def close(self) -> Deferred[None]:
-        """Abort all connections; fire when that is done."""
+        """Abort all connections; return a Deferred that fires when they are closed."""
         return Deferred.fromCoroutine(self._connections.close())
 
 

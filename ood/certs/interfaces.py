@@ -19,7 +19,7 @@ class IResponder(Interface):
     challenge_type: str = Attribute("The type, such as ``http-01``.")
 
     def start_responding(server_name: str, challenge: Any, response: Any) -> Deferred[None] | None:
-        """Start answering; the result fires when the CA may ask.
+        """Start responding to a challenge; the result fires when the CA may validate it.
 
         :param server_name: the name to validate.
         :param challenge: a :class:`~ood.certs.client.Challenge`; ``challenge.encode("token")``
@@ -28,7 +28,7 @@ class IResponder(Interface):
         """
 
     def stop_responding(server_name: str, challenge: Any, response: Any) -> Deferred[None] | None:
-        """Stop answering."""
+        """Stop responding to a challenge."""
 
 
 class ICertificateStore(Interface):

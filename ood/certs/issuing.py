@@ -1,8 +1,8 @@
 """Renews certificates: txacme's issuing service, for ACME v2.
 
-Unlike there, certificates with short lifetimes are renewed in proportion; failures are stored and
-lead to longer and longer pauses; a CA may suggest the time of renewal (RFC 9773); and an order that
-a crash interrupted is resumed.
+Unlike in txacme, short-lived certificates are renewed in proportion to their lifetime; failures are
+persisted and cause increasing backoff; a CA may suggest the renewal time (RFC 9773); and an order
+interrupted by a crash is resumed.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ ATTEMPTS_AT_ONCE = 10
 """Concurrent orders; the others wait."""
 
 WINDOW_RETRY_SECONDS = 3600.0
-"""Pause after a failed request for a renewal window, which renewal can do without."""
+"""Retry delay for fetching a renewal window, which is optional for renewal."""
 PASSING = frozenset(
     {"network", "broken", "timeout", "rateLimited", "serverInternal", "badNonce", "hook", "disk"}
 )
@@ -59,7 +59,7 @@ VALIDATION = frozenset({"dns", "connection", "tls", "unauthorized", "incorrectRe
 class AcmeIssuingService(Service):
     """Gets and renews the certificates of names.
 
-    :param issued: stores them.
+    :param issued: the store for issued certificates.
     :param client: sends requests to the CA.
     :param clock: for pauses.
     :param responders: in order of preference.
@@ -117,7 +117,7 @@ class AcmeIssuingService(Service):
     def startService(self) -> None:
         self.running = True
         for name, issued in self._issued.by_name.items():
-            # A crash may have kept an order's end from being recorded; it must not be resumed.
+            # After a crash a finished order may still be on record; it must not be resumed.
             progress = self.journal.progress(name, self.terms)
             if progress is not None and progress.key.encode() == issued.certificate.key_pem:
                 self._note_success(name)
@@ -156,7 +156,7 @@ class AcmeIssuingService(Service):
         return found
 
     def check(self) -> None:
-        """Start what is due, and schedule the next check."""
+        """Start any orders that are due, and schedule the next check."""
         if not self.running:
             return
         now = self._seconds()
@@ -202,7 +202,7 @@ class AcmeIssuingService(Service):
         try:
             found = await self._client.renewal_info(ari_id)
             if found is None:
-                return  # a CA that has none is asked once a run
+                return  # without ARI, ask only once per run
             if found[0] >= found[1]:
                 raise AcmeError("answer", "the window ends before it begins")
         except AcmeError as error:
@@ -284,7 +284,7 @@ class AcmeIssuingService(Service):
         else:
             self.log.warn("{name} is not renewed: {error}", name=name, error=error)
         if kind in VALIDATION and isinstance(error, AcmeError) and not error.status:
-            with suppress(CancelledError):  # then there is just no explanation
+            with suppress(CancelledError):  # the diagnosis is optional
                 found = await self._diagnose(name)
                 text = f"{found}; {error}" if found else str(error)
                 self.journal.note(name, msgspec.structs.replace(entry, problem=text))
@@ -319,7 +319,7 @@ class AcmeIssuingService(Service):
         await self._keep(name, new, [key, *chain])
 
     async def _keep(self, name: str, new: IssuedCertificate, objects: list[bytes]) -> None:
-        """Replace the present certificate, unless the new one is worse."""
+        """Replace the current certificate, unless the new one is worse."""
         held = self._issued.by_name.get(name)
         problem = why_unfit(new.leaf, [name], self._seconds())
         problem = problem or why_worse(held.leaf if held else None, new.leaf, self._seconds())

@@ -50,7 +50,7 @@ class Journal:
         self.read()
 
     def read(self) -> None:
-        """Load the file's present content."""
+        """Load the records from the file."""
         self._entries = read_record(self._file, dict[str, IssuanceRecord], {})
 
     def entry(self, name: str) -> IssuanceRecord:
@@ -58,7 +58,7 @@ class Journal:
         return self._entries.get(name) or IssuanceRecord()
 
     def note(self, name: str, entry: IssuanceRecord) -> None:
-        """Store ``entry``; if the disk fails, only for this run."""
+        """Store ``entry``; if the write fails, keep it in memory for this run."""
         self._entries[name] = entry
         self._write()
 

@@ -1,7 +1,7 @@
-"""Certificates for local names, by a small CA.
+"""Certificates for local names, issued by a minimal CA.
 
-Browsers accept them without a warning once they trust ``local/ca.pem``. That is safe: the CA is
-limited to names without a meaning outside the local network.
+Browsers accept them without a warning once they trust ``local/ca.pem``. Trusting it is safe: the CA
+is constrained to names that have no meaning outside the local network.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class LocalAuthority:
         return found[0]
 
     def renew(self) -> bool:
-        """Replace certificates that expire soon; return whether there were any."""
+        """Replace certificates that expire soon; return whether any were replaced."""
         limit = self._now() + timedelta(days=RENEWED_DAYS)
         due = [name for name, (made, _) in self.made.items() if made.not_after < limit]
         for name in due:

@@ -33,7 +33,7 @@ from ood.model.status import CertificateStatus
 WARNING_DAYS = (14, 3, 0)
 """Days before the expiry of a user's own certificate at which a warning is sent."""
 LOOK_SECONDS = 15.0
-"""Interval between checks of users' own certificate files."""
+"""Interval between checks of user-supplied certificate files."""
 
 
 class CertificateManager:
@@ -43,7 +43,7 @@ class CertificateManager:
     :ivar acme: the CA in use; None if its terms aren't accepted or the settings are invalid.
     :ivar acme_trouble: why the settings are invalid.
     :ivar issued: certificates of a CA.
-    :ivar ordering: whether this machine orders; in a cluster another one may do it for all.
+    :ivar ordering: whether this machine orders certificates; in a cluster only one does.
     :ivar http: answers http-01, and ``tls`` tls-alpn-01.
     :ivar responders: answer the CA's challenges.
     :ivar table: the certificates of a CA or from files by name or wildcard.
@@ -81,7 +81,7 @@ class CertificateManager:
         return self.plan.apps_of(names)
 
     def from_files(self) -> Mapping[str, FileCertificate]:
-        """Return users' own certificates by name."""
+        """Return user-supplied certificates by name."""
         return self.own.certificates
 
     def replicated(self) -> Deferred[None]:
@@ -101,20 +101,20 @@ class CertificateManager:
         return None
 
     def remove_own(self, name: str) -> None:
-        """Forget a user's own certificate; its files remain."""
+        """Forget a user-supplied certificate; its files remain."""
         self.own.remove(name)
 
     def own_names(self) -> list[str]:
-        """Return the names that users' own certificates serve, which need no CA."""
+        """Return the names covered by user-supplied certificates, which need no CA."""
         own = [one.certificate for one in self.from_files().values()]
         return [name for one in own if one.not_after > self.now() for name in one.names]
 
     def start(self) -> None:
-        """Watch the files of users' own certificates."""
+        """Watch the files of user-supplied certificates."""
         self._checks.start()
 
     async def stop(self) -> None:
-        """Stop everything; return when that is done."""
+        """Stop all work and wait for it to end."""
         self._checks.stop()
         await self._background.stop()
         if self.acme is not None:
@@ -141,8 +141,8 @@ class CertificateManager:
         self._checks.now()
 
     def _ended(self) -> bool:
-        """Warn of own certificates that expire soon; return whether one has expired since the
-        last check.
+        """Warn of user-supplied certificates that expire soon; return whether any has expired since
+        the last check.
         """
         now, before = self.now(), self._checked
         self._checked = now
@@ -184,7 +184,7 @@ class CertificateManager:
         return self.settings is not None and self._files != _files_of(self.settings)
 
     def want(self) -> None:
-        """Set the names for the CA."""
+        """Set the names to order certificates for."""
         if self.acme is not None:
             own = self.own_names()
             self.acme.service.want(name for name in self.plan.public if not covers(own, name))
@@ -215,7 +215,7 @@ class CertificateManager:
                 replicated=self.replicated,
                 ours=self.is_ours,
             )
-            await self.replicated()  # no CA may know an account whose key can be lost
+            await self.replicated()  # never register a key that could still be lost
             self.want()
             await self.acme.start()
         except (OodError, OSError) as error:
@@ -238,18 +238,18 @@ class CertificateManager:
         self._failures_reported[name] = entry.failures
 
     def forget(self, name: str) -> None:
-        """Delete a name's certificate of a CA, and its history."""
+        """Delete a name's CA-issued certificate and its history."""
         self.issued.remove(name)
         self.journal.forget(name)
 
     # the served certificates
 
     def served(self) -> Mapping[str, Certificate]:
-        """Return the certificates by name, also those for the time of a first validation."""
+        """Return the certificates by name, including temporary ones for a first validation."""
         return {**self._temporary, **self.table}
 
     def _answer_http(self) -> None:
-        """Send the proxy answers to a CA; if a CDN only supports HTTPS, provide them there, too."""
+        """Publish http-01 answers, with temporary certificates for CDNs that only use HTTPS."""
         names = {name for name in self.http.names.values() if self.serving(name) is None}
         if names != self._temporary.keys():
             self._temporary = {
@@ -286,7 +286,7 @@ class CertificateManager:
         return found
 
     def serving(self, name: str) -> Certificate | None:
-        """Return a name's certificate of a CA or from a file."""
+        """Return the CA-issued or user-supplied certificate for a name."""
         return serving(self.table, name, self.now())
 
     def state_of(self, name: str) -> NameState:

@@ -74,15 +74,13 @@ class CertificatesPart(Service):
         self._subscribers: list[tuple[Callable[[], None], Callable[[], None]]] = []
 
     def share(self, others: Peers) -> None:
-        """Share certificates with other machines; to be called before the start."""
+        """Share certificates with other machines; call this before the service starts."""
         self._others = others
         self._manager = None  # its work hasn't started yet
         self._load()
 
     def disable(self) -> None:
-        """Request no certificates, whatever the document contains: this machine serves no
-        visitors.
-        """
+        """Never request certificates, because this machine serves no visitors."""
         self._disabled = True
         self._plan = NOTHING
 
@@ -96,7 +94,7 @@ class CertificatesPart(Service):
         manager.converge(self._plan, self._settings)
 
     def stopService(self) -> Deferred[None]:
-        """Stop everything; fire when that is done."""
+        """Stop all work; return a Deferred that fires when it has ended."""
         self.running = False
         if self._manager is None:
             return succeed(None)
@@ -230,5 +228,5 @@ class CertificatesPart(Service):
         return Deferred.fromCoroutine(find_terms(context.reactor, context.clock, self._settings))
 
     def metrics(self) -> list[Metric]:
-        """Return metrics of certificates, without importing anything for it."""
+        """Return certificate metrics without triggering any imports."""
         return [] if self._manager is None else metrics(self._admin().statuses())

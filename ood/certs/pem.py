@@ -178,7 +178,7 @@ def load_objects(objects: list[bytes], source: str) -> tuple[Certificate, Leaf]:
 
 
 def make_challenge(name: str, now: datetime, digest: bytes = b"") -> Certificate:
-    """Return a self-signed certificate for the time of a validation.
+    """Return a temporary self-signed certificate for use during a validation.
 
     :param digest: SHA-256 of the key authorization, if it answers a tls-alpn-01 challenge.
     """
@@ -212,7 +212,7 @@ def _weak_key(certificate: x509.Certificate) -> str:
     try:
         key = certificate.public_key()
     except (ValueError, UnsupportedAlgorithm):
-        return ""  # a newer kind than the library knows is not weak
+        return ""  # an algorithm too new for the library is not weak
     if isinstance(key, rsa.RSAPublicKey):
         few = key.key_size < RSA_BITS_MIN
         return f"an RSA key of {key.key_size} bits, less than {RSA_BITS_MIN}" if few else ""
@@ -232,10 +232,10 @@ def _weak_signature(certificate: x509.Certificate) -> str:
 
 
 def missing_signer(chain_pem: bytes) -> str:
-    """Return a certificate's issuer, if clients need the missing certificate of that.
+    """Return a certificate's issuer if clients need an intermediate that is missing.
 
-    This is known only for public CAs, whose certificates are in public logs: they never sign hosts
-    with a root. A private CA may.
+    This can only be determined for public CAs, recognized by their use of public logs: they never
+    sign host certificates with a root, whereas a private CA may.
     """
     leaf, *others = x509.load_pem_x509_certificates(chain_pem)
     if any(one.subject == leaf.issuer for one in others):

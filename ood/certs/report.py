@@ -11,14 +11,14 @@ from ood.interfaces import Certificate, Metric
 from ood.model.status import AppCertificate, CertificateStatus
 
 TERMS = "the CA's terms have not been accepted: ood config --set acmeAgreeTos true"
-"""Why nothing is ordered."""
+"""The reason given when no certificate is ordered."""
 
 
 @dataclass(frozen=True)
 class NameState:
     """State of a public name.
 
-    :ivar certificate: the one that is served.
+    :ivar certificate: the certificate being served.
     :ivar trouble: why there is none, or it couldn't be renewed.
     """
 
@@ -69,7 +69,7 @@ def metrics(statuses: Iterable[CertificateStatus]) -> list[Metric]:
     found = []
     for status in statuses:
         if status.source == "acme" and not status.apps:
-            continue  # of a deleted app, which needs no renewal
+            continue  # belongs to a deleted app, so needs no renewal
         labels = {"name": status.name, "source": status.source}
         wrong = int(status.state in {"failed", "expired"} or bool(status.trouble))
         found.append(Metric("ood_certificate_trouble", "1 if something is wrong.", wrong, labels))

@@ -82,7 +82,7 @@ class TlsResponder:
             self._changed()
 
     def certificates(self) -> dict[str, Certificate]:
-        """Return the present answers by name."""
+        """Return the current challenge certificates by name."""
         return {name: certificate for name, (_, certificate) in self._certificates.items()}
 
 
@@ -97,7 +97,7 @@ Replicated = Callable[[], "Deferred[None]"]
 
 @implementer(IResponder)
 class DnsHookResponder:
-    """Runs the command.
+    """dns-01: runs a command that sets and removes TXT records.
 
     :param command: the command with its first arguments.
     :param journal: a file with the records that are set, so that a crash leaves none behind.
@@ -157,7 +157,7 @@ class DnsHookResponder:
     async def _call(self, action: str, record: Record) -> None:
         """Run the command.
 
-        :raises AcmeError: it failed; the message includes its last words.
+        :raises AcmeError: the command failed; the message includes the end of its output.
         """
         name, value = record
         about = {"OOD_ACME_ACTION": action, "OOD_ACME_NAME": name, "OOD_ACME_VALUE": value}

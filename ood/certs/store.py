@@ -105,7 +105,7 @@ class IssuedCertificates:
     def _load(self, name: str, objects: list[bytes]) -> None:
         self.by_name.pop(name, None)
         try:
-            if objects:  # an empty file says that one is wanted
+            if objects:  # an empty file requests a certificate
                 self.by_name[name] = IssuedCertificate(*load_objects(objects, "acme"))
         except CertificateError as error:
             self.log.error("the certificate of {name}: {error}", name=name, error=error)

@@ -1,4 +1,4 @@
-"""Selects the names that need a certificate, by who can certify them."""
+"""Selects the names that need a certificate, and the kind of CA for each."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ RESERVED_SUFFIXES = ("invalid", "onion", "alt", "arpa")
 
 _LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 NAMES_REMEMBERED = 4096
-"""Size of the cache: each change of an app checks the names of all."""
+"""Cache size: every change to an app checks the names of all apps."""
 _NUMBERS = re.compile(r"[0-9.]+|.*:.*|\[.*\]")
 
 
@@ -25,7 +25,7 @@ def _below(name: str, suffixes: Iterable[str]) -> str:
 
 @lru_cache(NAMES_REMEMBERED)
 def is_local(name: str) -> bool:
-    """Whether the local CA certifies ``name``, because it has no meaning outside."""
+    """Whether ``name`` is only meaningful locally, so that the local CA certifies it."""
     return not name.startswith("*.") and bool(_below(name, LOCAL_SUFFIXES))
 
 
@@ -75,7 +75,7 @@ class CertificatePlan:
 
     @cached_property
     def _users(self) -> Mapping[str, list[tuple[int, str]]]:
-        """The apps, in their order, by every name that a certificate for them can have."""
+        """The apps in order, indexed by each certificate name that would cover them."""
         users: dict[str, list[tuple[int, str]]] = {}
         for place, (app, hosts) in enumerate(self.hosts.items()):
             for name in {one for host in hosts for one in (host, wildcard_of(host))}:

@@ -1,4 +1,4 @@
-"""When certificates are renewed, pauses after failures, the rate of orders, fit replacements.
+"""Renewal times, backoff after failures, order rate limits, and checks of new certificates.
 
 Times are seconds since the epoch, because they are compared with those in certificates, and stored.
 """
@@ -19,14 +19,14 @@ PANIC_SECONDS = 15 * 86400
 FAILURE_PAUSES_SECONDS = (60, 120, 120, 300, 600, 1200, 1200, 1800, 1800, 3600, 10_800, 21_600)
 """Pauses after consecutive failures, as in CertMagic; the last one repeats."""
 REPEATED_PAUSES = 116
-"""How often the last pause repeats: until some 30 days after the first failure."""
+"""Number of times the last pause repeats: until about 30 days after the first failure."""
 HOPELESS_PAUSE_SECONDS = 86_400
-"""Pause after that: a name that can't be certified costs its CA one order a day."""
+"""Pause once the repeats are used up: a hopeless name costs its CA one order a day."""
 RETRY_AFTER_MAX_SECONDS = 8 * 86_400
-"""Longest wait that a CA can request: the limits of public CAs last over a week."""
+"""Longest wait that a CA can request: rate limits of public CAs span a week."""
 ORDERS_MAX = 10
 ORDERS_WINDOW_SECONDS = 10.0
-"""Orders allowed within this window, over all names, as in CertMagic."""
+"""Window in which ``ORDERS_MAX`` orders are allowed across all names, as in CertMagic."""
 EARLY_LEAST_AGE_SECONDS = 6 * 3600
 """Minimum age for a renewal that the CA suggests, in case it always suggests one."""
 
@@ -48,7 +48,7 @@ class Window:
     """The period in which the CA suggests renewing a certificate (RFC 9773).
 
     :ivar chosen: random time in the window.
-    :ivar look: when to ask again.
+    :ivar look: when to fetch the window again.
     """
 
     start: float
@@ -84,7 +84,7 @@ def next_change(span: Span, window: Window | None = None) -> float:
 def pause_after(failures: int, retry_after: float | None = None) -> float:
     """Return the pause after a number of consecutive failures.
 
-    :param retry_after: the CA's request.
+    :param retry_after: the delay that the CA asked for.
     """
     if failures > len(FAILURE_PAUSES_SECONDS) + REPEATED_PAUSES:
         pause = HOPELESS_PAUSE_SECONDS
@@ -139,7 +139,7 @@ def why_worse(old: Leaf | None, new: Leaf, now: float) -> str:
     missing = [name for name in old.names if not covers(new.names, name)]
     if missing:
         return f"it is not valid for {', '.join(missing)}, unlike the current one"
-    # a newer one may end earlier: CAs shorten lifetimes, and a leaked key has to go
+    # A newer one may expire earlier: CAs shorten lifetimes, and a leaked key must be replaced.
     if new.span.end < old.span.end and new.span.start <= old.span.start:
         return "it is older than the current one"
     return ""

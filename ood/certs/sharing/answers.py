@@ -1,4 +1,4 @@
-"""Answers to challenges, given by whichever machine the CA asks."""
+"""Challenge responses, shared so that the CA can ask any machine."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class SharedAnswer(msgspec.Struct, frozen=True):
     """A challenge that one machine has started.
 
     :ivar name: the name to validate.
-    :ivar thumbprint: that of the account's key.
+    :ivar thumbprint: the thumbprint of the account key.
     """
 
     type: str
@@ -66,7 +66,7 @@ class SharedAnswers:
         self._background = Background()
 
     def learn(self, values: Mapping[str, bytes | None]) -> None:
-        """Apply the present answers of all machines."""
+        """Apply the answers that machines have published."""
         new = {}
         for key, value in values.items():
             token, _, machine = key.partition("/")
@@ -99,7 +99,7 @@ class SharedAnswers:
             self.log.info("the others are not told of a challenge: {error}", error=error)
 
     async def begin(self, token: str, answer: SharedAnswer) -> None:
-        """Publish an answer on all machines; return when that is done."""
+        """Publish an answer, and wait for the other machines to be ready to serve it."""
         self._own.add(token)
         await self._put({token: msgspec.msgpack.encode(answer)})
         end = self._clock.seconds() + READY_SECONDS
@@ -131,7 +131,7 @@ class SharedAnswers:
 
 @implementer(IResponder)
 class SharedResponder:
-    """Has all machines answer one type of challenge."""
+    """Responds to one type of challenge on all machines."""
 
     def __init__(self, challenge_type: str, answers: SharedAnswers) -> None:
         self.challenge_type = challenge_type
@@ -140,7 +140,7 @@ class SharedResponder:
     def start_responding(
         self, server_name: str, challenge: Challenge, response: Challenge
     ) -> Deferred[None]:
-        """Start answering; fire when all machines do."""
+        """Start responding; the Deferred fires when all machines are ready."""
         thumbprint = response.key_authorization.removeprefix(f"{challenge.token}.")
         answer = SharedAnswer(self.challenge_type, server_name, thumbprint)
         return Deferred.fromCoroutine(self._answers.begin(challenge.token, answer))

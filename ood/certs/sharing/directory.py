@@ -1,4 +1,4 @@
-"""Replicates the directory of certificates to all machines, by the last common versions."""
+"""Replicates the certificate directory to all machines, using three-way merges."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SINGLE: Mapping[str, tuple[str, ...]] = {
     "journal": (".json",),
     "local/ca": (".key", ".pem"),
 }
-"""The same for records outside these directories."""
+"""Suffixes of a record's files, for records outside those directories."""
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 
@@ -41,7 +41,7 @@ Content = Mapping[str, bytes]
 RETRY_SECONDS = 5.0
 """Delay before a failed transfer is tried again."""
 AT_ONCE_RECORDS = 50
-"""Records in one transfer: etcd changes 128 values at once."""
+"""Maximum records per transfer: an etcd transaction allows 128 operations."""
 AT_ONCE_BYTES = 256 * 1024
 """Size of a transfer, plus one record: etcd accepts 1.5 MB."""
 
@@ -149,7 +149,7 @@ def _pem_of(said: bytes) -> bytes:
 
 
 class SharedDirectory:
-    """Applies others' changes, and sends those made here.
+    """Applies other machines' changes to the directory, and publishes local ones.
 
     :param agreed: a file with the digests of the last common version, so that a removed record
         doesn't return from a machine that was away.
@@ -183,7 +183,7 @@ class SharedDirectory:
         self._timer: IDelayedCall | None = None
 
     def learn(self, values: Mapping[str, bytes | None]) -> None:
-        """Apply others' records; None means removed. The first call has all of them."""
+        """Apply other machines' records; None means removed. The first call has all records."""
         for name, value in values.items():
             self._sent.pop(name, None)
             if value is None:
@@ -194,7 +194,7 @@ class SharedDirectory:
         self._compare({*self._theirs, *self._agreed, *self._records.names()} if first else values)
 
     def save(self) -> Deferred[None]:
-        """Fire when a majority of the machines has the directory's present content.
+        """Fire when a majority of the machines has the directory's current content.
 
         Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
         """
@@ -205,7 +205,7 @@ class SharedDirectory:
         return self._waiting.wait()
 
     def save_soon(self) -> None:
-        """Send changes, however long that takes."""
+        """Publish changes in the background, retrying until that succeeds."""
         if self._known:
             self._compare({*self._agreed, *self._records.names()})
 
@@ -270,7 +270,7 @@ class SharedDirectory:
                         del self._unsent[name]
         except UnavailableError as error:
             self._sending = False
-            self._unsent.clear()  # the directory still has it
+            self._unsent.clear()  # the changes are still on disk
             self._timer = self._clock.callLater(RETRY_SECONDS, self.save_soon)
             self._waiting.fail(error)
         else:

@@ -23,16 +23,16 @@ from ood.certs.fromfiles import (
 from ood.certs.pem import load_objects, split_pem
 
 DIRECTORY = "files"
-"""Directory of their records, below that of all certificates."""
+"""Subdirectory for the records of shared certificate files."""
 SUFFIX = ".json"
 
 
 class SharedFile(msgspec.Struct, frozen=True, omit_defaults=True):
     """A machine's record of a certificate from files.
 
-    :ivar machine: the one with the files.
+    :ivar machine: the machine that has the files.
     :ivar pem: key and chain.
-    :ivar trouble: why the files' present content isn't used.
+    :ivar trouble: why the files' current content isn't used.
     :ivar names: the names that it serves; all that it is valid for if empty.
     """
 
@@ -45,9 +45,9 @@ class SharedFile(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def keep_shared_files(directory: Path, machine: str) -> None:
-    """Have a machine that leaves its cluster keep the certificates from others' files.
+    """Keep certificates from other machines' files when this machine leaves its cluster.
 
-    :param directory: that of all certificates.
+    :param directory: the root directory of certificates.
     """
     records = (directory / DIRECTORY).glob(f"[!.]*{SUFFIX}")
     found = (read_record(path, SharedFile, None) for path in records)
@@ -101,7 +101,7 @@ class SharedFiles:
         return "" if shared is None else shared.machine
 
     def publish(self, machine: str, own: Mapping[str, FileCertificate]) -> None:
-        """Publish the certificates from files of ``machine``, which is this one."""
+        """Publish the certificates loaded from files on this machine, named ``machine``."""
         for name, one in own.items():
             pem = (one.certificate.key_pem + one.certificate.chain_pem).decode()
             names = one.certificate.names

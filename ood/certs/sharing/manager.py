@@ -30,7 +30,7 @@ FILES = "files/"
 ORDERING = "ordering"
 """Key of the machine that orders."""
 HELD_SECONDS = 1.0
-"""Interval at which the ordering machine checks that it still may."""
+"""Interval at which the ordering machine checks that it still holds the lease."""
 TROUBLE_SECONDS = 60.0
 """Time for which a machine that can't order lets others try."""
 
@@ -67,7 +67,7 @@ class Ordering(msgspec.Struct, frozen=True):
 
 
 class SharedCertificateManager(CertificateManager):
-    """Has the certificates of all machines, and orders when it is its turn."""
+    """Serves the certificates of all machines, and orders them while it holds the lease."""
 
     def __init__(self, peers: Peers, context: CertificateContext) -> None:
         self._shared_files = SharedFiles(context.directory / DIRECTORY)
@@ -91,7 +91,7 @@ class SharedCertificateManager(CertificateManager):
         self._unwatch: Callable[[], None] = lambda: None
 
     def from_files(self) -> Mapping[str, FileCertificate]:
-        """Return users' own certificates by name, whichever machine has their files."""
+        """Return user-supplied certificates by name, whichever machine has their files."""
         return {**self._shared_files.certificates, **self.own.certificates}
 
     def replicated(self) -> Deferred[None]:
@@ -109,8 +109,8 @@ class SharedCertificateManager(CertificateManager):
         return super().is_ours(address) or self._peers.has(address)
 
     def forward(self, action: str, status: CertificateStatus) -> Deferred[CertificateStatus] | None:
-        """Forward an operation to the machine with the files, or the one that orders; None: this
-        one.
+        """Forward an operation to the machine that has the files or orders certificates. Returns
+        None if that is this machine.
         """
         machine = self._me
         if status.source == "file":
@@ -122,7 +122,7 @@ class SharedCertificateManager(CertificateManager):
         return None if machine == self._me else self._peers.ask(machine, action, status.name)
 
     def remove_own(self, name: str) -> None:
-        """Remove a user's own certificate from all machines; its files remain."""
+        """Remove a user-supplied certificate from all machines; its files remain."""
         if name in self.own.certificates:
             self.own.remove(name)
         self._shared_files.remove(name)
@@ -134,7 +134,7 @@ class SharedCertificateManager(CertificateManager):
         self._turns.run("ordering certificates", self._take_turns())
 
     async def stop(self) -> None:
-        """Pass the right to order to another machine, then stop."""
+        """Hand ordering over to another machine, then stop."""
         self._unwatch()
         await self._turns.stop()
         await self._answers.stop()
@@ -189,7 +189,7 @@ class SharedCertificateManager(CertificateManager):
             await deferLater(self._clock, pause)
 
     async def _take_turn(self, lease: Lease) -> bool:
-        """Order until others may or this machine can't; return whether it can't."""
+        """Order until the lease is lost or the CA is unusable; return True in the latter case."""
         turn = Ordering(self._me, uuid4().hex)
         await self._announce(turn)
         while self._turn != turn:  # until then, changes of other machines may be unknown
@@ -209,7 +209,7 @@ class SharedCertificateManager(CertificateManager):
         await self._shared.put({PREFIX + ORDERING: msgspec.msgpack.encode(ordering)})
 
     async def _set_ordering(self, ordering: bool) -> None:
-        """Start or stop ordering; return when that is done."""
+        """Start or stop ordering, and wait until the change has taken effect."""
         if ordering != self.ordering:
             self.ordering = ordering
             await self._replace_ca()
@@ -249,5 +249,5 @@ class SharedCertificateManager(CertificateManager):
         made = len(self.local.made)
         found = super().find(server_name)
         if len(self.local.made) != made:
-            self._replica.save_soon()  # all have the CA that signed it
+            self._replica.save_soon()  # share the CA that signed it
         return found
