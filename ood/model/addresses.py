@@ -11,15 +11,13 @@ from ood.errors import Fault, InvalidError
 NO_KEEPALIVED = "no_keepalived"
 """Error code for a machine without keepalived."""
 ADDRESSES = "addresses/"
-"""Prefix of the values about them that a cluster's machines share."""
+"""Key prefix for floating-address state in the cluster's shared store."""
 FLOATING = f"{ADDRESSES}at/"
-"""Prefix of those that name the addresses."""
+"""Key prefix for the addresses themselves."""
 
 
 class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar length: its network's prefix length; None: as the machine's own address there has
-    it.
-    """
+    """:ivar length: the network's prefix length; None to use that of the machine's own address."""
 
     address: str
     length: int | None = None
@@ -38,8 +36,8 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AddressStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar machines: the machines that have it: normally one.
-    :ivar troubles: why machines can't take it, by their names.
+    """:ivar machines: the machines that hold the address; normally one.
+    :ivar troubles: why machines can't acquire the address, by machine name.
     """
 
     address: str
@@ -50,7 +48,7 @@ class AddressStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 def parse_address(text: str) -> FloatingAddress:
     """Parse an address such as ``203.0.113.10/24``.
 
-    :raises InvalidError: no machine can have it for visitors.
+    :raises InvalidError: the address can't be used to serve visitors.
     """
     try:
         found = ip_interface(text)

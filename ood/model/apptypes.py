@@ -1,4 +1,4 @@
-"""The types of apps. Imports nothing, so that commands can use them at no cost."""
+"""App types. This module imports nothing, so commands can import it cheaply."""
 
 NODE = "node"
 """Servers that ood runs: Node.js, or others."""
@@ -14,6 +14,6 @@ APP_TYPES = (NODE, WORKER, JOB, PROXY, STATIC)
 PROGRAMS = (NODE, WORKER, JOB)
 """Types that ood runs."""
 LASTING = (NODE, WORKER)
-"""Types with a number of workers, which are restarted when they end."""
+"""Types with long-running workers, which are restarted when they exit."""
 SITES = (NODE, PROXY, STATIC)
 """Types that visitors reach: they have host names and a port."""

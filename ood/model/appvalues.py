@@ -1,4 +1,4 @@
-"""Values that describe an app's program: source, arguments, environment, number, schedule."""
+"""Value types for an app's program: source, arguments, environment, instances and schedule."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ from ood.model.valuetypes import (
 )
 
 INSTANCES_MAX = 512
-"""Maximum number of workers: one takes some 40 MB, so more is a typing mistake."""
+"""Maximum number of workers; each takes about 40 MB, so a larger number is a typo."""
 PROCESSORS_MIN = 0.01
-"""Smallest limit of processor time, which is the kernel's."""
+"""Smallest CPU limit that the kernel accepts."""
 SCHEDULE_NAMES = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",

@@ -1,4 +1,4 @@
-"""Backups: places, contents and state."""
+"""Backup locations, contents and status."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ood.errors import without_logins
 from ood.model.valuetypes import STRING, ValueType, as_text, show
 
 OFF = "off"
-"""Value of the place that disables backups."""
+"""Location value that disables backups."""
 PLACE_ALLOWED = (
     "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; "
     "off makes no backups"
@@ -23,7 +23,7 @@ _HOST = r"(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
 _PLACE = re.compile(
     rf"/.+|sftp://{_HOST}(?::[0-9]+)?/\S+|sftp:{_HOST}:\S+|s3:[^\s@]+|rclone:\w[\w .-]*:\S*"
 )
-"""Passwords aren't allowed, because read-only users can see the place."""
+"""Passwords aren't allowed, because read-only users can see the location."""
 
 NONE = "none"
 WAITING = "waiting"
@@ -36,17 +36,17 @@ TROUBLES = frozenset({FAILED, LATE})
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """State of the backups. All times are RFC 3339 in UTC, and absent if there was none.
+    """State of the backups. All times are RFC 3339 in UTC, and absent if not applicable.
 
-    :ivar place: their place.
-    :ivar same_machine: whether that is a disk of this machine.
+    :ivar place: the backup location.
+    :ivar same_machine: whether the location is on a local disk.
     :ivar wanted: whether a user has enabled backups; otherwise ood creates them by default.
     :ivar running: the current operation; empty if there is none.
-    :ivar good: start of the last good one.
-    :ivar tried: start of the last one, successful or not.
+    :ivar good: start of the last successful backup.
+    :ivar tried: start of the last backup, successful or not.
     :ivar checked: time of the last successful test.
-    :ivar next: start of the next one.
-    :ivar error: why the last one failed, or its test.
+    :ivar next: start of the next backup.
+    :ivar error: why the last backup or its test failed.
     :ivar hint: what to do about that; may be empty.
     """
 
@@ -73,7 +73,7 @@ class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A backup of sites and settings.
 
-    :ivar name: identifies it, and contains its time in UTC.
+    :ivar name: unique name, which includes the time in UTC.
     :ivar time: RFC 3339 in UTC.
     :ivar machine: the machine that created it.
     """
@@ -85,9 +85,9 @@ class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackupPlace(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A place with backups.
+    """A backup location.
 
-    :ivar place: empty for the present one.
+    :ivar place: empty for the current location.
     :ivar key: recovery key of existing backups; empty if this machine has it.
     """
 
@@ -101,11 +101,11 @@ class BackupPlace(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """What to restore.
 
-    :ivar place: place of the backups; empty for this machine's own.
+    :ivar place: location of the backups; empty for this machine's own.
     :ivar key: their recovery key; empty if this machine has it.
     :ivar sites: names of sites; empty for all of them, with the settings.
-    :ivar at: name of a backup, or its beginning; empty for the newest.
-    :ivar machine: the machine that created the backup; empty for that of the newest.
+    :ivar at: name of a backup, or a prefix of the name; empty for the newest.
+    :ivar machine: the machine that created the backup; by default, the one with the newest backup.
     :ivar directory: directory for one site's files and dumps; the site itself isn't changed.
     """
 
@@ -121,10 +121,10 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Result of a restoration.
+    """Result of a restore.
 
     :ivar time: time of the backup, RFC 3339 in UTC.
-    :ivar sites: the restored ones.
+    :ivar sites: the restored sites.
     :ivar failed: reasons why others weren't restored, by name.
     :ivar replaced: sites that existed before; a copy of their previous data is kept.
     """
@@ -136,7 +136,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def is_elsewhere(place: str) -> bool:
-    """Whether a place is on another machine."""
+    """Whether a backup location is on another machine."""
     return not place.startswith("/")
 
 

@@ -9,11 +9,11 @@ import msgspec
 from ood.model.document import App
 
 MEMBERS_PORT = 2017
-"""Default port for the other machines of a cluster."""
+"""Default port for traffic between cluster members."""
 ETCD_CLIENTS_PORT = 2018
-"""Port of etcd for clients."""
+"""etcd's client port."""
 ETCD_PEERS_PORT = 2019
-"""Port of etcd for its peers."""
+"""etcd's peer port."""
 VISITORS_PORT = 2020
 """Port for requests that other machines forward."""
 
@@ -26,8 +26,8 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar name: unique in the cluster.
     :ivar address: an IP address at which the others reach it.
-    :ivar port: its port for them.
-    :ivar witness: it only votes: it runs no app and serves no visitors.
+    :ivar port: its port for cluster traffic.
+    :ivar witness: whether it only votes, running no apps and serving no visitors.
     :ivar version: its version of ood.
     :ivar joined: RFC 3339 in UTC.
     """
@@ -41,9 +41,9 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class MachineStatus(Machine, frozen=True, kw_only=True, rename="camel"):
-    """:ivar here: whether it is the one that was asked.
+    """:ivar here: whether this machine answered the request.
     :ivar answering: whether it answers, and is connected to the majority.
-    :ivar troubles: what doesn't work there, besides apps.
+    :ivar troubles: the machine's problems, other than those of its apps.
     """
 
     here: bool = False
@@ -54,7 +54,7 @@ class MachineStatus(Machine, frozen=True, kw_only=True, rename="camel"):
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar majority: whether the machine that was asked is connected to a majority: without one,
         nothing can be changed.
-    :ivar machines: all of them, by name.
+    :ivar machines: all members, by name.
     :ivar removed: whether the others have removed the machine that was asked.
     """
 
@@ -77,7 +77,7 @@ class Invitation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A machine that is about to be in a cluster.
+    """A machine that is about to join or create a cluster.
 
     :ivar name: its host name by default.
     :ivar address: where the others reach it; detected by default.
@@ -89,7 +89,7 @@ class Place(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 class NewCluster(Place, frozen=True, kw_only=True, rename="camel"):
     """:ivar etcd: URLs of an existing etcd; without them ood runs its own.
-    :ivar etcd_ca: certificates of the CAs trusted there, as PEM; the system's if absent.
+    :ivar etcd_ca: CA certificates for verifying etcd, as PEM; the system's if absent.
     :ivar etcd_cert: the client certificate for it, with its key, as PEM.
     :ivar etcd_login: user and password for it, as ``NAME:PASSWORD``.
     """
@@ -101,7 +101,7 @@ class NewCluster(Place, frozen=True, kw_only=True, rename="camel"):
 
 
 class Newcomer(Place, frozen=True, kw_only=True, rename="camel"):
-    """A machine that replaces its document by the cluster's.
+    """A joining machine, whose document is replaced by the cluster's.
 
     :ivar apps: what to do with its own apps: ``keep`` or ``remove``; empty if it has none.
     """
@@ -137,5 +137,5 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def runs_on(app: App, machine: Machine) -> bool:
-    """Whether an app runs on a machine: on those it names, or by default on all but witnesses."""
+    """Whether an app runs on a machine: one that it names or, by default, any non-witness."""
     return machine.name in app.machines if app.machines else not machine.witness

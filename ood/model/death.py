@@ -1,4 +1,4 @@
-"""Unexpected ends of workers, for ``ood why``."""
+"""Unexpected worker exits, for ``ood why``."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar release: the release that it ran; empty if it ran in the app's ``cwd``.
     :ivar memory_bytes: its last measured memory; 0 if unknown.
     :ivar memory_growth: growth of its memory during the last minutes, in bytes a minute; ``None``
-        if it ran too shortly to tell.
+        if it didn't run long enough to tell.
     :ivar requests: the requests in flight, as far as they are known.
     :ivar stack: the call stack of a worker that hung, innermost first.
     :ivar log: its last lines.
@@ -58,11 +58,11 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Resizing(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A change of the number of an app's workers by ood itself.
+    """A change that ood made to an app's worker count.
 
     :ivar time: RFC 3339 in UTC with milliseconds.
-    :ivar workers: how many are wanted since then; 0: the app sleeps.
-    :ivar before: how many were wanted before.
+    :ivar workers: the new worker count; 0 if the app went to sleep.
+    :ivar before: the previous worker count.
     :ivar reason: why, in words.
     """
 
@@ -73,7 +73,7 @@ class Resizing(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The last deaths of an app's workers, and changes of their number.
+    """An app's recent worker deaths, and changes in its worker count.
 
     :ivar deaths: newest first.
     :ivar pattern: what they have in common, for people; may be empty.

@@ -29,7 +29,7 @@ INSPECT = re.compile(r"--inspect(-brk|-wait)?(=|$)")
 
 @cache
 def names_by_key(kind: type[msgspec.Struct]) -> Mapping[str, str]:
-    """Return the names of fields in Python by the users' keys."""
+    """Map user-facing keys to Python field names."""
     names = zip(kind.__struct_encode_fields__, kind.__struct_fields__, strict=True)
     return MappingProxyType(dict(names))
 
@@ -49,7 +49,7 @@ FOUND = "found"
 
 
 BY_HAND = "set"
-"""Origin of a default that a user chose, so that no release changes it."""
+"""Origin of a default value that a user set explicitly, so that no release overrides it."""
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -68,7 +68,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_d
     :ivar trusted_proxies: networks of proxies whose forwarding headers are trusted.
     :ivar proxy_protocol: networks from which connections begin with the PROXY protocol.
     :ivar cache_size: bytes for stored responses; None: depends on the machine.
-    :ivar node_mirror: of https://nodejs.org/dist, if that is not used itself.
+    :ivar node_mirror: a mirror to use instead of https://nodejs.org/dist.
     :ivar acme_agree_tos: whether the CA's terms were accepted; None: undecided.
     :ivar backup_to: where backups go; None: on this machine, see :mod:`ood.backups`.
     """
@@ -124,7 +124,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     :ivar access_log: the format of its access log; None: as in the settings.
     :ivar overlap: whether a new worker may run beside the one that it replaces; None: depends on
         its type, and on whether a start has failed because of it.
-    :ivar cache: whether responses are kept; a time is for those that don't say it themselves.
+    :ivar cache: whether responses are cached; a duration is the default lifetime.
     :ivar schedule: a job's schedule; None: it runs on demand.
     :ivar timezone: time zone of the schedule; None: the machine's.
     :ivar machines: the machines of a cluster that it runs on; empty: all but witnesses.
@@ -133,7 +133,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     :ivar node_choice: the selected version; None: the machine's own.
     :ivar maintenance: set during maintenance.
     :ivar answers: choices for its sources; see :class:`~ood.model.release.Order`.
-    :ivar origins: where values come from that nobody set by hand, by key or ``KEY.ENTRY``:
+    :ivar origins: the origin of each value that wasn't set by hand, by key or ``KEY.ENTRY``:
         :data:`~ood.model.document.FOUND`, or the name of the site's own file.
     """
 
@@ -254,7 +254,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
 
     @property
     def inspectors(self) -> list[str]:
-        """The options that open Node's inspector for a person."""
+        """The options that enable Node's inspector."""
         options = [*self.node_args, *self.env.get("NODE_OPTIONS", "").split()]
         return [one for one in options if INSPECT.match(one)]
 
@@ -264,7 +264,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         if self.overlap is not None:
             return self.overlap
         any_port = (re.search(r"[=:]0$", one) for one in self.inspectors)
-        return self.type == NODE and all(any_port)  # only one can have a certain port
+        return self.type == NODE and all(any_port)  # only one process can bind a fixed port
 
     def node_version(self) -> str:
         """The selected version of Node, or ``system``."""
@@ -285,7 +285,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
 
     @property
     def may_sleep(self) -> bool:
-        """Whether it may be without workers while it has no visitors."""
+        """Whether the app may scale to zero workers while idle."""
         return self.worker_range()[0] == 0
 
     def with_rule(self, rule: PathRule) -> App:
@@ -335,7 +335,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
 
     @cached_property
     def _hosts(self) -> dict[str, tuple[str, ...]]:
-        """The host names by the app's name, which the app itself doesn't know."""
+        """Host names, keyed by app name because an App doesn't know its own name."""
         return {}
 
 
@@ -364,7 +364,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return msgspec.structs.replace(self, apps=apps)
 
     def sites(self) -> Document:
-        """Return the document without the apps that no visitor reaches."""
+        """Return the document with only the apps that serve visitors."""
         apps = {name: app for name, app in self.apps.items() if app.is_site}
         return msgspec.structs.replace(self, apps=apps)
 
@@ -380,9 +380,9 @@ FIRST_APP_PORT = 3001
 
 
 def free_port(document: Document, is_free: Callable[[int], bool] = lambda _: True) -> int:
-    """Return the first port from :data:`FIRST_APP_PORT` on that no app has.
+    """Return the first unused port, starting at :data:`FIRST_APP_PORT`.
 
-    :param is_free: whether it is free.
+    :param is_free: tests whether a port is available.
     """
     taken = {app.port for app in document.apps.values()}
     candidates = (port for port in range(FIRST_APP_PORT, 65536) if port not in taken)
@@ -395,10 +395,10 @@ def urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
         return ()
     http, https = document.settings.ports(root=root)
     scheme, number, usual = "http", http, HTTP_PORT
-    if app.tls == "passthrough":  # it would not understand anything else
+    if app.tls == "passthrough":  # the app only speaks TLS
         scheme, number, usual = "https", https, HTTPS_PORT
     port = "" if number == usual else f":{number}"
-    away = {*app.redirects}  # these only lead elsewhere
+    away = {*app.redirects}  # these hosts only redirect
     names = (host for host in app.hosts(name) if not host.startswith("*") and host not in away)
     hosts = names if number else ()
     own = f"{scheme}://127.0.0.1:{app.port}"

@@ -1,4 +1,4 @@
-"""Host names as people write them, converted for the DNS and for comparison with requests."""
+"""Normalizes user-written host names, for DNS and for matching requests."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _HOST = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 def parse_host(text: str) -> str:
     """Normalize a host name: lower case, without a final dot, with IDNA labels.
 
-    :raises ValueError: it is invalid; a URL's host is suggested. The message lacks its subject,
-        which callers know as it was written.
+    :raises ValueError: the name is invalid; for a URL, its host is suggested. The message omits
+        the name, so that callers can quote it as written.
     """
     name = text.strip().lower().removesuffix(".")
     try:
@@ -48,7 +48,7 @@ def parse_name(text: str) -> str:
 def parse_url(text: str) -> str:
     """Normalize a URL, or a path that begins with ``/``, as browsers do.
 
-    :raises ValueError: it has no host.
+    :raises ValueError: the URL has no host.
     """
     match = _ORIGIN.match(text)
     begin, rest = "", text
@@ -56,7 +56,7 @@ def parse_url(text: str) -> str:
         host = match[2] if match[2].isascii() else parse_host(match[2])
         begin, rest = match[1] + host, text[match.end() :]
     if not rest.isascii():
-        rest = normalize("NFC", rest)  # macOS separates letters from their accents
+        rest = normalize("NFC", rest)  # macOS uses decomposed accents
     return begin + _ESCAPED.sub(lambda found: quote(found[0]), rest)
 
 
@@ -74,7 +74,7 @@ def host_within(text: str) -> str:
 def _to_ascii(name: str) -> str:
     """Return a name in its IDNA form, which browsers use.
 
-    :raises UnicodeError: there is none.
+    :raises UnicodeError: the name has no IDNA form.
     """
     import idna  # noqa: PLC0415 - few names need its large tables
 
@@ -90,4 +90,4 @@ def wildcard_of(name: str) -> str:
 
 
 LOCAL_SUFFIXES = ("localhost", "local", "internal", "test", "home.arpa", "lan")
-"""Suffixes that are in no public DNS and that no public CA certifies, so that ood does."""
+"""Suffixes outside the public DNS. No public CA certifies them, so ood issues the certificates."""

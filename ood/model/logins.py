@@ -1,4 +1,4 @@
-"""Logins of databases."""
+"""Database credentials."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ import msgspec
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
-    """How a site reaches its database.
+    """A site's credentials for its database.
 
     :ivar engine: name of the :class:`~ood.interfaces.data.IDatabaseEngine`.
     :ivar database: its name; a number for Redis.
-    :ivar password: a secret, for files that only root can read, pipes and the site's environment.
-    :ivar external: whether it was there before ood, which then neither creates nor drops it.
-    :ivar options: of its URL, such as ``sslmode=require``.
+    :ivar password: secret; only ever put in root-only files, pipes and the site's environment.
+    :ivar external: whether the database is managed outside ood, which never creates or drops it.
+    :ivar options: URL parameters, such as ``sslmode=require``.
     """
 
     engine: str
@@ -31,15 +31,15 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
 
 
 DATABASE = "database"
-"""The answer that contains the engines of a new site's databases, separated by commas."""
+"""Key of the answer that lists a new site's database engines, separated by commas."""
 ASK, NONE = "ask", "none"
 """Other values of that answer: ask the user; don't create any."""
 SECRET_FILE = "/proc/self/fd/3"  # noqa: S105 - a path
-"""Path at which a database's client reads its secret, in an unnamed file."""
+"""Path from which a database client reads its secret, an anonymous file."""
 
 
 class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
-    """A database's program, as a site would use it.
+    """A database client, set up with a site's credentials.
 
     :ivar secret: content of :data:`SECRET_FILE`.
     """
@@ -54,7 +54,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar engine: the kind of its server, such as ``postgres``.
     :ivar title: the same for people, such as ``PostgreSQL``.
-    :ivar external: whether it existed before ood, which then doesn't remove it.
+    :ivar external: whether it is managed outside ood, which never removes it.
     :ivar deleted: whether its site no longer exists.
     :ivar variables: the variables that pass its login to the site.
     :ivar machine: the machine of the cluster that has it; empty for this one.

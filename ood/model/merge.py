@@ -20,7 +20,7 @@ def shared_part(document: Document) -> Document:
 
 
 def on_machine(document: Document, own: Settings) -> Document:
-    """Return the document for the machine whose settings are ``own``."""
+    """Return the document with the machine-specific settings from ``own``."""
     values: dict[str, Any] = {name: getattr(own, name) for name in _OWN}
     settings = msgspec.structs.replace(document.settings, **values)
     return msgspec.structs.replace(document, settings=settings)

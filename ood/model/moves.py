@@ -1,4 +1,4 @@
-"""A site's move to another machine, step by step.
+"""The steps of moving a site to another machine.
 
 The old and the new machine don't communicate: the command line requests each step from both, and
 transfers the files. If it is interrupted, the site stays on the old machine.
@@ -21,13 +21,13 @@ ABANDON = "abandon"
 ALIVE = "alive"
 """Tells the new machine that the command line is still running."""
 ALIVE_SECONDS = 10.0
-"""Interval of that message: a broken network may not close the connection."""
+"""Interval of that heartbeat; a broken network may not close the connection."""
 
 FIRST, LAST = "first", "last"
 """Directories for the two copies on the new machine."""
 CHANGED, UNCHANGED = "changed", "unchanged"
-"""Files with lists of paths, each terminated by NUL: those that the second copy doesn't share with
-the first one, and those that it does.
+"""Files that list NUL-terminated paths: those that changed between the two copies, and those that
+didn't.
 """
 
 

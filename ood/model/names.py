@@ -13,10 +13,10 @@ from ood.model.hostnames import parse_host, parse_name, parse_url
 from ood.model.valuetypes import STRING, ValueType, as_text, list_of, show
 
 APP_NAME_LENGTH_MAX = 100
-"""Maximum length of an app's name: it is part of paths of sockets, which are short."""
+"""Maximum length of an app's name, which appears in length-limited socket paths."""
 APP_NAME_ALLOWED = "a host name such as example.com, or a word of a-z, 0-9, - and _"
 APPS_NAMED_MAX = 10
-"""Maximum number of apps to list in an error; more hide the error itself."""
+"""Maximum number of apps to list in an error message; more would bury the error."""
 MACHINE_NAME_ALLOWED = "up to 63 letters a-z, digits and hyphens, as in a host name"
 
 _RELEASE = re.compile(r"[0-9]{8}-[0-9]{6}-[0-9a-f]{4}")
@@ -31,7 +31,7 @@ _USER_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,31}\$?|\d{1,10}")
 def parse_app_name(value: Any) -> str:
     """Normalize the name of an app, which is also a directory and a host.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the name is invalid.
     """
     text = as_text(value)
     try:
@@ -60,7 +60,7 @@ def unknown_app(name: str, apps: Collection[str]) -> NotFoundError:
 def parse_machine_name(value: Any) -> str:
     """Normalize the name of a machine in a cluster, which is a DNS label.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the name is invalid.
     """
     return _matching(_MACHINE, "a valid machine name")(as_text(value).lower())
 
@@ -68,7 +68,7 @@ def parse_machine_name(value: Any) -> str:
 def parse_domain(value: Any) -> str:
     """Normalize a host name, which may begin with ``*.``.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the name is invalid.
     """
     text = as_text(value)
     star, name = ("*.", text[2:]) if text.startswith("*.") else ("", text)

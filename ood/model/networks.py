@@ -1,4 +1,4 @@
-"""Clients' addresses in rules: networks, masks, ranges.
+"""Client addresses in rules: networks, masks and ranges.
 
 An error here could let anybody in, so every notation either means what its writer intended, or is
 refused. An IPv4 address within IPv6 (``::ffff:192.0.2.1``) is the IPv4 address, as in the proxy.
@@ -46,7 +46,7 @@ def split_networks(text: str) -> list[str]:
 def parse_networks(text: str) -> tuple[str, ...]:
     """Normalize an item of a list to one or more networks.
 
-    :raises ValueError: it is invalid; the message suggests a likely correction.
+    :raises ValueError: the item is invalid; the message suggests a likely correction.
     """
     words = split_networks(text)
     if len(words) != 1:
@@ -68,7 +68,7 @@ def _is_ipv4(word: str) -> bool:
 def _is_mask(word: str, *, lone: bool = False) -> bool:
     """Whether a word is a netmask, or an inverted one as Cisco uses them.
 
-    :param lone: nothing precedes it: then ``0.0.0.0`` is an address.
+    :param lone: whether the word stands alone, in which case ``0.0.0.0`` is an address.
     """
     return _MASK.fullmatch(word) is not None and not (lone and word == "0.0.0.0")  # noqa: S104
 

@@ -22,11 +22,11 @@ Version = tuple[int, int, int]
 SYSTEM = "system"
 """The machine's own Node."""
 SAFER = "!"
-"""Behind a version that closes security holes, in lists from ``ood.procmon.nodes.remote``."""
+"""Suffix that marks a security release in lists from ``ood.procmon.nodes.remote``."""
 RANGE_LENGTH_MAX = 256
-"""Maximum length of a range: real ones have some twenty characters."""
+"""Maximum length of a range; real ones are about twenty characters."""
 MAJOR_MAX = 10**6
-"""Above any version."""
+"""Larger than any real major version."""
 GUARDED_SINCE = 18
 """The oldest major in which the guard works."""
 SUPPORTED_YEARS = 3
@@ -177,7 +177,7 @@ def end_of(major: int) -> date:
 def shortcoming(version: Version, safer: Version | None, today: date) -> str:
     """Return why a version isn't safe for a site; empty if nothing is known.
 
-    :param safer: the newest one of its major, if that or one before it closes security holes.
+    :param safer: the newest version of the same major, if upgrading brings security fixes.
     """
     end = end_of(version[0])
     if today >= end:
@@ -204,8 +204,8 @@ def best(wanted: Range, versions: Iterable[Version], today: date) -> Version | N
 def proven(wanted: Range, today: date) -> list[int]:
     """Return the LTS lines in ``wanted`` that stay supported for a while, the oldest first.
 
-    That is the order for a site that leaves the choice open. Each new line removes something that
-    packages in older lock files use, and has no prebuilt native modules in them.
+    This is the preference order for a site that doesn't pin a version: each new line removes APIs
+    that packages in older lock files use, and those packages lack prebuilt native modules for it.
     """
     lasting = supported_lts(today) & supported_lts(today + SUPPORT_LEFT_MIN)
     return sorted(
@@ -221,9 +221,9 @@ def proven(wanted: Range, today: date) -> list[int]:
 
 
 def parse_range(text: str, today: date) -> Range:
-    """Parse a range of npm's, or a word of nvm's.
+    """Parse an npm version range or an nvm alias.
 
-    :raises ValueError: it is neither.
+    :raises ValueError: the text is neither.
     """
     text = text.strip()
     if len(text) > RANGE_LENGTH_MAX:
@@ -239,13 +239,13 @@ def parse_range(text: str, today: date) -> Range:
 
 
 def _newest_major(today: date) -> Collection[int]:
-    """Return the majors that can be the newest one: a mirror may lag behind."""
+    """Return the candidates for the newest major version, allowing for a lagging mirror."""
     newest = max(major for major in range(4, 1000) if date(_first_year(major), 5, 1) <= today)
     return range(newest - 2, newest + 2)
 
 
 def of_major(*majors: int) -> Range:
-    """Return the range of some major versions."""
+    """Return the range that covers the given major versions."""
     return Range(tuple(((major, 0, 0), (major + 1, 0, 0)) for major in majors))
 
 

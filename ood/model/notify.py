@@ -51,7 +51,7 @@ class Event(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 TARGETS_MAX = 16
-"""Maximum number of targets, because each may have a queue."""
+"""Maximum number of targets; each may have its own queue."""
 ALL = "all"
 DEFAULT_EVENTS = ("death", "errored", "recovered", "deploy", "certificate", "backup")
 """Default events: those that may need attention."""

@@ -10,7 +10,7 @@ import re
 COST_LOG2 = 14
 """scrypt's cost for new hashes, as a power of two: 16 MiB and some 50 ms for each attempt."""
 SALT_BYTES = 16
-"""Enough random bytes that no two hashes share them."""
+"""Salt length, enough to make salts unique."""
 HASH = re.compile(r"\$scrypt\$ln=(1[0-7]),r=(8),p=(1)\$([A-Za-z0-9+/]{16,43})\$([A-Za-z0-9+/]{43})")
 """Format of a hash; the cost is limited, because any visitor can trigger the calculation."""
 

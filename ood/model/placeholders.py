@@ -1,4 +1,4 @@
-"""Placeholders in an app's ``args`` and ``env`` for values that are known when it starts."""
+"""Placeholders in an app's ``args`` and ``env``, filled in when the app starts."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ def fill(text: str, known: Mapping[str, str]) -> str:
 
 
 DATABASE = re.compile(r"\{\w+\.(?:url|host|port|database|user|password)\}")
-"""Such as ``{postgres.url}``: a part of the login of the app's database.
+"""A part of the app's database credentials, such as ``{postgres.url}``.
 
 It is replaced only in the environment of processes, so that no setting contains a password.
 """
 
 
 def with_databases(env: Mapping[str, str], known: Mapping[str, str]) -> dict[str, str]:
-    """Return variables with the logins of databases, and without those of databases that the app
-    doesn't have.
+    """Substitute database credentials into ``env``, dropping variables that refer to a database the
+    app doesn't have.
     """
     filled = {name: fill(value, known) if "{" in value else value for name, value in env.items()}
     return {name: value for name, value in filled.items() if not DATABASE.search(value)}

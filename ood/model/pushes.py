@@ -1,4 +1,4 @@
-"""Push webhooks of forges: authentication and content."""
+"""Authenticates and parses push webhooks from git forges."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import msgspec
 ADDRESS = "/.well-known/ood-push/"
 """Prefix of the webhook's path on the app's hosts."""
 BODY_BYTES_MAX = 5 << 20
-"""Maximum size, 5 MiB: GitHub's message about 2048 commits, its maximum, has two."""
+"""Maximum body size, 5 MiB; GitHub's largest payload, with 2048 commits, is about 2 MiB."""
 _BRANCH = "refs/heads/"
 
 
@@ -59,7 +59,7 @@ def is_signed(secret: str, fields: bytes, body: bytes) -> bool:
 
     GitHub and Gitea sign the body; GitLab sends the secret itself.
 
-    :param fields: of the request, each with its line end.
+    :param fields: the request's header fields, each with its line terminator.
     """
     signature = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
     for name, wanted in (

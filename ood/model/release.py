@@ -1,4 +1,4 @@
-"""Releases of apps, their builds and deployments, and copies of data from before them."""
+"""Releases, builds and deployments, and the data copies taken before them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ REPLACING = "stopping the old one, then starting it"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
 CARRIED_OUT = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING})
-"""Steps from which on a deployment continues even if the client disconnects."""
+"""Steps during which a deployment continues even if the client disconnects."""
 
 RUNNING = "running"
 SUCCEEDED = "succeeded"
@@ -36,7 +36,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar ref: branch, tag or commit of a git repository.
     :ivar build: whether to run the package's ``build`` script.
     :ivar script: new value of the app's setting ``script``; by default unchanged.
-    :ivar answers: the user's choices: the value by the ``option`` of a
+    :ivar answers: the user's choices: values keyed by the ``option`` of a
         :class:`~ood.errors.QuestionError`.
     :ivar if_new: do nothing if the active release has the same sources.
     """
@@ -54,7 +54,8 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar step: the current step.
     :ivar elapsed_ms: milliseconds since the deployment began.
-    :ivar line: a line of a command's output, or what is awaited; empty when a step begins.
+    :ivar line: a line of a command's output, or what the step is waiting for; empty when a step
+        begins.
     :ivar note: something that was detected or done, for the user; usually empty.
     """
 
@@ -80,8 +81,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar source: where it came from.
     :ivar script: its ``script``; absent in releases of older versions.
     :ivar current: whether the app runs it.
-    :ivar found: the detected configuration, by the keys of an app: ``script``, ``type``, ``env``,
-        ...;
+    :ivar found: the detected configuration, by app key (``script``, ``type``, ``env``, ...);
         users' settings take precedence.
     :ivar config: the configuration in the site's own file, by the same keys.
     :ivar config_file: the name of that file; empty without one.
@@ -134,7 +134,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A copy of a site from before an update, or before its data was replaced.
 
-    :ivar name: names sort by time.
+    :ivar name: its name; names sort chronologically.
     :ivar time: RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
     :ivar size: size in bytes; copies share unchanged files.

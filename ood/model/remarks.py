@@ -1,10 +1,8 @@
 """Messages of the service that clients recognize. Imports nothing."""
 
 OLDER_SETTINGS = "runs with older settings: a restart is pending"
-"""Reason of an online worker whose app has advice to restart it."""
+"""Status reason for an online worker whose app is due for a restart."""
 OPEN_PORTS = "openPorts"
-"""The setting of advice about ports, which is only given once, because many stay closed on
-purpose.
-"""
+"""Key of the advice about ports, which is given only once because many are closed on purpose."""
 HELD = "gets no requests yet: others serve"
-"""Reason of a worker that is ready but unused: it is a spare, or waits for its turn."""
+"""Status reason for a worker that is ready but unused: a spare, or one awaiting its turn."""

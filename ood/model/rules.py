@@ -1,4 +1,4 @@
-"""Values of sites' rules."""
+"""Value types for site rules."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ import msgspec
 REDIRECT_STATUSES = (301, 302, 307, 308)
 """Browsers store 301 and 308 permanently; 307 and 308 keep the method."""
 GONE = 410
-"""The status of a page that was removed for good; in files of redirects."""
+"""Status for a permanently removed page, allowed in redirect files."""
 REDIRECTS_FILE_LINES_MAX = 50_000
-"""Maximum number of redirects in a file: those of a large shop, which take some 20 MB."""
+"""Maximum number of redirects in a file: enough for a large shop, and about 20 MB in memory."""
 REDIRECTS_FILE_BYTES_MAX = 8 << 20
 """Maximum size of a file of redirects."""
 REDIRECT_STATUS_DEFAULT = 302
-"""A temporary one, so that browsers don't remember mistakes."""
+"""Temporary by default, so that browsers don't cache mistakes."""
 RATE_MAX = 1_000_000
-"""Highest rate: more wouldn't limit anything."""
+"""Highest rate limit; anything higher is effectively unlimited."""
 RATE_SECONDS: Mapping[str, int] = {"s": 1, "m": 60, "h": 3600}
 BODY_BYTES_MAX = 1 << 40
-"""Largest limit of a body: more wouldn't limit anything."""
+"""Highest body size limit; anything higher is effectively unlimited."""
 ERROR_PAGES = ("400", "401", "403", "404", "413", "429", "502", "503", "504", "maintenance")
 """Responses that ood generates, for which a site can have its own page."""
 ERROR_PAGE_BYTES_MAX = 256 << 10
 """Maximum size of an error page: it is kept in memory."""
 HOLD_MS_MAX = 300_000
-"""Longest time for which requests wait for the end of maintenance; browsers give up about then."""
+"""Longest time to hold a request during maintenance; browsers time out at about this point."""
 MESSAGE_LENGTH_MAX = 500
 """Maximum length of the text on the maintenance page: it is one or two sentences."""
 
@@ -44,9 +44,9 @@ class Route(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class PathRule(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """Settings for the requests below a path; None: as above it.
+    """Settings for requests below a path; None inherits the enclosing value.
 
-    :ivar basic_auth: the users who may log in; without any, nobody has to.
+    :ivar basic_auth: the users who may log in; if empty, no login is required.
     :ivar rate_limit: empty: unlimited.
     :ivar body_limit: 0: unlimited, as also for ``response_timeout``.
     """
@@ -69,7 +69,7 @@ class Redirect(msgspec.Struct, frozen=True, omit_defaults=True):
 
 class Maintenance(msgspec.Struct, frozen=True, omit_defaults=True):
     """:ivar message: text for visitors; empty for the default.
-    :ivar hold: milliseconds for which a request waits for the end before it is answered.
+    :ivar hold: milliseconds to hold a request in case maintenance ends.
     """
 
     message: str = ""
@@ -77,7 +77,7 @@ class Maintenance(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def headers_with(headers: Mapping[str, str], more: Mapping[str, str]) -> dict[str, str]:
-    """Return ``headers`` with others, which replace those of the same name."""
+    """Return ``headers`` updated with ``more``, which replaces fields of the same name."""
     names = {name.lower() for name in more}
     return {**{name: value for name, value in headers.items() if name.lower() not in names}, **more}
 

@@ -152,7 +152,7 @@ def _route(name: str, value: Any) -> tuple[str, Route]:
 def parse_redirect(name: str, value: Any) -> tuple[str, Redirect]:
     """Normalize a redirect's source and target.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the redirect is invalid.
     """
     source = _pattern(name) if name.startswith("/") else parse_domain(name)
     if source.startswith("*"):
@@ -186,7 +186,7 @@ def parse_redirect(name: str, value: Any) -> tuple[str, Redirect]:
 def parse_redirect_target(value: Any) -> str:
     """Normalize a redirect's target: a path, a URL or a host name.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the target is invalid.
     """
     if isinstance(value, str) and ("://" in value or value.startswith("/")):
         value = parse_url(value)

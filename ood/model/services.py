@@ -25,7 +25,7 @@ TYPES = ("tcp", "udp", "fwmark")
 FORWARDERS = {"g": "gatewaying", "i": "ipip", "m": "masquerading", "r": "relaying"}
 """Forwarding methods, by ipvsadm's letters; ``r`` is ood's own: a separate connection."""
 ANY_FORWARDER = "auto"
-"""In requests, also by default: any method that works without configuring the server."""
+"""Default in requests: any method that works without configuring the server."""
 FIXED_PORT = frozenset({"g", "i"})
 """Forwarding methods that can't change a packet's port."""
 
@@ -59,7 +59,7 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     :ivar rise: consecutive successes before a server is up again.
     :ivar port: the port to probe; 0 is the server's own.
     :ivar send: what ``tcp`` and ``udp`` send; see :func:`wire_bytes`.
-    :ivar expect: text that the answer to that has to contain.
+    :ivar expect: text that the response must contain.
     :ivar path: path for ``http``.
     :ivar host: Host header for ``http``; by default the server's address.
     :ivar status: lowest and highest status of ``http`` that count as alive.
@@ -115,7 +115,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return {"id": self.id, **fields}
 
     def at(self, host: str, port: int) -> Server:
-        """Return this app's server with its present address."""
+        """Return this app server with its current address."""
         return msgspec.structs.replace(self, host=host, port=port)
 
 
@@ -160,7 +160,7 @@ class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return next((server for server in self.servers if server.id == server_id), None)
 
     def resolved(self, port_of: Callable[[str], int | None]) -> Service:
-        """Return this service with its apps' present addresses, without those that don't run.
+        """Return this service with its apps' current addresses, omitting apps that aren't running.
 
         :param port_of: returns the loopback port of an app that runs.
         """
@@ -179,7 +179,7 @@ class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return msgspec.structs.replace(self, servers=servers)
 
     def with_forwarder(self, forwarder: str) -> Service:
-        """Return this service with ``forwarder`` for each server that takes any.
+        """Return this service with ``forwarder`` set on each server that accepts any forwarder.
 
         A server with another port is masqueraded if ``forwarder`` can't change ports.
         """
@@ -225,9 +225,9 @@ _ESCAPED = re.compile(r"\\(?:x([0-9A-Fa-f]{2})|([rnt\\]))|([^\\]+)")
 
 
 def wire_bytes(text: str) -> bytes:
-    r"""Return what a check's text stands for: ``\xNN`` is a byte, ``\r``, ``\n``, ``\t`` as in C.
+    r"""Decode a check's text to bytes: ``\xNN`` is a byte; ``\r``, ``\n``, ``\t`` are as in C.
 
-    :raises ValueError: a backslash begins nothing of that.
+    :raises ValueError: the text has an invalid escape.
     """
     parts = []
     end = 0
@@ -256,7 +256,7 @@ def address(host: str) -> IPv4Address | IPv6Address | None:
 
 
 def shortest(host: str) -> str:
-    """Return an address in its shortest form, as in ids; anything else as it is."""
+    """Return an address in its shortest form, as in ids; return other text unchanged."""
     return str(address(host) or host)
 
 

@@ -22,9 +22,9 @@ from ood.text.encoding import Position, TextError, position
 from ood.text.jsontext import parse_json, positions
 
 OWN_FILE = "ood.json"
-"""The file that contains nothing else."""
+"""The dedicated configuration file."""
 PACKAGE_FILE = "package.json"
-"""The file that contains the same in :data:`PACKAGE_KEY`."""
+"""Alternative location of the configuration, under :data:`PACKAGE_KEY`."""
 PACKAGE_KEY = "ood"
 
 OF_THE_MACHINE = frozenset(
@@ -67,10 +67,10 @@ class SiteFile:
 
 
 def read_site_file(app: str, text: Callable[[str], str | None]) -> SiteFile:
-    """Read the own file of the site ``app``.
+    """Read the site file of ``app``.
 
     :param text: returns the content of a file of the release; None if there is none.
-    :raises InvalidError: it can't be read, or a value is not allowed; with file and line.
+    :raises InvalidError: the file is unreadable or has an invalid value; includes file and line.
     """
     content = text(OWN_FILE)
     if content is not None:

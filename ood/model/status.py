@@ -73,7 +73,7 @@ WORKER_STATES = (
 
 ``launching``: started, doesn't answer yet. ``online``: gets requests. ``draining``: gets no new
 connections, finishes its requests. ``stopping``: was told to exit. ``waiting-restart``: died soon
-after its start, and is restarted after a pause. ``errored``: did so many times in a row; restarts
+after its start, and is restarted after a pause. ``errored``: died repeatedly in this way; restarts
 continue at the longest interval.
 """
 
@@ -130,7 +130,7 @@ class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar address: as configured.
     :ivar state: ``online``, ``launching`` (unknown yet) or ``errored``.
     :ivar weight: its share of the requests.
-    :ivar backup: it only gets requests while no other server is available.
+    :ivar backup: whether it gets requests only while no other server is available.
     :ivar busy: unanswered requests.
     :ivar requests: requests to which it responded.
     :ivar failures: lost requests and failed connections.
@@ -188,10 +188,10 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class CacheStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The cache for an app's responses.
 
-    :ivar hits: requests since the service began for which the app was not asked.
-    :ivar misses: those for which it was asked, though the cache may have such responses.
-    :ivar responses: how many are stored.
-    :ivar memory_bytes: memory that they take in all processes together.
+    :ivar hits: requests served from the cache since the service started.
+    :ivar misses: cacheable requests that were passed to the app.
+    :ivar responses: number of cached responses.
+    :ivar memory_bytes: memory used by the cache across all processes.
     """
 
     hits: int
@@ -201,12 +201,10 @@ class CacheStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar state: ``stopped``, ``online`` (all wanted workers answer), or the state of the worker
-        that is
-        furthest from it. A job is ``online`` while it runs, otherwise ``scheduled``, ``idle``
-        without a
-        schedule, or ``errored`` if its last run failed.
-        ``asleep``: without workers until its next visitor.
+    """:ivar state: ``stopped``, ``online`` (all wanted workers answer), or the state of the least
+        healthy worker. A job is ``online`` while it runs; otherwise ``scheduled``, ``idle`` if it
+        has no schedule, or ``errored`` if its last run failed. ``asleep``: without workers until
+        its next visitor.
     :ivar type: the type of the app.
     :ivar wanted: desired number of workers.
     :ivar version: the version in its package.json, if it has one.

@@ -1,4 +1,4 @@
-"""Conflicts between apps and settings: ports, names, rules, and upstreams that lead in a circle."""
+"""Conflicts between apps and settings: ports, names, rules, and upstream loops."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.model.upstreams import UpstreamAddress
 OWN = "an unused port"
 OWN_LISTENERS = "ports that the app itself listens on"
 PUBLIC = ("settings.httpPort", "settings.httpsPort")
-"""Ports on every address; the others are on loopback only."""
+"""Ports bound on all addresses; the others are loopback only."""
 
 
 def check_together(document: Document) -> None:
@@ -101,7 +101,7 @@ def _opened(apps: Mapping[str, App], ports: dict[int, str]) -> Iterator[Fault]:
 
 
 def _balanced(services: Iterable[Service], ports: Mapping[int, str]) -> list[Fault]:
-    """Return an error for each of ood's own ports whose connections an L4 service would take."""
+    """Return an error for each of ood's own ports that an L4 service would intercept."""
     return [
         Fault(ports[one.port], f"{one.port} is already used by the service {one.id} of ood lb", OWN)
         for one in services
@@ -201,8 +201,8 @@ _OWN_PORTS_HOST = "127.0.0.1"
 class _Forwarding:
     """Follows requests that apps forward to ood itself.
 
-    :ivar back: by app, its upstreams that are ood, each with the app whose own port it is; empty
-        for a public port, where the request's Host, which stays the same, decides.
+    :ivar back: for each app, the upstreams that point back at ood, each with the app that owns
+        the port; empty for a public port, where the unchanged Host header selects the app.
     """
 
     def __init__(self, apps: Mapping[str, App], public: Set[int], machine: Set[str]) -> None:

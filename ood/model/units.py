@@ -1,4 +1,4 @@
-"""Durations and sizes as people write them.
+"""Parses and formats human-readable durations and sizes.
 
 Durations are stored as whole milliseconds, sizes as whole bytes.
 """
@@ -27,8 +27,8 @@ _SIZE_BYTES = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 def _number(text: str, *, whole: bool) -> float:
     """Return a number with a decimal point or comma.
 
-    :param whole: its unit has no fractions, so a point looks like a thousands separator.
-    :raises ValueError: it is ambiguous.
+    :param whole: whether the unit is indivisible, so a point looks like a thousands separator.
+    :raises ValueError: the number is ambiguous.
     """
     match = _THOUSANDS.fullmatch(text)
     if match is not None and (whole or match[1] == ","):
@@ -42,7 +42,7 @@ def parse_duration_ms(text: str) -> int:
 
     A number without a unit is milliseconds.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the text isn't a duration.
     """
     text = text.strip()
     if re.fullmatch(_NUMBER, text):
@@ -74,7 +74,7 @@ def format_duration_ms(milliseconds: int) -> str:
 def parse_size_bytes(text: str) -> int:
     """Parse ``"300M"``, ``"0,5G"``, ``"64KiB"`` or ``"1024"``; K is 1024.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the text isn't a size.
     """
     match = _SIZE.fullmatch(text.strip())
     if match is None:
@@ -95,7 +95,7 @@ _SUSPICIOUS = {
     "s": (86_400, "d", "for days"),
     "bytes": (1 << 20, "M", "for megabytes"),
 }
-"""Values without a unit below which another unit was probably intended."""
+"""Thresholds below which a unitless value was probably meant in another unit."""
 
 
 def with_unit(value: int, unit: str) -> str:

@@ -19,7 +19,7 @@ from ood.model.valuetypes import BOOLEAN, TEXT, ValueType
 UPSTREAMS_MAX = 64
 """Maximum number of upstreams of an app: each is checked every second."""
 WEIGHT_MAX = 1000
-"""Largest weight: smaller differences than a thousandth have no effect."""
+"""Largest weight; differences below one in a thousand have no effect."""
 UNIX_PATH_BYTES_MAX = 107
 """Longest path of a unix socket in the kernel."""
 PORTS = {"http://": 80, "https://": 443, "h2c://": 80}
@@ -82,8 +82,8 @@ class Tls(msgspec.Struct, frozen=True):
 class Upstream(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     """:ivar address: ``HOST:PORT``, ``https://HOST:PORT``, ``h2c://HOST:PORT`` or ``unix:PATH``.
     :ivar weight: its share of the requests, relative to the others'.
-    :ivar backup: it only gets requests while none of the others is available.
-    :ivar host: the ``Host`` that it gets instead of the client's; empty for that one.
+    :ivar backup: whether it gets requests only while no other upstream is available.
+    :ivar host: the ``Host`` header to send; empty to pass on the client's.
     :ivar server_name: the name in its certificate, if it isn't the address's host.
     :ivar ca_file: see :class:`Tls`, also for the other fields.
     """
@@ -110,11 +110,11 @@ class Upstream(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
         return Tls(name, self.ca_file, self.cert_file, self.key_file, self.verify)
 
 
-@lru_cache(maxsize=4096)  # each change of the document asks for all of them several times
+@lru_cache(maxsize=4096)  # every document change parses all addresses repeatedly
 def parse_address(text: str) -> UpstreamAddress:
     """Parse an upstream's address.
 
-    :raises ValueError: it is invalid.
+    :raises ValueError: the address is invalid.
     """
     if text.startswith("unix:"):
         return _unix(text.removeprefix("unix:"), text)
@@ -209,7 +209,7 @@ def _tls_options(plain: Mapping[str, Any], address: str, *, secure: bool) -> dic
     """Return an upstream's TLS options as fields.
 
     :param secure: whether it uses TLS.
-    :raises ValueError: they are contradictory.
+    :raises ValueError: the options conflict.
     """
     given = {key: plain[key] for key in TLS_KEYS if plain.get(key, "") not in ("", None)}
     verify = _verify(given.pop("verify", True), address)

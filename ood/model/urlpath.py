@@ -122,7 +122,7 @@ def _resolved(path: bytes) -> bytes:
 def parse_path(text: str) -> str:
     """Normalize a path in a rule.
 
-    :raises ValueError: it isn't a path.
+    :raises ValueError: the text isn't a path.
     """
     if _USUAL.fullmatch(text):
         return text

@@ -23,11 +23,11 @@ TEXT_LENGTH_MAX = 4096
 LIST_LENGTH_MAX = 256
 """Maximum length of a list: above any sensible number of domains or arguments."""
 SIZE_BYTES_MIN = 16 << 20
-"""Smallest memory limit: Node doesn't start with less, so less is a wrong unit."""
+"""Smallest memory limit; Node won't start with less, so a smaller value has the wrong unit."""
 SIZE_BYTES_MAX = 1 << 44
 """Largest size, 16 TiB: exact in every JSON reader, and above any machine's memory."""
 DURATION_MS_MAX = 7 * 86_400_000
-"""Longest duration, a week in milliseconds: more is a wrong unit."""
+"""Longest duration, a week in milliseconds; a larger value probably has the wrong unit."""
 STRING = {"type": "string"}
 """JSON schema of a string."""
 
@@ -40,7 +40,8 @@ class ValueType:
     """:ivar parse: the parser; raises ValueError with a description of the error.
     :ivar allowed: describes valid values.
     :ivar json_schema: JSON schema of the stored value.
-    :ivar entries: it is an object whose entries can be set one by one, as ``KEY.NAME``.
+    :ivar entries: whether the value is an object whose entries can be set one by one, as
+        ``KEY.NAME``.
     :ivar unit: unit of a plain number: ``ms``, ``s`` or ``bytes``; otherwise empty.
     """
 
@@ -70,7 +71,7 @@ def as_text(value: Any) -> str:
 
 
 def type_name(value: Any) -> str:
-    """Return the name of a value's type, for its writer."""
+    """Return a user-friendly name for a value's type."""
     names = {dict: "an object", list: "a list", bool: "true or false", type(None): "null"}
     return names.get(type(value), "a number" if isinstance(value, int | float) else "a string")
 
@@ -87,7 +88,7 @@ def whole(value: Any) -> int:
 
 
 def show(value: Any) -> str:
-    """Return a value in the writer's notation, shortened."""
+    """Format a value in the user's notation, shortened."""
     text = json.dumps(value, ensure_ascii=False)
     return text if len(text) <= 60 else text[:57] + "..."
 
@@ -95,7 +96,7 @@ def show(value: Any) -> str:
 def from_json(text: str) -> Any:
     """Parse JSON.
 
-    :raises ValueError: it is invalid; the message has the position and reason.
+    :raises ValueError: the text is invalid; the message has the position and reason.
     """
     try:
         return parse_json(text)
@@ -123,7 +124,7 @@ def as_object(value: Any, one: str) -> dict[str, Any]:
 
 
 def checked_text(valid: Callable[[str], object], problem: str, allowed: str) -> ValueType:
-    """Return the type of ``valid`` strings; ``{}`` in ``problem`` stands for another one."""
+    """Return a type for ``valid`` strings; ``{}`` in ``problem`` stands for the rejected value."""
 
     def parse(value: Any) -> str:
         text = as_text(value)
@@ -204,7 +205,7 @@ def _plain(word: str) -> str:
 
 
 def choice(*words: str) -> ValueType:
-    """Return the type whose values are ``words``, whatever their case and hyphens."""
+    """Return a type that accepts ``words``, ignoring case and hyphens."""
     known = {_plain(word): word for word in words}
 
     def parse(value: Any) -> str:

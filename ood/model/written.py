@@ -1,4 +1,4 @@
-"""Files that outlive a release, for cores, which can't import a module with apps."""
+"""Files that outlive a release. A separate module, because cores can't import app modules."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from ood.model.schema.site import SITE_KEYS
 STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGKILL")
 """Signals that can end a worker."""
 NOTICES = ("SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGTTIN", "SIGTTOU")
-"""Signals by which programs take requests, such as to open their log files again."""
+"""Signals that programs treat as commands, such as to reopen their log files."""
 
 
 def _signal(*names: str) -> valuetypes.ValueType:

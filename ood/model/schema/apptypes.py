@@ -43,7 +43,7 @@ WORKER_KEYS = (
     "timezone",
     "openPorts",
 )
-"""Keys about programs.
+"""Keys that only apply to programs.
 
 ``user``, ``group`` and ``env`` are not among them: static sites are built with these.
 """
@@ -62,7 +62,7 @@ _SITE_KEYS = frozenset(SITE_KEYS) | {
     "spare",
     "openPorts",
 }
-"""Keys about requests."""
+"""Keys that only apply to sites."""
 
 
 _OF_ANY_PROGRAM = frozenset(

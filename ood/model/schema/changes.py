@@ -30,7 +30,7 @@ def changed_app(name: str, app: App, changes: Mapping[str, Any]) -> App:
 def _changed(
     plain: dict[str, Any], table: Mapping[str, Key], changes: Mapping[str, Any]
 ) -> dict[str, Any]:
-    # Whole values first, whatever the order: an object's keys have none in JSON.
+    # Apply whole values before single entries, since JSON objects are unordered.
     for key, value in sorted(changes.items(), key=lambda change: "." in change[0]):
         head, _, entry = key.partition(".")
         if entry and head in table and table[head].kind.entries:
@@ -45,7 +45,7 @@ def _changed(
 
 
 def _with_entry(entries: Any, name: str, value: Any) -> Any:
-    """Set or remove an entry of an object; its type reports anything that isn't one."""
+    """Set or remove an entry of an object; a non-object is left for its type to reject."""
     if not isinstance(entries, dict):
         return entries
     if value is None:
@@ -68,7 +68,7 @@ OWN_VARIABLES = frozenset(
         *("NODE_CHANNEL_FD", "NODE_CHANNEL_SERIALIZATION_MODE", "NODE_UNIQUE_ID"),
     }
 )
-"""Variables by which ood and a worker find each other; another value would have no effect."""
+"""Variables that ood uses to communicate with a worker; setting them would have no effect."""
 
 
 def check_settable(values: Mapping[str, Any]) -> None:
@@ -94,10 +94,10 @@ def check_settable(values: Mapping[str, Any]) -> None:
 
 
 def scaled(app: App, wanted: str) -> int | str:
-    """Return the new number of instances for N, +N, -N, max or a range, whose upper end +N and -N
-    change.
+    """Return the new instance count for N, +N, -N, max or a range. If the app has a range, +N and
+    -N change its upper bound.
 
-    :raises InvalidError: it is invalid.
+    :raises InvalidError: ``wanted`` is invalid.
     """
     text = wanted.strip()
     relative = text[:1] in {"+", "-"} and text[1:].isdigit()

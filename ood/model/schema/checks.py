@@ -70,7 +70,7 @@ def check_settings(plain: Any) -> Settings:
 def check_document(plain: Any) -> Document:
     """Convert a document from decoded JSON.
 
-    :raises InvalidError: with all errors, each with its whole key.
+    :raises InvalidError: with all errors, each with its full key path.
     """
     document = parse_document(plain)
     check_together(document)
@@ -80,7 +80,7 @@ def check_document(plain: Any) -> Document:
 def parse_document(plain: Any) -> Document:
     """Convert a document without checking for conflicts between its apps and settings.
 
-    :raises InvalidError: with all errors, each with its whole key.
+    :raises InvalidError: with all errors, each with its full key path.
     """
     if not isinstance(plain, dict):
         raise InvalidError([Fault("document", "is not an object", "an object")])

@@ -56,7 +56,7 @@ def parse_value(table: Mapping[str, Key], key: str, value: Any, prefix: str = ""
 def parse_values(
     table: Mapping[str, Key], plain: Mapping[str, Any], prefix: str, faults: list[Fault]
 ) -> dict[str, Any]:
-    """Return the typed values of an object's keys; append the errors of others to ``faults``."""
+    """Return an object's valid values, parsed; append errors for the rest to ``faults``."""
     values: dict[str, Any] = {}
     for key, value in plain.items():
         try:

@@ -1,4 +1,4 @@
-"""Types of the fields of the balancer's services, and checks between them.
+"""Field types of balancer services, and cross-field validation.
 
 Messages that clients of the original API compare are unchanged: see :data:`KNOWN_PROBLEMS`.
 """
@@ -49,7 +49,7 @@ KNOWN_PROBLEMS = (
     "Unsupported Protocol",
     "Socket in use",
 )
-"""Beginnings of messages that clients compare literally, without a key."""
+"""Message prefixes that clients compare literally, so no key is prepended."""
 
 LARGEST_PORT = 65535
 LARGEST_WEIGHT = 65535
@@ -127,7 +127,7 @@ def _statuses(value: Any) -> tuple[int, int]:
 
 
 def _known(problem: str, *words: str) -> ValueType:
-    """Return the type whose values are ``words``, with the message that clients know."""
+    """Return a type that accepts ``words``, and fails with the message that clients expect."""
 
     def parse(value: Any) -> str:
         if value not in words:
@@ -143,9 +143,9 @@ PORT = integer(0, LARGEST_PORT)
 SECONDS = ValueType(_seconds, f"seconds, {SHORTEST_CHECK_SECONDS} to {LONGEST_CHECK_SECONDS:.0f}")
 WIRE_TEXT = ValueType(_wire_text, "a text")
 ANYTHING = ValueType(lambda value: value, "")
-"""Objects with fields of their own."""
+"""Accepts any value; for nested objects, which are validated separately."""
 ANSWERED = frozenset({"id", "statistics"})
-"""Fields that only answers have; clients may send these back."""
+"""Response-only fields, which clients may send back."""
 
 
 def _table(**kinds: ValueType) -> Mapping[str, Key]:
@@ -195,7 +195,7 @@ ALL_IPV4 = "0.0.0.0"  # noqa: S104 - the family of a mark, or a stand-in for a w
 OPEN_FORWARDERS = ("", None, "r", ANY_FORWARDER)
 """Values of ``forwarder`` that a server of the other IP family may have: it needs a relay."""
 OTHER_SPELLINGS = {"UpperThreshold": "upper_threshold", "LowerThreshold": "lower_threshold"}
-"""portal's own names of fields in lists of servers."""
+"""Alternative field names that portal uses in server lists."""
 
 
 @dataclass(frozen=True)
@@ -206,7 +206,7 @@ class Leeway:
         then have an ``interface`` instead of a ``host``.
     :ivar forwarder: default for servers; :data:`~ood.model.services.ANY_FORWARDER` is allowed
         only as the default, to be replaced by the caller.
-    :ivar later_wins: the later one of two entries with the same id counts.
+    :ivar later_wins: whether the last of several entries with the same id wins.
     """
 
     address_of: Callable[[str], str | None] | None = None
@@ -246,7 +246,7 @@ def _read(reader: Callable[[list[Fault]], Value]) -> Value:
 
 
 class _Fields(dict[str, Any]):
-    """The typed values of a JSON object's fields; empty and wrong ones are missing."""
+    """The parsed fields of a JSON object, omitting empty and invalid ones."""
 
     def __init__(self, table: Mapping[str, Key], raw: object, at: str, faults: list[Fault]) -> None:
         self._prefix = f"{at}." if at else ""
@@ -270,7 +270,7 @@ class _Fields(dict[str, Any]):
         self._faults.append(Fault(self._prefix + name, problem, allowed))
 
     def need(self, *names: str) -> None:
-        """Report fields that are missing or 0, unless they are known to be wrong."""
+        """Report fields that are missing or 0, unless already reported as invalid."""
         for name in names:
             if self.given.get(name, "") in ("", None):
                 self.wrong(name, "is missing")
@@ -278,7 +278,7 @@ class _Fields(dict[str, Any]):
                 self.wrong(name, "0 is not valid")
 
     def refuse(self, names: Iterable[str], reason: str) -> None:
-        """Report fields that don't go with others."""
+        """Report fields that conflict with others."""
         for name in names:
             if self.get(name):
                 self.wrong(name, reason)
@@ -308,7 +308,7 @@ def _distinct(
     entries: list[Entry], items: list[tuple[str, object]], faults: list[Fault], leeway: Leeway
 ) -> tuple[Entry, ...]:
     """Return the entries; duplicate ids are an error, unless the later one may win."""
-    if faults:  # stand-ins of faulty values would only look doubled
+    if faults:  # placeholders for invalid values would look like duplicates
         return tuple(entries)
     seen: dict[str, str] = {}
     for (at, _), entry in zip(items, entries, strict=True):
@@ -382,7 +382,7 @@ def _server(raw: object, at: str, service: Service, faults: list[Fault], leeway:
     if server.lower_threshold > server.upper_threshold:
         limit = f"at most upper_threshold ({server.upper_threshold})"
         fields.wrong("lower_threshold", f"{server.lower_threshold} is above the upper one", limit)
-    # the kernel takes another port here and ignores it: packets keep theirs
+    # The kernel accepts a different port here but ignores it: packets keep their own.
     if (
         server.forwarder in FIXED_PORT
         and not (server.app or marked)
@@ -402,7 +402,9 @@ def _check_app(fields: _Fields, service: Service) -> None:
 
 
 def _choose_forwarder(fields: _Fields, service: Service, leeway: Leeway) -> None:
-    """Set the default, or the only method for a server of another family than its service's."""
+    """Apply the default forwarder, or relaying if the server's IP family differs from the
+    service's.
+    """
     forwarder = fields.setdefault("forwarder", leeway.forwarder)
     if forwarder == ANY_FORWARDER != leeway.forwarder:
         fields.wrong("forwarder", BAD_FORWARDER)

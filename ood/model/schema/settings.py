@@ -22,9 +22,9 @@ ACCESS_LOG = valuetypes.choice("off", "common", "combined", "json")
 AT_START = frozenset({"httpPort", "httpsPort", "apiPort", "apiTls", "balancerEngine"})
 """Settings that only take effect when the service starts."""
 MACHINE_SETTINGS = AT_START | {"edges", "backupTo", "cacheSize"}
-"""Settings that each machine of a cluster has for itself."""
+"""Settings that are local to each machine of a cluster."""
 EDGES_MAX = 32
-"""Maximum number of proxy processes: more than one for each processor are useless."""
+"""Maximum number of proxy processes; more than one per processor is useless."""
 
 SETTINGS_KEYS: Mapping[str, Key] = {
     "httpPort": Key(

@@ -1,4 +1,4 @@
-"""The keys of an app that say what ood does with its requests."""
+"""The app keys that control request handling."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ HSTS = ValueType(
 
 
 def _cache(value: Any) -> bool | int:
-    """Return whether responses are kept, or for how many milliseconds."""
+    """Parse ``cache``: a boolean, or a lifetime in milliseconds."""
     try:
         found: bool = valuetypes.BOOLEAN.parse(value)
     except ValueError:
