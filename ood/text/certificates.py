@@ -1,4 +1,4 @@
-"""Certificates and keys in files, in all formats that CAs and Windows use.
+"""Reads certificates and keys in any format that CAs and Windows use.
 
 The results are PEM; errors name what a file contains instead.
 """
@@ -22,13 +22,13 @@ PEM = serialization.Encoding.PEM
 _BEGIN = b"-----BEGIN "
 _OBJECT = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
 _LINE_END = re.compile(rb"[ \t]*(?:\r\n?|\n|\\n)[ \t]*")
-r"""Also after trailing blanks, and as ``\\n``, as in environment variables and JSON."""
+r"""Matches a line end, including surrounding blanks and the ``\\n`` of variables and JSON."""
 _BASE64 = re.compile(rb"MI[A-Za-z0-9+/=\s]+")
 _CONTAINER = re.compile(rb"0.{1,5}?\x02\x01\x03", re.DOTALL)
-"""Beginning of PKCS#12: a sequence whose first item is the version 3."""
+"""Start of a PKCS#12 file: a sequence whose first item is version 3."""
 _JAVA = b"\xfe\xed\xfe\xed"
 _ARCHIVES = (b"PK\x03\x04", b"\x1f\x8b")
-"""Beginnings of .zip and .tar.gz, in which CAs send their files."""
+"""Magic numbers of .zip and .tar.gz archives, in which CAs deliver their files."""
 _INSTEAD = {
     "REQUEST": "the request for a certificate: take what the CA made of it",
     "TRUSTED": "OpenSSL's own form of one: convert it with openssl x509 -in FILE",
@@ -36,19 +36,19 @@ _INSTEAD = {
     "KEY": "a key",
     "CERTIFICATE": "a certificate",
 }
-"""Explains PEM objects of other kinds, by a word in their label."""
+"""Descriptions of other kinds of PEM object, by a word in their label."""
 _FORMS = "PEM, DER, PKCS#7 (.p7b) and PKCS#12 (.pfx)"
 
 
 class PasswordError(ValueError):
-    """The file needs a password, or another one."""
+    """The file needs a password, or the given password is wrong."""
 
 
 def read_certificates(content: bytes, password: bytes | None = None) -> list[bytes]:
     """Return the certificates in a file, each as PEM.
 
-    :raises PasswordError: it is a container that needs a password.
-    :raises ValueError: there are none; the message says what there is instead.
+    :raises PasswordError: the file is a container that needs a password.
+    :raises ValueError: the file has no certificates; the message says what it contains.
     """
     found: list[x509.Certificate] = []
     kinds = set()
@@ -64,8 +64,8 @@ def read_certificates(content: bytes, password: bytes | None = None) -> list[byt
 def read_key(content: bytes, password: bytes | None = None) -> bytes:
     """Return the private key in a file, as PEM without a password.
 
-    :raises PasswordError: it needs a password.
-    :raises ValueError: there is none; the message says what there is instead.
+    :raises PasswordError: the key needs a password.
+    :raises ValueError: the file has no key; the message says what it contains.
     """
     kinds = set()
     for kind, data in _objects(content):
@@ -88,7 +88,7 @@ def without_password(content: bytes, password: bytes) -> bytes:
         except PasswordError:
             raise
         except ValueError:
-            continue  # there is only the other
+            continue  # the file may have only a key, or only certificates
     return b"".join(found)
 
 
@@ -97,17 +97,17 @@ def _read_keys(content: bytes, password: bytes | None) -> list[bytes]:
 
 
 def _objects(content: bytes) -> list[tuple[str, bytes]]:
-    """Return the objects in a file: PEM's label, empty without one, and the data."""
+    """Return the objects in a file as (PEM label, data); the label is empty for non-PEM data."""
     text = content
     if _BEGIN not in text:
-        try:  # Notepad's "Unicode", say
+        try:  # such as Notepad's "Unicode"
             text = decode(content).encode("ascii", "replace")
         except TextError:
             text = b""
     if _BEGIN in text:
         text = _LINE_END.sub(b"\n", text)
         return [(match[1].decode("ascii"), match[0]) for match in _OBJECT.finditer(text)]
-    if _BASE64.fullmatch(text.strip()):  # what stands between BEGIN and END, copied by hand
+    if _BASE64.fullmatch(text.strip()):  # a PEM body copied without its BEGIN and END lines
         try:
             return [("", base64.b64decode(text))]
         except binascii.Error:
@@ -136,14 +136,14 @@ def _certificates(data: bytes, password: bytes | None) -> list[x509.Certificate]
 
 
 def _bundle(data: bytes, *, pem: bool) -> list[x509.Certificate]:
-    """Return the certificates in PKCS#7; an empty list if it is something else."""
-    # With it comes Python's parser of mails, a megabyte that edges don't need.
+    """Return the certificates in a PKCS#7 bundle; an empty list if ``data`` isn't one."""
+    # Imported late: it pulls in Python's email parser, a megabyte that edges don't need.
     from cryptography.hazmat.primitives.serialization import pkcs7  # noqa: PLC0415
 
     load = pkcs7.load_pem_pkcs7_certificates if pem else pkcs7.load_der_pkcs7_certificates
     try:
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # OpenSSL's own files are not in the strictest order
+            warnings.simplefilter("ignore")  # OpenSSL's own files aren't strict DER
             return list(load(data))
     except (ValueError, UnsupportedAlgorithm):
         return []
@@ -175,7 +175,7 @@ def _key(kind: str, data: bytes, password: bytes | None) -> bytes | None:
         load = serialization.load_der_private_key
     try:
         return _plain(load(data, password))
-    except TypeError:  # none was given, or one that is not needed
+    except TypeError:  # the password is missing, or was given but isn't needed
         if password is None:
             raise PasswordError("the key is protected by a password") from None
         return _plain(load(data, None))
@@ -194,7 +194,7 @@ def _plain(key: object) -> bytes:
 
 
 def _missing(what: str, kinds: set[str], content: bytes) -> str:
-    """Return why there is no ``what``: what there is instead."""
+    """Return a message saying that the file has no ``what``, and what it contains instead."""
     if not content.strip():
         return "it is empty"
     if content.startswith(_JAVA):

@@ -16,19 +16,19 @@ LEGACY = "windows-1252"
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins with the mark of UTF-16
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # starts with the UTF-16 BOM
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _NOT_WESTERN = re.compile(
-    # Three consecutive letters with accents belong to another alphabet. A character within a word
-    # that is no letter of windows-1252 comes from DOS or an old Mac.
+    # Three consecutive accented letters indicate another alphabet. A non-letter of windows-1252
+    # inside a word indicates a DOS or classic Mac encoding.
     rb"[\x80-\xff]{3}|[\x81\x8d\x8f\x90\x9d]"
     rb"|(?<=[A-Za-z])[\x80\x82-\x84\x86-\x8b\x8e\x91\x93-\x95\x98-\x9b\x9e\x9f](?=[a-z])"
 )
 _MIXED = re.compile(rb"\xc3[\x80-\xbf]")
-"""An accented letter in UTF-8; as windows-1252 it would be two characters that never occur so."""
+"""An accented letter in UTF-8; in windows-1252 these two characters never occur together."""
 _LINE_END = re.compile(r"\r\n?|\n")
 
 
@@ -39,7 +39,6 @@ class Position(NamedTuple):
     column: int
 
     def __str__(self) -> str:
-        """Format as editors do."""
         return f"line {self.line}, column {self.column}"
 
 
@@ -56,7 +55,7 @@ class TextError(ValueError):
 
 
 def position(text: str, index: int) -> Position:
-    """Return the position of the character ``index``, whatever the line ends are."""
+    """Return the position of character ``index``, for any style of line ending."""
     ends = [match.end() for match in _LINE_END.finditer(text, 0, index)]
     return Position(len(ends) + 1, index - (ends[-1] if ends else 0) + 1)
 
@@ -112,7 +111,7 @@ def decode(data: bytes) -> str:
 
 
 def decode_anyhow(data: bytes) -> str:
-    """Decode ``data``, replacing invalid characters, where no error can be reported."""
+    """Decode ``data``, replacing invalid characters; for callers that can't report errors."""
     try:
         return decode(data)
     except TextError:
@@ -120,7 +119,7 @@ def decode_anyhow(data: bytes) -> str:
 
 
 def decode_line(data: bytes) -> str:
-    """Return the single line from a file or program, such as a password.
+    """Decode a single line of file or program output, such as a password.
 
     :raises TextError: as :func:`decode`.
     """

@@ -1,4 +1,4 @@
-"""JSON as people write it.
+"""A lenient parser for hand-written JSON.
 
 Comments and a comma after the last item are accepted: editors insert them, and they aren't
 ambiguous. Every other error is reported with its position and what was expected, including
@@ -16,8 +16,8 @@ from typing import Any, NoReturn
 from ood.text.encoding import Position, TextError, decode, position
 
 EXPLAINED_CHARACTERS_MAX = 1 << 17
-"""Longest text whose errors are explained: that takes Python some microseconds for each item, while
-the service waits.
+"""Longest text for which errors are explained in detail: that takes a few microseconds per item,
+and blocks the service.
 """
 DEPTH_MAX = 100
 """Maximum depth of nested objects and lists: ood's never exceed ten."""
@@ -29,7 +29,7 @@ _SPACE = re.compile(r"(?:\s+|//[^\n\r]*|/\*.*?\*/)*", re.DOTALL)
 _NUMBER = re.compile(r"-?(?:0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?(?![\w.])")
 _WORD = re.compile(r'"[^"\r\n]*"?|[^\s,:{}\[\]"]+')
 _HALF = re.compile(r"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)")
-"""A character that JSON writes as two, or (1) only one of the two."""
+"""Matches a surrogate pair, or a lone surrogate in group 1."""
 _WORDS: Mapping[str, Any] = {"true": True, "false": False, "null": None}
 _TYPOGRAPHIC = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u201b\u2032\u2033«»"
 _IN_STRING = (
@@ -46,7 +46,7 @@ class DoubledKeyError(TextError):
 
 
 class _DoubledError(Exception):
-    """The same, before the position is known."""
+    """A duplicate key whose position isn't known yet."""
 
 
 def parse_json(source: bytes | str) -> Any:
@@ -123,7 +123,7 @@ def _without_extras(text: str) -> str:
 
 
 def _roughly(text: str, error: Exception) -> TextError:
-    """Return the error for a text that is too long to be explained, in the library's words."""
+    """Return the library's own error for a text that is too long to explain in detail."""
     if isinstance(error, json.JSONDecodeError):
         return TextError(error.msg, position(text, error.pos))
     if isinstance(error, RecursionError):
@@ -172,7 +172,7 @@ class _Reader:
         return TextError(problem, position(self._text, self._at if at is None else at))
 
     def _next(self) -> str:
-        """Skip blanks and comments; return the character there, empty at the end."""
+        """Skip whitespace and comments; return the next character, empty at the end of input."""
         match = _SPACE.match(self._text, self._at)
         self._at = match.end() if match else self._at
         if self._text.startswith("/*", self._at):

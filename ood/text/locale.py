@@ -1,7 +1,7 @@
 """Uses UTF-8 for file names, arguments and passwords, whatever the locale is.
 
 ``LANG=en_US`` without ``.UTF-8`` means Latin-1: Python would then look for a directory ``bücher``
-by other bytes than its name has, and pass them to apps. With ``LANG=C`` it doesn't.
+under the wrong bytes, and pass those to apps. ``LANG=C`` doesn't have this problem.
 """
 
 from __future__ import annotations
@@ -11,6 +11,6 @@ import sys
 
 
 def use_utf8() -> None:
-    """Restart this process, with the same arguments, if it uses another encoding."""
+    """Re-execute this process with the same arguments, unless it already uses UTF-8."""
     if sys.getfilesystemencoding() != "utf-8":
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])  # noqa: S606
