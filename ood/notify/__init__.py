@@ -1,1 +1,1 @@
-"""Notifications of events by programs and webhooks."""
+"""Sends event notifications to programs and webhooks."""

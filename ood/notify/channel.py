@@ -17,9 +17,9 @@ from ood.notify.core.message import wants
 from ood.notify.senders import SendError
 
 QUEUE_MAX = 64
-"""Messages that wait for a slow target; the oldest are dropped first."""
+"""Maximum number of messages queued for a slow target; the oldest are dropped first."""
 RETRY_SECONDS = (2.0, 8.0, 30.0)
-"""Pauses before retries: a server that is being restarted is back by then."""
+"""Delays before retries, long enough for a restarting server to come back."""
 LOG_AGAIN_SECONDS = 600.0
 """Interval between log lines about failures of the same target."""
 
@@ -48,7 +48,7 @@ class TargetQueue:
         self._idle = Waiters()
 
     def take(self, event: Event) -> None:
-        """Queue an event; return at once."""
+        """Queue an event without waiting for delivery."""
         if wants(self.target, event):
             self._coalescer.take(event)
             self._look()
@@ -107,7 +107,7 @@ class TargetQueue:
             self.log.warn("can't notify {target}: {why}", target=self.target.shown, why=str(error))
 
     def finish(self) -> Deferred[None]:
-        """Try to send all queued messages once; fire when that is done."""
+        """Try once to send each queued message; return a Deferred that fires when done."""
         self._hurry = True
         self._look()
         if self._pause is not None:
@@ -115,6 +115,6 @@ class TargetQueue:
         return self._idle.wait() if self._busy else succeed(None)
 
     def close(self) -> None:
-        """Stop sending; the channel doesn't cancel a message that is being sent."""
+        """Stop sending, without cancelling a message in flight."""
         self._disarm()
         self._queue.clear()

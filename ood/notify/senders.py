@@ -1,4 +1,4 @@
-"""Sends a notification by a program or a webhook."""
+"""Sends a notification to a program or a webhook."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ KINDS = {
     "TCPTimedOutError": "the host doesn't respond",
     "TimeoutError": "the host doesn't respond",
 }
-"""Twisted's errors in words; the names of others are clear enough."""
+"""Descriptions of Twisted's errors; other exception names are clear enough as they are."""
 
 
 class SendError(Exception):
@@ -69,7 +69,7 @@ async def send_webhook(
             raise  # ood is being stopped
         raise SendError(f"no response within {POST_SECONDS:g} s", again=True) from None
     except Exception as error:
-        # Only its kind: the text of some errors has the URL in it.
+        # Report only the error's type: some messages contain the secret URL.
         raise SendError(_kind(error), again=True) from None
     finally:
         if timer.active():
@@ -88,7 +88,7 @@ def _kind(error: BaseException) -> str:
 
 
 class _Unread(Protocol):
-    """Ignores the body of an answer, which may be endless."""
+    """Discards a response body, which may be endless."""
 
     transport: ITransport
 
@@ -97,7 +97,7 @@ class _Unread(Protocol):
 
 
 def web_post() -> Post:
-    """Return a function that posts over the network; imports its libraries."""
+    """Import the HTTP client, and return a function that posts with it."""
     import treq  # noqa: PLC0415 - some MB that most services never need
     from twisted.web.http_headers import Headers  # noqa: PLC0415
 

@@ -27,7 +27,7 @@ FINISH_SECONDS = 5.0
 @implementer(INotifier)
 class Notifier(Service):
     """:param run: runs a program.
-    :param post: posts a webhook; created for the first one if None.
+    :param post: posts to a webhook; if None, created when the first webhook is configured.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class Notifier(Service):
         """Apply the targets in ``document``; messages to removed ones are dropped."""
         wanted = document.settings.notify
         if self._post is None and any(one.webhook for one in wanted):
-            self._post = senders.web_post()  # now, so that no crash has to wait for it
+            self._post = senders.web_post()  # import now, so that a crash report isn't delayed
         for target in [one for one in self._channels if one not in wanted]:
             self._channels.pop(target).close()
         for target in wanted:
@@ -80,7 +80,7 @@ class Notifier(Service):
         return Notified(target=target.shown, error="")
 
     def stopService(self) -> Deferred[None]:
-        """Send remaining messages, with a timeout; fire when nothing is in progress."""
+        """Send the remaining messages, with a timeout; return a Deferred that fires when done."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         self._end()
         return Deferred.fromCoroutine(self._stop())

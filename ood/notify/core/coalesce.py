@@ -1,7 +1,7 @@
 """Combines many events into few messages.
 
-The first event of a kind is sent at once. Those that follow within some minutes become one message
-with a count, and the number of messages an hour is limited.
+The first event of a kind is sent at once. Later ones within a few minutes are combined into one
+message with a count, and the number of messages per hour is limited.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from ood.model.notify import Event
 WINDOW_SECONDS = 300.0
 """Minimum interval between messages of the same app and kind, for example in a crash loop."""
 MESSAGES_PER_HOUR_MAX = 60
-"""Maximum number of messages to one target: nobody reads more."""
+"""Maximum number of messages per hour to one target; nobody would read more."""
 HOUR_SECONDS = 3600.0
 KEYS_MAX = 1024
-"""Maximum number of apps and kinds to distinguish, which limits memory."""
+"""Maximum number of (app, kind) pairs to track, which bounds memory use."""
 
 
 @dataclass(frozen=True)
 class Notification:
-    """A message.
+    """One or more events, coalesced into a single message.
 
     :ivar event: the latest of its events.
     :ivar count: the number of events.
@@ -36,7 +36,7 @@ class Notification:
 
 @dataclass
 class _Held:
-    """State of an app and kind.
+    """Coalescing state for one (app, kind) pair.
 
     :ivar sent: when the last message was sent; None: never.
     """
@@ -82,12 +82,12 @@ class Coalescer:
         return batches
 
     def rest(self) -> list[Notification]:
-        """Return messages for all remaining events, because the service stops."""
+        """Flush all pending events as messages, at shutdown."""
         waiting = [held for held in self._held.values() if held.count]
         return [self._made(held, 0.0) for held in sorted(waiting, key=lambda one: one.event.id)]
 
     def due(self, now: float) -> float | None:
-        """Return when to call :meth:`ready` again; None if nothing waits."""
+        """Return when to call :meth:`ready` again; None if nothing is pending."""
         moments = [held.due for held in self._held.values() if held.count]
         return max(min(moments), self._full_until(now), now) if moments else None
 

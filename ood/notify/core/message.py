@@ -14,7 +14,7 @@ CHAT_CHARACTERS_MAX = 1900
 """Longest text; Discord refuses more than 2000 characters."""
 
 TROUBLE = ("failed", "refused", "ending", "expired")
-"""Outcomes for a certificate that need somebody's attention; others resolve themselves."""
+"""Certificate outcomes that need attention; the others resolve themselves."""
 
 
 def wants(target: NotifyTarget, event: Event) -> bool:
@@ -27,7 +27,7 @@ def wants(target: NotifyTarget, event: Event) -> bool:
 
 
 def sentence(batch: Notification, host: str) -> str:
-    """Return the message for people."""
+    """Format a notification as a human-readable sentence."""
     text = f"[{host}] {batch.event.text}"
     if batch.count > 1:
         text += f" ({batch.count} such events since {batch.since})"
@@ -35,7 +35,7 @@ def sentence(batch: Notification, host: str) -> str:
 
 
 def fields(batch: Notification, host: str) -> dict[str, Any]:
-    """Return the message for programs."""
+    """Format a notification as machine-readable fields."""
     plain: dict[str, Any] = msgspec.to_builtins(batch.event)
     return {**plain, "count": batch.count, "since": batch.since or batch.event.time, "host": host}
 
@@ -44,7 +44,7 @@ def chat(batch: Notification, host: str) -> dict[str, Any]:
     """Return the body for chats, including the fields for programs.
 
     Slack and Mattermost read ``text`` (with & < > as control characters), Discord reads
-    ``content``. Text from an app's name or error can't mention everybody there.
+    ``content``. An app's name or error can't trigger a mention of the whole channel.
     """
     content = sentence(batch, host)
     text = content.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
