@@ -59,15 +59,15 @@ class _RestartRequest:
 
 @implementer(IApp)
 class NodeApp(BaseApp):
-    """One program, with as many workers as are wanted, replaced when they die.
+    """An app that keeps the desired number of workers running, and replaces dead ones.
 
     :param dependencies: returns the apps that this one depends on and that don't answer yet.
     :ivar slots: the wanted workers by number.
-    :ivar spare: the worker that waits for another one's death.
-    :ivar extras: the further ports on which its workers listen.
-    :ivar work: work without visitors that keeps the app awake.
+    :ivar spare: the standby worker, which takes over when another one dies.
+    :ivar extras: additional ports that the workers listen on.
+    :ivar work: background work that keeps the app awake.
     :ivar restarting: whether workers are being replaced.
-    :ivar rolling: the present or last restart.
+    :ivar rolling: the current or most recent restart.
     """
 
     def __init__(
@@ -130,11 +130,11 @@ class NodeApp(BaseApp):
             self._replace_tried()
 
     def end(self) -> None:
-        """Stop the app: it is no longer wanted."""
+        """Stop the app, which is no longer configured."""
         self._become(msgspec.structs.replace(self.settings, running=False), self.hosts)
 
     def forget(self) -> None:
-        """Remove what is stored about a deleted app."""
+        """Remove the stored state of a deleted app."""
         self.crashes.forget()
         self.size.forget()
 
@@ -148,7 +148,7 @@ class NodeApp(BaseApp):
         self.remark(f"{what}: {reason}")
 
     def wake(self, reason: str) -> None:
-        """Start a worker if the app sleeps."""
+        """Start a worker if the app is asleep."""
         if self.asleep:
             self.resize(1, reason)
 
@@ -163,7 +163,7 @@ class NodeApp(BaseApp):
             self._watch = Watch(self, lambda: self.roll(join=False))
 
     def _follow(self, settings: App, hosts: Hosts) -> None:
-        """Start and stop workers until there are as many as wanted.
+        """Start or stop workers to reach the desired number.
 
         The highest numbers go first, because apps often give number 0 the tasks that only one
         worker may do.
@@ -185,7 +185,7 @@ class NodeApp(BaseApp):
         self.changed()
 
     def _replace_tried(self) -> None:
-        """Replace workers that run a candidate: ood was killed while it tried one."""
+        """Replace workers left running a candidate because ood was killed during its trial."""
         wanted = self.settings
         for slot in self.slots.values():
             worker = slot.worker
@@ -201,7 +201,7 @@ class NodeApp(BaseApp):
         self.launcher.notify(signal)
 
     def retry(self) -> None:
-        """Start workers now that wait for a restart, or that were left stopped.
+        """Immediately start workers that are waiting for a restart or were left stopped.
 
         A worker that is starting with outdated settings is replaced by one with the current
         settings.
@@ -225,7 +225,7 @@ class NodeApp(BaseApp):
         """Do nothing: the app runs all the time."""
 
     def settled(self) -> Deferred[None]:
-        """Fire when the app is in the wanted state; fail if a new worker can't start."""
+        """Fire when the app reaches the desired state; fail if a new worker can't start."""
         waiter = self.settling.wait()
         if self._is_settled:
             self.settling.release()
@@ -254,7 +254,7 @@ class NodeApp(BaseApp):
         return succeed(None) if candidate is None else self._wake_with(candidate)
 
     def _wake_with(self, candidate: App) -> Deferred[None]:
-        """Try ``candidate`` for an app that sleeps; if it fails, start what it ran before."""
+        """Wake the app with ``candidate``; fall back to the previous settings if that fails."""
         self.size.change(1, "it was deployed")
         slot = self.slots[0] = Slot(0, self.launcher, self.spare)
 
@@ -266,7 +266,7 @@ class NodeApp(BaseApp):
         return self.roll(candidate).addErrback(failed)
 
     def roll(self, candidate: App | None = None, *, join: bool = True) -> Deferred[None]:
-        """Replace all workers that run now, with the settings ``candidate`` if given.
+        """Replace all running workers, using the ``candidate`` settings if given.
 
         :param join: whether a restart in progress is sufficient, unless it has another candidate
             or the settings have changed; it isn't if files have changed since it began.
@@ -280,7 +280,7 @@ class NodeApp(BaseApp):
         self._requests.pop(waiter, None)
 
     def replace(self, worker: Worker, why: str) -> None:
-        """Replace one worker when no restart is in progress, if it still serves by then."""
+        """Replace a worker once no restart is in progress, provided that it is still serving."""
         self._due.setdefault(worker, why)
         self._begin_restarts()
 

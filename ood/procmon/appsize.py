@@ -14,12 +14,12 @@ RESIZINGS_KEPT = 20
 
 
 class AppSize:
-    """The wanted number of an app's workers, and its history.
+    """The desired number of workers for an app, and its history.
 
-    The next service begins with the last number: an app that slept stays asleep.
+    The number survives a restart of the service, so a sleeping app stays asleep.
 
     :param path: file of the history.
-    :ivar count: the number while the app is started; 0: it sleeps.
+    :ivar count: the number of workers while the app is started; 0 means asleep.
     """
 
     def __init__(self, path: Path, settings: App) -> None:
@@ -47,7 +47,7 @@ class AppSize:
             self.change(min(max(self.count, lowest), most), f"instances is {settings.instances}")
 
     def change(self, count: int, reason: str) -> None:
-        """Set the number of wanted workers."""
+        """Set the desired number of workers."""
         before, self.count = self.count, count
         if count != before:
             self.note(before, reason)

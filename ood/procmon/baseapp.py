@@ -1,4 +1,4 @@
-"""What sites and jobs have in common, and what their workers need of them."""
+"""Base class of sites and jobs, and the interface that their workers use."""
 
 from __future__ import annotations
 
@@ -79,11 +79,11 @@ RUNTIME_KEYS = (
     *SOURCE_FIELDS,
     *UPSTREAM_FIELDS,
 )
-"""Settings that apply to running workers; any other one needs new workers."""
+"""Settings that can change on running workers; all others require new workers."""
 
 
 def needs_new_workers(before: App, after: App) -> bool:
-    """Whether running workers differ from what ``after`` wants."""
+    """Whether changing the settings from ``before`` to ``after`` requires new workers."""
     keys = set(before.__struct_fields__) - {*RUNTIME_KEYS, "node_choice"}
     return before.node_version() != after.node_version() or any(
         getattr(before, key) != getattr(after, key) for key in keys
@@ -97,17 +97,17 @@ def with_limits(app: App, newest: App) -> App:
 
 
 class BaseApp(ABC):
-    """An app with a program.
+    """An app that runs a program.
 
-    :param when_gone: called when nothing of it is left.
-    :ivar settings: the wanted settings; a worker may still run with older ones.
+    :param when_gone: called once the app has shut down completely.
+    :ivar settings: the desired settings; a worker may still run with older ones.
     :ivar hosts: which requests are the app's own.
     :ivar pool: the endpoints of all workers.
-    :ivar servers: what workers on Node's cluster channel share.
+    :ivar servers: resources shared by workers on Node's cluster channel.
     :ivar size: the number of workers while the app is started.
     :ivar tracing: the timer that ends the recording of requests, while that is on.
     :ivar changes: wakes coroutines that wait for a change.
-    :ivar settling: waits until the app is in the wanted state.
+    :ivar settling: waits until the app reaches the desired state.
     :ivar failure: why the last start failed; None if a later one succeeded.
     :ivar errored: whether its workers keep dying, as last published.
     :ivar uid: the user of the last worker.
@@ -151,10 +151,10 @@ class BaseApp(ABC):
 
     @abstractmethod
     def _obstacle(self) -> Obstacle | None:
-        """Return why no request should wait for a worker; None if it may."""
+        """Return the reason why requests should not wait for a worker, or None."""
 
     def missing(self) -> list[str]:
-        """Return what its first workers have to wait for."""
+        """Return the dependencies that the app's first workers must wait for."""
         return []
 
     def converge(self, document: Document, hosts: join.Hosts) -> None:
@@ -169,7 +169,7 @@ class BaseApp(ABC):
         """Start and stop workers for new settings."""
 
     def _apply(self, settings: App, hosts: join.Hosts) -> None:
-        """Take new settings, and forget errors that the old ones caused."""
+        """Adopt new settings, and clear errors caused by the old ones."""
         if settings != self.settings:
             self.failure = None
         self.settings = settings
@@ -180,19 +180,19 @@ class BaseApp(ABC):
                 endpoint.tell_hosts(hosts)
 
     def privileged(self) -> bool:
-        """Whether the app runs as root, so that ood may do for it what only root may."""
+        """Whether the app runs as root, so that ood may do privileged operations for it."""
         return self.uid == 0
 
     def joined(self) -> list[JoinedEndpoint]:
         return [one for one in self.pool.all if isinstance(one, JoinedEndpoint)]
 
     def overlaps(self, settings: App) -> bool:
-        """Whether a new worker with ``settings`` may run beside the one that it replaces."""
+        """Whether a new worker with ``settings`` may run alongside the worker it replaces."""
         return settings.overlaps and not (self.exclusive and settings.overlap is None)
 
     @property
     def wanted(self) -> int:
-        """The wanted number of workers."""
+        """The desired number of workers."""
         return self.size.count if self.settings.running else 0
 
     @property
@@ -206,7 +206,7 @@ class BaseApp(ABC):
         return self.wanted > 0 and self.overlaps(self.settings)
 
     def remark(self, text: str) -> None:
-        """Write a line of ood's own into the app's log."""
+        """Write a message from ood to the app's log."""
         self.context.logs.remark(self.name, text)
 
     def publish(self, kind: str, text: str, **data: object) -> None:
@@ -299,9 +299,7 @@ class BaseApp(ABC):
         return self._unfit is not None and not needs_new_workers(self._unfit, settings)
 
     def guard_failed(self, settings: App, why: str) -> bool:
-        """Record that the guard doesn't work in this app's Node; return whether there is another
-        way.
-        """
+        """Record that the guard fails in this app's Node; return whether there is a fallback."""
         if self.settings.handoff == "guard":
             self.remark(f"the guard module doesn't work here ({why}), but handoff is set to guard")
             return False
@@ -319,7 +317,7 @@ class BaseApp(ABC):
             self.context.edge.workers_changed(self.name)
 
     def came_back(self, sock: socket.socket, heir: Backend | None) -> None:
-        """Send a client's idle connection that a worker returned to ``heir``."""
+        """Pass an idle client connection that a worker returned on to ``heir``."""
         ports = self.context.public_ports | {self.settings.port}
         returned = returned_socket(sock, ports)
         edge = self.context.edge

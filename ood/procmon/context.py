@@ -30,7 +30,7 @@ class MonitorContext:
 
     :ivar reactor: starts processes and watches descriptors.
     :ivar run: the directory of sockets and of the guard's copy.
-    :ivar store: keeps what workers need to outlive this service.
+    :ivar store: holds the descriptors that workers need to outlive this service.
     :ivar heritage: workers that the previous service left running.
     :ivar logins: returns the values for placeholders of an app's databases.
     :ivar found_exclusive: called with an app whose workers can't run side by side.

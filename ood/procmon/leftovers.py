@@ -1,4 +1,4 @@
-"""Ends processes that a killed ood left running, before their app starts anew."""
+"""Ends processes that a killed ood left running, before their app restarts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from ood.procmon.system.processtree import LOOK_AGAIN_SECONDS, ProcessTree
 FLAG = "busy"
 """File in the run directory that exists while workers may be running."""
 LINGER_SECONDS = 6.0
-"""How long an orphaned process may finish its responses (``farewell.cjs``), and a little more."""
+"""Slightly more than the time an orphan gets to finish its responses (``farewell.cjs``)."""
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class Leftovers:
         return app in self._apps
 
     def begin(self, apps: Mapping[str, App], ours: Sequence[SavedWorker]) -> None:
-        """Record that workers run from now on; if some did when ood was killed, end those.
+        """Mark workers as running, and end any that were left when ood was killed.
 
         :param ours: workers that keep running.
         """
@@ -103,9 +103,7 @@ class Leftovers:
 
 
 def _root(process: processes.Process, left: list[Leftover]) -> int:
-    """Return the worker that a process belongs to: its session's leader, otherwise the process
-    itself.
-    """
+    """Return the id of a process's worker: its session leader, or else the process itself."""
     leader = processes.read(process.session)
     if leader is None or any(one.process.pid == leader.pid for one in left):
         return process.session

@@ -24,7 +24,7 @@ from ood.model.status import LogLine
 RETRY_SECONDS = 1.0
 """Pause after a failed write: a full disk stays full for a while."""
 OWN = -1
-"""The "instance" in ood's own lines."""
+"""The "instance" value in ood's own log lines."""
 
 
 class _AppLog:
@@ -139,7 +139,7 @@ class Logs(Service):
         return tuple(line.text for line in found)
 
     def follow(self, app: str, callback: Follower) -> Callable[[], None]:
-        """Call ``callback`` with each new line; return a function that ends this."""
+        """Call ``callback`` with each new line; return a function that unsubscribes."""
         return follow(self._app(app).followers, callback)
 
     def purge(self, app: str) -> Deferred[None]:

@@ -31,7 +31,7 @@ from ood.procmon.watchdog import Watchdog
 
 Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
-"""How much longer than drain and stop signal a stop may take: for SIGKILL and reaping."""
+"""Time allowed beyond the drain and the stop signal, for SIGKILL and reaping."""
 
 
 class ProcessMonitor(Service):
@@ -104,7 +104,7 @@ class ProcessMonitor(Service):
         self._context.background.run("starting the apps", self._start_each())
 
     async def _start_each(self) -> None:
-        """Start one app after the other, and serve visitors of the first ones in between."""
+        """Start the apps one at a time, letting the earlier ones serve in between."""
         while self._unstarted and self.running:
             name = next(iter(self._unstarted))
             try:
@@ -142,8 +142,9 @@ class ProcessMonitor(Service):
         return tuple(found)
 
     def saved_or_ended(self) -> tuple[SavedWorker, ...]:
-        """As :meth:`saved`, without workers that can't be handed over: they end by themselves when
-        nobody listens to them any more.
+        """Like :meth:`saved`, but omit workers that can't be handed over.
+
+        They exit by themselves once their channel closes.
         """
         found = []
         for worker in [worker for app in self.apps.values() for worker in app.workers]:
@@ -187,7 +188,7 @@ class ProcessMonitor(Service):
         return None if found is None else found.pool
 
     def converge(self, document: Document) -> None:
-        """Make the apps follow ``document`` if the service runs; return at once."""
+        """Start converging on ``document`` if the service is running, without waiting."""
         before, self._document = self._document, document
         self._context.public_ports = frozenset(document.settings.ports(root=os.getuid() == 0))
         self._hosts = hosts = HostsByApp(document, self._reserved)
@@ -226,7 +227,7 @@ class ProcessMonitor(Service):
         return [app for app in self.apps.values() if isinstance(app, NodeApp)]
 
     def _missing(self, name: str) -> list[str]:
-        """Return the reasons for which the first workers of ``name`` have to wait."""
+        """Return the reasons why the first workers of ``name`` have to wait."""
         if name in self._leftovers:
             return ["the end of its old processes"]
         apps = self._document.apps

@@ -14,7 +14,7 @@ from ood.procmon.endpoints.joined import JoinedEndpoint
 
 
 class _Watched(NamedTuple):
-    """Processes of one app that take connections, and their known load."""
+    """An app's processes that accept connections, and their recorded load."""
 
     endpoints: list[JoinedEndpoint]
     rebalance: Rebalance

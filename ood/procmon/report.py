@@ -19,11 +19,9 @@ from ood.procmon.workers.worker import Worker
 from ood.traffic.traffic import Lately, lately
 
 LOST_SESSIONS_MIN = 10
-"""If this many visitors have lost their session, it is no coincidence."""
+"""Number of lost sessions that is too high to be a coincidence."""
 LOST_SESSIONS_SHARE = 4
-"""A worker also replaces its own sessions, as at a login; there must be this many times more lost
-ones.
-"""
+"""Required ratio of lost sessions to those that a worker replaces itself, as it does at a login."""
 SHORT_BYTES = 512 << 20
 """With less free memory, a few more workers or a build could exhaust it."""
 LAUNCHERS = ("node", "npm")
@@ -80,14 +78,14 @@ def worker_status(
 
 
 def _requests(worker: Worker, joined: Sequence[JoinedEndpoint]) -> int:
-    """Return the number of requests it has had, from the same source as :func:`_lately`."""
+    """Return a worker's request count, from the same source as :func:`_lately`."""
     if joined:
         return sum(endpoint.stats.requests for endpoint in joined)
     return sum(worker.app.context.traffic.of(worker.app.name).worker(worker.instance).classes)
 
 
 def _lately(worker: Worker, joined: Sequence[JoinedEndpoint]) -> Lately:
-    """Return statistics of its recent requests: the guard's if available, otherwise the proxy's."""
+    """Return recent request statistics: the guard's if available, otherwise the proxy's."""
     context = worker.app.context
     if joined:
         tallies = [endpoint.told.tally for endpoint in joined]
@@ -142,7 +140,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     """Return the state of an app and its workers, without its URLs.
 
     :param slots: ordered by number.
-    :param work: work without visitors that keeps the app awake.
+    :param work: background work that keeps the app awake.
     """
     app = launcher.app
     wanted = tuple(map(_slot_status, slots))

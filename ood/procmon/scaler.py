@@ -1,4 +1,4 @@
-"""Changes the number of apps' workers with their load."""
+"""Scales each app's number of workers with its load."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _reports(app: NodeApp) -> bool:
 
 
 def _load(app: NodeApp) -> AppLoad:
-    """Return an app's load; while its number of workers is being changed, that is fixed."""
+    """Return an app's load, with fixed limits while its number of workers is changing."""
     workers = app.wanted
     least, most = app.settings.worker_range()
     joined = [one for one in app.pool.sockets if isinstance(one, JoinedEndpoint)]

@@ -13,21 +13,19 @@ from ood.procmon.crashes.record import describe_seconds
 from ood.procmon.endpoints.joined import JoinedEndpoint
 
 LOOK_SECONDS = 1.0
-"""Interval between looks."""
+"""Interval between idle checks."""
 ASK_SECONDS = 10.0
-"""Longest interval of asking processes about their work without visitors, so that ``ood status`` is
-up to date.
-"""
+"""Maximum interval between queries for background work, which keeps ``ood status`` up to date."""
 QUIET_SECONDS = 10.0
-"""After a visit, what a process does may belong to that for so long, such as a request's timers."""
+"""Time after a visit during which activity, such as a request's timers, may still be due to it."""
 UNSEEN = "work that ood can't see without its guard module in Node"
 """Assumed work of apps without the guard."""
 UNTOLD = "processes that don't say what they do until they are restarted"
-"""Assumed work of processes that an earlier version of ood has started."""
+"""Assumed work of processes started by an earlier version of ood."""
 
 
 class Sleeper(Periodic):
-    """Asks the processes of apps that may sleep whether anybody needs them."""
+    """Polls the processes of apps that may sleep for visitors and background work."""
 
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps
@@ -68,7 +66,7 @@ class Sleeper(Periodic):
     def _decide(
         self, app: NodeApp, joined: Sequence[JoinedEndpoint], told: Sequence[Work]
     ) -> float:
-        """Put ``app`` to sleep if nobody needs it; return the seconds until the next check."""
+        """Put ``app`` to sleep if it is idle; return the seconds until the next check."""
         texts = [text for one in told for text in one.keeps]
         for endpoint in joined:
             ports = (server.port for server in endpoint.servers.further())

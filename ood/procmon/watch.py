@@ -1,4 +1,4 @@
-"""Restarts apps gently when their files change, for the setting ``watch``."""
+"""Restarts apps gracefully when their files change, for the ``watch`` setting."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ MEBIBYTE = 1 << 20
 
 
 def _hangs(worker: Worker, seconds: float) -> bool:
-    """Whether a worker has been silent for this time while clients wait for it.
+    """Whether a worker has been silent for ``seconds`` while clients are waiting for it.
 
     A single request may legitimately keep it busy, and so may a debugger.
     """

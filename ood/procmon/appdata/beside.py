@@ -1,7 +1,7 @@
-"""Records what an app writes into its release outside its own directory, as a package in a monorepo
-may.
+"""Tracks files that an app writes inside its release but outside its own directory.
 
-The setting ``shared`` has only paths within that directory, so these are recorded separately.
+A package in a monorepo may do this. The ``shared`` setting only covers paths within the app's
+directory, so these files are recorded separately.
 """
 
 from __future__ import annotations
@@ -33,15 +33,13 @@ def files_beside(release: Tree, directory: str) -> Files:
 
 
 def written_beside(manifest: Files | None, release: Tree, directory: str) -> Iterable[str]:
-    """Return the files that were written there since the manifest; none if it doesn't cover such
-    files.
-    """
+    """Return files written outside ``directory`` since the manifest, if it covers such files."""
     before = {path.removeprefix(UP): one for path, one in (manifest or {}).items() if UP in path}
     return written(before, files_beside(release, directory)).shared if before else ()
 
 
 class KeptPaths:
-    """The paths that an app has written to, from the top of its releases.
+    """The paths that an app has written to, relative to the root of its releases.
 
     :param file: where they are recorded.
     """
@@ -50,7 +48,7 @@ class KeptPaths:
         self._file = file
 
     def with_new(self, paths: Iterable[str]) -> tuple[str, ...]:
-        """Record further paths; return all of them."""
+        """Record additional paths; return all recorded paths."""
         known = self._read()
         kept = tuple(dict.fromkeys((*known, *paths)))
         if kept != known:

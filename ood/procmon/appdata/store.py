@@ -37,15 +37,15 @@ from ood.procmon.system.accounts import SystemUser, find
 from ood.procmon.system.runner import Runner
 
 PASSAGE_MODE = 0o711
-"""Mode of the directories above: the app's user can pass, but list nothing."""
+"""Mode of the parent directories: the app's user can traverse but not list them."""
 
 
 @implementer(IAppData)
 class AppData(Service):
-    """Keeps every app's data directory and user.
+    """Manages each app's data directory and system user.
 
     :param apps: the directory with all apps' files.
-    :param in_thread: runs what takes long.
+    :param in_thread: runs blocking functions.
     """
 
     def __init__(
@@ -148,7 +148,7 @@ class AppData(Service):
         with Tree(release, find(app.user, app.group), app.directory) as tree:
             now = tree.files()
         before = _manifest(release)
-        if before is None:  # an older ood made it: its original files are older than its record
+        if before is None:  # made by an older ood: the original files predate the record
             complete = Path(f"{release}.json").stat().st_mtime_ns
             before = {path: one for path, one in now.items() if one[0] <= complete}
         return written(before, now)
@@ -234,7 +234,7 @@ def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
 
 
 def _take(data: Tree, release: Tree, path: str) -> None:
-    """Move ``path`` to the data directory; a database with the files kept beside it."""
+    """Move ``path`` to the data directory, along with a database's auxiliary files."""
     data.take(release, path)
     for end in BESIDE_DATABASE:
         if release.is_real(path + end):
@@ -242,7 +242,7 @@ def _take(data: Tree, release: Tree, path: str) -> None:
 
 
 def _explained(work: Any) -> Any:
-    """Run ``work``; explain disk errors."""
+    """Run ``work``, translating disk errors into messages for the user."""
     try:
         return work()
     except OSError as error:

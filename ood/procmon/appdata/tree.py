@@ -30,7 +30,7 @@ class Owner(NamedTuple):
 
 
 def give_all(top: Path, before: Owner, after: Owner) -> None:
-    """Replace user and group of everything in ``top``; other users' files stay theirs."""
+    """Change the owner and group of everything in ``top``, except other users' files."""
     handle = os.open(top, userfiles.DIRECTORY_FLAGS)
     try:
         for _, inner, names, directory in os.fwalk(".", dir_fd=handle):
@@ -45,17 +45,17 @@ def _give(name: str, directory: int, before: Owner, after: Owner) -> None:
     try:
         status = os.fstat(place)
         if status.st_uid != before.uid and status.st_nlink > 1 and stat.S_ISREG(status.st_mode):
-            return  # a hard link to a file from anywhere
+            return  # a hard link, possibly to a file outside the tree
         uid = after.uid if status.st_uid == before.uid else status.st_uid
         gid = after.gid if status.st_gid == before.gid else status.st_gid
         if (uid, gid) != (status.st_uid, status.st_gid):
-            os.chown(f"/proc/self/fd/{place}", uid, gid)  # the name may be another file's by now
+            os.chown(f"/proc/self/fd/{place}", uid, gid)  # the name may refer to another file now
     finally:
         os.close(place)
 
 
 def own(directory: Path, uid: int, gid: int | None = None) -> int:
-    """Change the owner of a directory and of its owner's files in it; return the previous one.
+    """Give a directory and its owner's files to another user; return the previous owner.
 
     :param gid: the new group; None keeps the old one.
     """
@@ -70,7 +70,7 @@ def own(directory: Path, uid: int, gid: int | None = None) -> int:
 class Tree:
     """A directory tree that is accessed through an open directory.
 
-    :param top: path of the tree's top; only ood's user can change that path.
+    :param top: root of the tree; only ood's user can change this path.
     :param below: the directory, relative to ``top``.
     :param owner: owner of everything created here.
     :ivar path: path of the directory.
@@ -118,13 +118,13 @@ class Tree:
             os.mkdir(name, DIRECTORY_MODE, dir_fd=handle)
 
     def _as_owner_of(self, handle: int) -> AbstractContextManager[None]:
-        """Create things as a directory's owner: giving them away later could hit another file."""
+        """Act as the directory's owner: a chown after creating a file could hit another file."""
         uid, owner = os.fstat(handle).st_uid, self._owner
         same = uid == owner.uid
         return userfiles.acting_as(owner.identity if same else userfiles.identity_of(uid))
 
     def files(self) -> dict[str, Version]:
-        """Return every file, except what each release installs anew."""
+        """Return all files except those that each release reinstalls."""
         found: dict[str, Version] = {}
         for directory, inner, names, handle in os.fwalk(".", dir_fd=self._handle):
             inner[:] = [name for name in inner if name not in UNWATCHED]
@@ -154,9 +154,9 @@ class Tree:
             self._make(handle, name)
 
     def write(self, path: str, data: bytes, *, mode: int = FILE_MODE) -> None:
-        """Create a file, and the directories above it.
+        """Create a file and its parent directories.
 
-        :raises FileExistsError: there is something at ``path``.
+        :raises FileExistsError: ``path`` already exists.
         """
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
         with self.above(path, make=True) as (handle, name):
@@ -166,7 +166,7 @@ class Tree:
                 file.write(data)
 
     def take(self, other: Tree, path: str) -> None:
-        """Move what is at ``path`` in ``other`` to the same path here.
+        """Move ``path`` from the tree ``other`` to the same path in this tree.
 
         An existing file is replaced; an existing directory is renamed, because its content may
         matter.
@@ -181,7 +181,7 @@ class Tree:
                 os.rename(name, name, src_dir_fd=from_, dst_dir_fd=to)
 
     def link(self, path: str, target: Path) -> None:
-        """Put a symbolic link to ``target`` at ``path``, replacing what is there."""
+        """Create a symbolic link to ``target`` at ``path``, replacing any existing entry."""
         way = os.path.relpath(target, (self.path / path).parent)
         with self.above(path, make=True) as (handle, name):
             self._remove(handle, name)
@@ -189,7 +189,7 @@ class Tree:
                 os.symlink(way, name, dir_fd=handle)
 
     def join(self, other: Tree, path: str) -> None:
-        """Hard-link the file at ``path`` in ``other``, replacing what is there."""
+        """Hard-link ``path`` from the tree ``other``, replacing any existing entry."""
         with other.above(path) as (from_, name), self.above(path, make=True) as (to, _):
             self._remove(to, name)
             os.link(name, name, src_dir_fd=from_, dst_dir_fd=to, follow_symlinks=False)

@@ -46,7 +46,7 @@ class SystemUsers:
         """Return the name of the app's user, created if necessary.
 
         :param home: a home that no other user has.
-        :param wanted: its name; None: any free one that fits.
+        :param wanted: the user name; None picks a suitable unused one.
         :raises WorkerError: it can't be created.
         """
         async with self._lock:
@@ -62,7 +62,7 @@ class SystemUsers:
             return name
 
     async def remove(self, name: str, home: str) -> None:
-        """Remove a user that was created for the app; one with another home is somebody else's."""
+        """Remove the app's user, unless its home shows that it wasn't created for the app."""
         if os.geteuid() != 0 or not name.startswith(usernames.PREFIX) or home_of(name) != home:
             return
         uid = str(find(name, None).uid)
@@ -95,5 +95,5 @@ class SystemUsers:
 
 
 def _is_busybox() -> bool:
-    """Whether only busybox's tools change users here."""
+    """Whether busybox provides the only user management tools on this machine."""
     return shutil.which("useradd", path=SYSTEM_PATH) is None

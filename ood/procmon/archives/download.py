@@ -19,9 +19,9 @@ from urllib.parse import unquote, urlsplit
 from ood.procmon.archives.entry import ArchiveError, NoArchiveError
 
 SILENCE_SECONDS_MAX = 60.0
-"""Timeout without data: some servers pack the archive first."""
+"""Read timeout; generous, because some servers build the archive before responding."""
 BYTES_MAX = 4 << 30
-"""Largest download."""
+"""Maximum size of a download."""
 PIECE_BYTES = 1 << 20
 
 

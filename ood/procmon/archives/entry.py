@@ -6,9 +6,7 @@ from dataclasses import dataclass
 from typing import IO
 
 NO_ARCHIVE = 3
-"""Exit status of the unpacking program for a file that isn't an archive, and perhaps wasn't meant
-as one.
-"""
+"""Exit status of the unpacker for a file that isn't an archive and may not be meant as one."""
 
 
 class ArchiveError(Exception):
@@ -23,7 +21,7 @@ class ArchiveError(Exception):
 
 
 class NoArchiveError(ArchiveError):
-    """The file is no archive."""
+    """The file is not an archive."""
 
 
 @dataclass(frozen=True)

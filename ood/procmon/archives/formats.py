@@ -33,7 +33,7 @@ LAYERS_MAX = 3
 UNICODE_PATH = 0x7075
 """The extra field of zip in which WinZip, 7-Zip and others write the name in UTF-8."""
 UNIX = 3
-"""zip's number for systems whose names have no backslashes as separators."""
+"""The zip "created by" code for Unix, where a backslash is not a path separator."""
 
 _DAMAGED = (EOFError, OSError, lzma.LZMAError, zlib.error, tarfile.TarError, zipfile.BadZipFile)
 _ZIP = (b"PK\x03\x04", b"PK\x05\x06", b"PK\x07\x08")
@@ -64,7 +64,7 @@ _OTHERS = (
 )
 _PAGE = re.compile(rb"\s*(?:\xef\xbb\xbf)?<(?:!doctype|html|\?xml)", re.IGNORECASE)
 _FOREIGN = re.compile(rb"[\x80-\xff]{3}")
-"""Bytes that aren't a word in any Western European code page."""
+"""Byte sequences that can't be part of a word in any Western European code page."""
 
 
 def entries(file: IO[bytes]) -> Iterator[Entry]:
@@ -131,7 +131,7 @@ def _decompressed(file: IO[bytes], head: bytes, *, direct: bool) -> Any:
 
 def _is_tar(head: bytes) -> bool:
     if head == _TAR_END:
-        return True  # an archive of nothing
+        return True  # an empty archive
     try:
         tarfile.TarInfo.frombuf(head, "utf-8", "surrogateescape")
     except tarfile.HeaderError:
@@ -172,7 +172,7 @@ def _tar_entries(content: IO[bytes]) -> Iterator[Entry]:
 
 
 def _tar_name(name: str) -> str:
-    """Return a name whose bytes may be from an old code page."""
+    """Decode a name that may be in a legacy code page."""
     try:
         return decode(os.fsencode(name)) if not name.isprintable() else name
     except TextError:

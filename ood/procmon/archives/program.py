@@ -20,7 +20,7 @@ from ood.procmon.archives.formats import entries, is_archive
 from ood.procmon.archives.tree import Tree
 
 MEMORY_BYTES_MAX = 1 << 30
-"""Enough for any well-made archive, and a limit for malicious ones."""
+"""Memory limit: enough for any well-formed archive, and a bound on malicious ones."""
 FAILED = 1
 
 

@@ -20,7 +20,7 @@ ENTRIES_MAX = 1_000_000
 BYTES_MAX = 16 << 30
 """Maximum size of an unpacked release."""
 FREE_BYTES_MIN = 256 << 20
-"""Disk space left for others."""
+"""Disk space to leave free."""
 PIECE_BYTES = 1 << 20
 """Size of the chunks to copy."""
 
@@ -66,7 +66,7 @@ class Tree:
         if os.path.isdir(whole):
             raise ArchiveError(f"{path} is both a file and a directory")
         if os.path.lexists(whole):
-            os.unlink(whole)  # a later one of the same name counts, as for tar
+            os.unlink(whole)  # as in tar, a later entry with the same name wins
         if entry.same_as:
             self._link(path, "/".join(_parts(entry.same_as)))
         elif entry.content is not None:

@@ -38,7 +38,7 @@ class Archive:
     """An archive's location.
 
     :ivar place: the path of a file, or a URL that begins with ``https://``.
-    :ivar shown: the same without secrets.
+    :ivar shown: the location with secrets removed.
     :ivar certain: whether it can't be anything else, such as a git repository.
     """
 
@@ -104,7 +104,7 @@ async def unpack(
 
 @contextmanager
 def _opened(archive: Archive) -> Iterator[int | bytes]:
-    """Open what the program reads, which the app's user may not be able to."""
+    """Open the unpacker's input, which the app's user may not be allowed to open."""
     if archive.remote:
         yield archive.place.encode()
         return

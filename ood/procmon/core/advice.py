@@ -1,7 +1,7 @@
 """Advice about errors that depends on the site.
 
-Each ends with a command after a colon, which must work as it stands. ``{app}`` and ``{cwd}`` are
-replaced when it is shown.
+Each piece of advice ends with a colon and a command, which must work as printed. ``{app}`` and
+``{cwd}`` are substituted when it is shown.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Advise = Callable[[SiteFacts, str], str]
 """``advise(site, about)``: ``about`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
-"""Extensions of files that Node supports in part or not at all."""
+"""File extensions that Node supports only partly or not at all."""
 HEAP_SHARE_MAX = 0.75
 """Maximum share of the machine's memory for one heap; with more, the kernel kills the worker."""
 HEAP_USUAL_MB = 4096
@@ -37,12 +37,12 @@ def newer_node(site: SiteFacts) -> str:
 
 
 def requires_newer(site: SiteFacts, _: str) -> str:
-    """Use a newer Node, whatever the site's files say."""
+    """Suggest a newer Node, regardless of the version that the site's files specify."""
     return f"run it on a newer one: {newer_node(site)}"
 
 
 def other_node(site: SiteFacts) -> str:
-    """Use another release line of Node, for which native code is rebuilt."""
+    """Suggest another release line of Node, with native code rebuilt for it."""
     if not site.other_node:
         return "update the app's native modules, and rebuild them: ood deploy {app}"
     why = f" ({site.lacking})" if site.lacking else ""
@@ -53,19 +53,19 @@ def other_node(site: SiteFacts) -> str:
 
 
 SILENT = "did not listen"
-"""Beginning of the reason for which a server is ended that opened no port."""
+"""Prefix of the reason given for stopping a server that opened no port."""
 
 
 ELSEWHERE = "; it listens on"
-"""Behind that reason: the ports that it opened instead of the one in PORT."""
+"""Follows that reason, and introduces the ports that the server opened instead of PORT."""
 UNSEEN = "ended with an unknown exit status"
-"""Beginning of the reason if ood was killed and restarted while the worker ran: only the parent
+"""Prefix of the reason given if ood was killed and restarted while the worker ran: only the parent
 process gets the exit status.
 """
 
 
 def elsewhere(site: SiteFacts, port: str) -> str:
-    """Have it listen where ood expects it, or forward requests to where it does."""
+    """Suggest listening on the expected port, or forwarding requests to the actual one."""
     if site.port_variable:
         typed = shlex.quote(f"env.{site.port_variable}")
         command = f"ood config -a {{app}} -s {typed} '{{port}}'{RESTART}"
@@ -91,7 +91,7 @@ def silent(site: SiteFacts) -> str:
 
 
 def with_option(site: SiteFacts, option: str) -> str:
-    """Return the command that adds an option of Node's to the app's."""
+    """Return the command that adds a Node option to the app's settings."""
     name = option.partition("=")[0]
     kept = [one for one in site.node_args if one.partition("=")[0] != name]
     typed = shlex.quote(shlex.join([*kept, option]))
@@ -99,13 +99,13 @@ def with_option(site: SiteFacts, option: str) -> str:
 
 
 def old_openssl(site: SiteFacts, _: str) -> str:
-    """Enable what OpenSSL 3 has disabled."""
+    """Suggest enabling the algorithms that OpenSSL 3 disables."""
     command = with_option(site, "--openssl-legacy-provider")
     return f"a newer version of the app may not need it; until then: {command}"
 
 
 def larger_heap(site: SiteFacts, _: str) -> str:
-    """Give V8 more memory, if there is some."""
+    """Suggest a larger V8 heap, within the machine's memory."""
     limits = [one for one in site.node_args if one.startswith("--max-old-space-size=")]
     given = limits[-1].partition("=")[2] if limits else ""
     wanted = max(2 * int(given), 1) if given.isdigit() else HEAP_USUAL_MB
@@ -118,7 +118,7 @@ def larger_heap(site: SiteFacts, _: str) -> str:
 
 
 def missing_module(site: SiteFacts, name: str) -> str:
-    """Install, build, or name what is missing."""
+    """Suggest how to install, build or locate a missing module."""
     if site.script.endswith(TYPESCRIPT) and site.commands:
         return typescript(site, name)
     if name.startswith((".", "/")):
@@ -133,7 +133,7 @@ def missing_module(site: SiteFacts, name: str) -> str:
 
 
 def typescript(site: SiteFacts, _: str) -> str:
-    """Run TypeScript with the site's own tools."""
+    """Suggest running TypeScript with the site's own tools."""
     if site.commands:
         command = f"ood config -a {{app}} -s interpreter {shlex.quote(site.commands[0])}{RESTART}"
         return f"run it with the {site.commands[0]} that it includes: {command}"
@@ -153,7 +153,7 @@ def syntax(site: SiteFacts, about: str) -> str:
 
 
 def barred(site: SiteFacts, about: str) -> str:
-    """Give the app's user access."""
+    """Suggest how to give the app's user access."""
     if about.startswith("listen") or not site.barred:
         return (
             "check which user it runs as, and that user's permissions: ood config -a {app} -g user"
@@ -163,7 +163,7 @@ def barred(site: SiteFacts, about: str) -> str:
 
 
 def no_file(site: SiteFacts, _: str) -> str:
-    """Create a directory that the sources lack."""
+    """Suggest creating a directory that is missing from the sources."""
     if not site.absent:
         return "paths are relative to {cwd}; is the file part of the release?"
     typed = shlex.join((site.user, site.absent))
@@ -215,7 +215,7 @@ ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis"}
 
 
 def refused(_: SiteFacts, address: str) -> str:
-    """Name the service, for people who don't know the app."""
+    """Name the service that refused the connection, for users who don't know the app."""
     port = address.rpartition(":")[2]
     service, package = SERVICES.get(port, ("", ""))
     if not service:
@@ -240,7 +240,7 @@ def refused(_: SiteFacts, address: str) -> str:
 
 
 def postgres_login(_: SiteFacts, user: str) -> str:
-    """Give a user of PostgreSQL the app's password, or create it."""
+    """Suggest creating the PostgreSQL user, or giving it the app's password."""
     typed = shlex.quote(f"\\password {user or 'USER'}")
     return (
         f"give that user the password that the app has: sudo -u postgres psql -c {typed}; if "
@@ -249,20 +249,20 @@ def postgres_login(_: SiteFacts, user: str) -> str:
 
 
 def postgres_database(_: SiteFacts, database: str) -> str:
-    """Create a database of PostgreSQL."""
+    """Suggest creating the PostgreSQL database."""
     typed = shlex.quote(database or "DATABASE")
     return f"create it, with the app's database user: sudo -u postgres createdb -O USER {typed}"
 
 
 def mysql_login(_: SiteFacts, user: str) -> str:
-    """Create a user of MySQL or MariaDB."""
+    """Suggest creating the MySQL or MariaDB user."""
     who = f"'{user or 'USER'}'@'localhost'"
     create = f"CREATE USER {who} IDENTIFIED BY 'PASSWORD'; GRANT ALL ON DATABASE.* TO {who}"
     return f"create it, with the password that the app has: sudo mysql -e {shlex.quote(create)}"
 
 
 def mysql_database(_: SiteFacts, database: str) -> str:
-    """Create a database of MySQL or MariaDB."""
+    """Suggest creating the MySQL or MariaDB database."""
     return f"create it: sudo mysql -e {shlex.quote(f'CREATE DATABASE `{database}`')}"
 
 

@@ -42,13 +42,13 @@ LEVEL = re.compile(
 )
 """A line that the app's logger marks as an error, as log4js, winston and pino do."""
 LEAVES = re.compile(r".*\b(?:[Ee]xiting|[Ss]hutting down|[Ss]topping|[Aa]borting)\b.*")
-"""The app's message that it exits: later lines aren't the reason."""
+"""A message in which the app announces its exit; later lines are not the cause."""
 CODE = re.compile(r"\s+code: '(\w+)'")
 PLACE = re.compile(r"\s+at (?:.* \()?(?:file://)?(/[^():]+:\d+:\d+)\)?$")
 SOURCE = re.compile(r"(?:file://)?(/.+:\d+)")
 """Position of a syntax error, which Node writes above the error."""
 LISTENS = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]):\d+")
-"""A server's message about its address."""
+"""A message in which a server announces its address."""
 HELP = re.compile(
     r"\s*(?:usage|synopsis)\b|\s*(?:-h,? *(?:\[?--help|$)|--help\b)"
     r"|.*(?:missing required (?:argument|option|flag|parameter)|not enough non-option arguments)",
@@ -58,7 +58,7 @@ HELP = re.compile(
 STARTS = re.compile(r"\s+(--(?:run|start|serve)|start|serve|run|server|listen|up)(?:[\s,\[<|].*|$)")
 """The argument in such a message that starts a server."""
 NO_PORT = "silent"
-"""The kind of cause if a server opened no port, or another one."""
+"""Cause kind for a server that opened no port, or the wrong one."""
 WAITS = re.compile(r"ood: it waits for a service: (.*)")
 """Lines that ``guard/connections.cjs`` writes."""
 ERROR_LENGTH_MAX = 500
@@ -102,8 +102,8 @@ BY_ITSELF = "it exited with this status itself, for example with process.exit()"
 class Cause:
     """The cause of a death.
 
-    :ivar kind: a word for programs.
-    :ivar text: for people; may be empty.
+    :ivar kind: a machine-readable identifier.
+    :ivar text: a human-readable explanation; may be empty.
     :ivar advice: what to do; may be empty.
     :ivar error: the uncaught exception on one line.
     """
@@ -139,11 +139,11 @@ def _for_sources(advice: str) -> str:
 
 
 OF_PAGES = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
-"""Kinds of errors that an app which runs may log for a page that it can't make."""
+"""Kinds of errors that a running app may log when it fails to render a page."""
 
 
 def explain_page(app: str, lines: Sequence[str]) -> Cause | None:
-    """Return the cause of an error page, by what the app logged; None if that is unknown."""
+    """Return the cause of an error page from the app's log; None if it is unknown."""
     text = "\n".join(map(without_colours, lines))
     for known in ERRORS:
         if known.kind in OF_PAGES and known.pattern.search(text):
@@ -354,7 +354,7 @@ def _thrown(facts: ExitFacts) -> tuple[str, str, str, str]:
         place = _place(thrown.stack.splitlines())
         return thrown.name, thrown.code, thrown.message, place
     if facts.code == 0:
-        return "", "", "", ""  # whatever was logged, it was not what ended it
+        return "", "", "", ""  # anything logged did not cause the exit
     for number in range(len(facts.err) - 1, -1, -1):
         match = THROWN.fullmatch(facts.err[number])
         if match is not None:
@@ -366,7 +366,7 @@ def _thrown(facts: ExitFacts) -> tuple[str, str, str, str]:
 
 
 def _place(lines: Sequence[str]) -> str:
-    """Return the first position of a stack that is in a file."""
+    """Return the first stack location that is in a file."""
     found = (PLACE.match(line) for line in lines)
     return next((one[1] for one in found if one is not None), "")
 

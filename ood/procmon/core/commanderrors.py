@@ -1,4 +1,4 @@
-"""Explains why a command of a deployment failed, by its output."""
+"""Explains from its output why a deployment command failed."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _REASONS = (
      "a registry refuses the login for one of its packages",
      "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the site's .npmrc, and "
      "repeat the command with the token: ood init ... --env NPM_TOKEN=VALUE"),
-    # Before the network's reasons: packages are compiled if no binary could be downloaded.
+    # Checked before network errors: packages are compiled if no binary could be downloaded.
     (r"gyp ERR! .*(?:not found: make|any Python installation)"
      r"|make: (?:g\+\+|c\+\+|gcc|cc): No such",
      NO_COMPILER,
@@ -72,7 +72,7 @@ _REASONS = (
      r"|Couldn't find (any versions for|package) ",
      "a package, or this version of it, is not in the registry",
      "its name is in the lines above; another version of the app may not need it"),
-    # A directory of PATH that the app's user may not enter makes it a denied permission.
+    # If the app's user can't enter a directory in PATH, the error is "permission denied".
     (r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
      r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
      "it runs a program that is not in package.json",
@@ -98,7 +98,7 @@ _NODE = re.compile(r'(?:Expected version:?|Required: \{.*"node":) *"?([^"\n}]+)'
 _IN_USE = re.compile(r"node -v v(\d+)|using node@(\d+)")
 """The major version of Node for which node-gyp compiles."""
 OLDER_USUAL = 20
-"""The one to try if that is unknown."""
+"""The version to suggest if that is unknown."""
 _VARIABLE = re.compile(r"(?<![\w/])[A-Z][A-Z0-9]*_[A-Z0-9_]+(?!\w)")
 """The name of an environment variable in a sentence."""
 _ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: ")
@@ -107,13 +107,13 @@ _THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
 """An exception as Node writes it."""
 _STACK = re.compile(r"\s+at \S")
 STACK_LINES_KEPT = 3
-"""Lines to keep of each stack, which would hide the error above it."""
+"""Lines to keep of each stack trace; a full trace would hide the error above it."""
 _USAGE_BEGINS = re.compile(r"npm (error|ERR!) Usage:")
 _USAGE_ENDS = re.compile(r'npm (error|ERR!) (Run "npm help|A complete log)')
 
 
 class CommandErrors:
-    """Collects a command's output, as far as it explains a failure.
+    """Collects the parts of a command's output that explain a failure.
 
     The reason may be far above the last line: npm ends with a page of options.
     """

@@ -19,7 +19,7 @@ FILE_BYTES_MAX = 65_536
 """More than the guard ever writes: 64 records of 256 bytes, or one short object."""
 SLOT_BYTES = 256
 REQUESTS_MAX = 32
-"""Maximum number of requests of a death."""
+"""Maximum number of requests recorded for one death."""
 LONG_MILLISECONDS = 30_000
 """A request that took longer, such as an event stream, is unlikely to have killed the worker."""
 NAMED_MAX = 3
@@ -60,7 +60,7 @@ _decode = msgspec.json.Decoder(_Left).decode  # noqa: TID251 - the guard's messa
 
 
 def parse(content: bytes) -> CrashReport:
-    """Parse the file as far as it is valid."""
+    """Parse the valid part of the file."""
     if not content.startswith(b"{"):
         return CrashReport(_slots(content))
     try:
@@ -111,7 +111,7 @@ def _likely(death: DeathReport) -> set[str]:
 
 
 def _common(sets: Sequence[set[str]]) -> tuple[int, list[str]]:
-    """Return how many of the first sets have common elements, and these."""
+    """Return how many leading sets have elements in common, and those elements."""
     common, count = set(sets[0]) if sets else set(), 0
     for one in sets:
         if not common & one:

@@ -31,7 +31,7 @@ _UPGRADE = (
     "GET /{path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nUpgrade: websocket\r\n"
     "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n"
 )
-_KEY = "b29kIGFza3Mgd2hlcmUhIQ=="  # sixteen bytes, as the protocol wants; they guard nothing here
+_KEY = "b29kIGFza3Mgd2hlcmUhIQ=="  # sixteen bytes, as the protocol requires; not a secret
 _NONSENSE = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 _TEXT_LAST = 0x81
 _MASKED = 0x80
@@ -59,11 +59,11 @@ def _frame(message: Mapping[str, Any]) -> bytes:
 
 
 class Talk:
-    """The protocol, without the connection.
+    """The inspector protocol, without I/O.
 
     :ivar stack: the process's stack, innermost call first; once it is known.
     :ivar requests: its requests in flight.
-    :ivar over: whether everything is known.
+    :ivar over: whether all answers have arrived.
     """
 
     def __init__(self, port: int, path: str) -> None:
@@ -145,7 +145,7 @@ class Talk:
         return b""
 
     def _call(self, frame: dict[str, Any]) -> str:
-        """Format a call as in Node's own stacks."""
+        """Format a call frame as in Node's stack traces."""
         location = frame["location"]
         url = self._scripts.get(location["scriptId"], "") or "?"
         line, column = location["lineNumber"] + 1, location.get("columnNumber", 0) + 1

@@ -1,4 +1,4 @@
-"""Builds the environment of a worker: little of the service's own, all of the app's."""
+"""Builds a worker's environment from the app's variables and a few of the service's."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Wish:
     :ivar program_directory: directory of the chosen Node, so that npm uses the same.
     :ivar own_programs: directory of the programs of the app's packages.
     :ivar package: the variables that ``npm start`` sets from package.json.
-    :ivar run: ood's run directory, by which a later ood finds what this one left running.
+    :ivar run: ood's run directory, which lets a later ood find processes left running.
     """
 
     app: str

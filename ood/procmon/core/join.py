@@ -24,7 +24,7 @@ ACCESS_PREFIX = b'{"ood":"access",'
 SLOW_REQUESTS_MAX = 16
 """Slow requests in a message; the guard sends half as many."""
 VERSION = 1
-"""Version of the protocol, which both sides must have."""
+"""Protocol version, which must match on both sides."""
 
 ServerId = Annotated[int, Meta(ge=0, lt=SERVER_IDS)]
 Port = Annotated[int, Meta(ge=1, le=65_535)]
@@ -39,7 +39,7 @@ SlowRequest = tuple[
 class Hello(msgspec.Struct, frozen=True):
     """The first message of a process.
 
-    :ivar way: the process has joined already, and this is the additional channel with this number.
+    :ivar way: number of an additional channel, if the process has already joined.
     """
 
     v: Count
@@ -50,7 +50,7 @@ class Hello(msgspec.Struct, frozen=True):
 
 
 class Listening(msgspec.Struct, frozen=True):
-    """A server listens.
+    """A server has started listening.
 
     :ivar http: whether it speaks HTTP/1.1.
     :ivar http2: whether it speaks HTTP/2 only.
@@ -91,7 +91,7 @@ Buckets = Annotated[list[Count], Meta(min_length=BUCKETS, max_length=BUCKETS)]
 
 
 class Meter(msgspec.Struct, frozen=True, rename="camel"):
-    """Statistics of the requests that came one way.
+    """Statistics of the requests that arrived by one route.
 
     :ivar status: responses by the first digit of their status, from 1; upgrades count as 1.
     :ivar buckets: responses by duration; see :mod:`ood.traffic.histogram`.
@@ -154,7 +154,7 @@ class Access(msgspec.Struct, frozen=True):
 
 
 class Drained(msgspec.Struct, frozen=True):
-    """Only ``left`` upgraded connections are open."""
+    """The drain is complete, except for ``left`` upgraded connections."""
 
     left: Count = 0
 
@@ -163,7 +163,7 @@ class Work(msgspec.Struct, frozen=True):
     """The answer to :data:`WORK`.
 
     :ivar idle: milliseconds since the process had a visitor.
-    :ivar keeps: what it does without visitors.
+    :ivar keeps: descriptions of its background work.
     """
 
     idle: Milliseconds = 0
@@ -274,7 +274,7 @@ COUNT = b'{"ood":"count"}\n'
 WATCH = {True: b'{"ood":"watch","on":true}\n', False: b'{"ood":"watch","on":false}\n'}
 """Start or stop recording each request before the app sees it."""
 WORK = b'{"ood":"work"}\n'
-"""Report the time since the last visitor, and the work without visitors."""
+"""Report the time since the last visitor, and any background work."""
 LEAVE = b'{"ood":"leave"}\n'
 """The stop signal comes next: send final messages."""
 
@@ -285,5 +285,5 @@ def open_way(number: int) -> bytes:
 
 
 def give_back(share: float) -> bytes:
-    """Ask for connections that bring ``share`` of all requests."""
+    """Ask a process to return connections that account for ``share`` of its requests."""
     return b'{"ood":"return","share":%.3f}\n' % share

@@ -25,7 +25,7 @@ _PNPM_ENGINES = re.compile(r"^    engines: \{.*?\bnode: (?:'([^']+)'|\"([^\"]+)\
 
 @dataclass(frozen=True)
 class NodeWish:
-    """:ivar text: a range of npm's or a word of nvm's.
+    """:ivar text: an npm version range or an nvm alias.
     :ivar source: the file that contains it.
     """
 
@@ -110,7 +110,7 @@ def _of_pnpm(text: str) -> Iterator[tuple[str, NodeWish]]:
 
 
 def _parted(found: Iterable[tuple[str, NodeWish]], named: Collection[str]) -> Needs:
-    """Separate direct dependencies from others, which are combined to one range."""
+    """Separate direct dependencies from indirect ones, which are merged into one range."""
     direct: list[NodeWish] = []
     others: dict[str, NodeWish] = {}
     for name, wish in found:

@@ -53,7 +53,7 @@ class Query:
 
 @dataclass(frozen=True)
 class Listening:
-    """A server listens; Node repeats its query, with the real port if that was 0."""
+    """A server is listening; Node repeats its query, with the actual port if it asked for 0."""
 
     query: Query
 
@@ -67,7 +67,7 @@ class Close:
 
 @dataclass(frozen=True)
 class ExitedAfterDisconnect:
-    """The worker exits on purpose and waits for the answer."""
+    """The worker is exiting on purpose and waits for a reply."""
 
     seq: int
 
@@ -101,7 +101,7 @@ class Unfit:
 
 @dataclass(frozen=True)
 class User:
-    """A message of the app: ``process.send(value)``."""
+    """A message from the app: ``process.send(value)``."""
 
     value: Any
 
@@ -197,7 +197,7 @@ def error_reply(query: Query, seq: int, errno: int) -> bytes:
 
 
 def acknowledge(seq: int) -> bytes:
-    """Answer without content."""
+    """Return an empty acknowledgement."""
     return _line({"cmd": "NODE_CLUSTER", "ack": seq})
 
 

@@ -31,7 +31,7 @@ from ood.procmon.core.sitefacts import SiteFacts
 class Known:
     """A known error.
 
-    :ivar kind: a word for programs.
+    :ivar kind: a machine-readable identifier.
     :ivar pattern: searched in ``name code message``; a group matches the subject.
     :ivar text: the explanation.
     :ivar advice: what to do, or a function that returns it; ``{app}`` and ``{cwd}`` are replaced.
@@ -65,7 +65,7 @@ UNSET_VARIABLE = (
     r"(?:not |un)?(?:required|set|defined|missing|provided|specified|empty)\b"
     r"|[Mm]issing (?:required )?(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+)"
 )
-"""Words of programs for an environment variable that isn't set."""
+"""Phrases with which programs report an unset environment variable."""
 
 ERRORS: tuple[Known, ...] = (
     _known(
@@ -219,7 +219,7 @@ ERRORS: tuple[Known, ...] = (
     ),
     _known(
         "refused",
-        # The last are ioredis's words for it.
+        # The last phrase is ioredis's.
         r"ECONNREFUSED (\S+)|ECONNREFUSED|\bConnection is closed\.$",
         "a service that it needs refuses connections",
         refused,
@@ -277,7 +277,7 @@ ERRORS: tuple[Known, ...] = (
         anywhere=True,
     ),
 )
-"""The first match counts."""
+"""Known errors; the first match wins."""
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ class CutLines:
         self._cut = 0
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Return the lines that ``data`` completes, without their ends."""
+        """Return the lines that ``data`` completes, without line terminators."""
         first, *others = data.split(b"\n")
         self._add(first)
         if not others:
@@ -79,7 +79,7 @@ class Allowance:
 
 
 class Overflow:
-    """Counts the lines that are dropped in a flood, and keeps its end, which may explain a death.
+    """Counts lines dropped in a flood, and keeps the flood's tail, which may explain a death.
 
     :param kept_bytes: size of the end to keep, plus up to one chunk.
     """

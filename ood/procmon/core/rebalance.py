@@ -13,40 +13,40 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 LOOK_SECONDS = 1.0
-"""Interval between looks, at which processes report their counts."""
+"""Sampling interval, at which processes report their counts."""
 SETTLING_LOOKS = 2
-"""Looks to ignore after a change: connections are in transit, and counts a second old."""
+"""Samples to ignore after a change: connections are in transit, and counts are a second old."""
 LASTING_LOOKS = 3
-"""Consecutive looks with an uneven load before a move, to ignore shorter bursts."""
+"""Consecutive uneven samples required for a move, so that short bursts are ignored."""
 FEW_REQUESTS = 300
-"""Requests in these looks that are enough for a decision; with fewer, older looks count, too."""
+"""Requests needed in those samples for a decision; with fewer, older samples count too."""
 REMEMBERED_LOOKS = 10
-"""Maximum number of looks to consider."""
+"""Maximum number of samples to consider."""
 PAUSE_LOOKS_MAX = 60
-"""Longest pause between moves without effect, as when one client sends nearly all requests."""
+"""Longest pause between ineffective moves, as when one client sends nearly all requests."""
 SAME = 0.75
-"""A move had no effect if the difference after it is at least this part of the one before."""
+"""A move was ineffective if at least this fraction of the difference remains."""
 UNEVEN = 0.25
-"""Difference between two processes, in parts of the average, that justifies a move. A move removes
-the whole difference, so that small changes don't cause the next one.
+"""Difference between two processes, as a fraction of the average, that justifies a move. A move
+removes the whole difference, so that small changes don't cause the next one.
 """
 NOISE = 4.0
 """The difference must also exceed this many standard deviations of an even random load."""
 LIGHTER = 0.9
-"""Maximum work of the receiver, as a part of the giver's, unless it has little. A process that
-answers less with as much work is slow, and would only become slower.
+"""Maximum work of the receiver as a fraction of the donor's, unless it is lightly loaded. A process
+that answers fewer requests with as much work is slow, and would only become slower.
 """
 IN_FLIGHT_MIN = 3
-"""So few requests in flight count as little work."""
+"""A process with this few requests in flight counts as lightly loaded."""
 BUSY_MIN = 0.5
-"""An event loop that is less busy has room for more."""
+"""Event loop utilization below which a process has spare capacity."""
 
 
 class Load(NamedTuple):
     """Load of a process.
 
-    :ivar requests: requests in a second.
-    :ivar in_flight: present requests.
+    :ivar requests: requests per second.
+    :ivar in_flight: requests in progress.
     :ivar busy: share of time in which its event loop is busy.
     """
 
@@ -58,7 +58,7 @@ class Load(NamedTuple):
 class Move(NamedTuple):
     """Move connections from one process to another, both by index.
 
-    :ivar share: the part of the giver's requests that they bring.
+    :ivar share: the fraction of the donor's requests that the connections account for.
     """
 
     giver: int
@@ -130,7 +130,7 @@ class Rebalance:
         return found
 
     def _moves(self) -> list[Move]:
-        """Return the moves for the last looks together."""
+        """Return the moves for the combined recent samples."""
         recent = [*self._seen][-LASTING_LOOKS:]
         requests = sum(load.requests for loads in recent for load in loads)
         if not requests:
@@ -140,7 +140,7 @@ class Rebalance:
         return moves([_average(one) for one in zip(*recent, strict=True)], len(recent))
 
     def _moved(self, loads: Sequence[Load]) -> None:
-        """Start again; wait longer and longer while moves have no effect."""
+        """Reset the samples, and back off while moves have no effect."""
         requests = [one.requests for one in loads]
         difference = (max(requests) - min(requests)) / max(sum(requests), 1)
         in_vain = SAME < difference / self._difference < 1 / SAME

@@ -31,7 +31,7 @@ _HTTP_LOGIN = re.compile(r"(https?://)([^/]*)@([^/@]*)")
 _GIT_HELPER = """!f() {
     test -z "$OOD_GIT_PASSWORD" || printf 'password=%s\\n' "$OOD_GIT_PASSWORD"
 }; f"""
-"""Passes git a password: in a URL it would show in the list of processes."""
+"""Passes a password to git; in a URL it would show up in the process list."""
 _REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}")
 
 
@@ -57,7 +57,6 @@ def _after(name: str) -> str:
 
 
 def is_release_id(text: str) -> bool:
-    """Whether ``text`` is a valid name of a release."""
     try:
         RELEASE.parse(text)
     except ValueError:
@@ -66,7 +65,7 @@ def is_release_id(text: str) -> bool:
 
 
 def newest_first(names: Collection[str]) -> list[str]:
-    """Return those of ``names`` that are releases, newest first."""
+    """Return the ``names`` that are release names, newest first."""
     return sorted(filter(is_release_id, names), reverse=True)
 
 
@@ -124,7 +123,7 @@ Source = DirectorySource | GitSource | ArchiveSource | NpmSource
 
 
 class RefError(ValueError):
-    """What is wrong isn't the source, but which of its versions is wanted."""
+    """The source is valid, but the requested ref or version is not."""
 
 
 def parse_source(text: str, ref: str | None) -> Source:
@@ -165,7 +164,7 @@ def _package(text: str, ref: str | None) -> NpmSource:
 def package_of(source: NpmSource) -> dict[str, object]:
     """Return the package.json of a release whose app is an npm package."""
     return {
-        "name": "ood-app",  # else lock files contain the release's directory, and always differ
+        "name": "ood-app",  # otherwise lock files contain the directory name, and always differ
         "private": True,
         "dependencies": {source.name: source.version or "latest"},
         "ood": {"app": source.name},
@@ -259,7 +258,7 @@ def build_environment(worker: Mapping[str, str], cache: str) -> dict[str, str]:
     options = _AT_RUN_TIME.sub("", worker.get("NODE_OPTIONS", "")).strip()
     silent = {
         "CI": "1",
-        "LC_MESSAGES": "C",  # what fails is explained by git's English messages
+        "LC_MESSAGES": "C",  # failures are recognized by git's English messages
         "GIT_TERMINAL_PROMPT": "0",
         "GIT_SSH_COMMAND": "ssh -oBatchMode=yes",
         "XDG_CACHE_HOME": cache,

@@ -7,15 +7,15 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 DELAY_MAX_SECONDS = 15.0
-"""Longest pause, after which a repaired site is back."""
+"""Maximum restart delay, which bounds how long a repaired site stays down."""
 DELAY_MIN_SECONDS = 0.01
 """Shortest pause after an early death, to prevent a busy loop."""
 LOOP_SECONDS = 15.0
 """Repeated exits within this time count as a crash loop, whatever minUptime is."""
 JITTER = 0.25
-"""Random variation of a pause: workers that died together don't start together."""
+"""Random variation of the delay, so that workers that died together don't restart together."""
 POLITE = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""Signals by which others stop a process: init, a shell, a container runtime."""
+"""Signals that init, a shell or a container runtime uses to stop a process."""
 
 
 def as_asked(code: int | None, number: int | None, sent: Collection[int], *, thrown: bool) -> bool:

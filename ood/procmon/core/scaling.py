@@ -12,20 +12,21 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 LOOK_SECONDS = 1.0
-"""Interval between looks, at which processes report."""
+"""Sampling interval, at which processes report their load."""
 FULL = 0.8
-"""Utilization from which requests wait noticeably for each other."""
+"""Utilization at which requests start to queue noticeably."""
 HALF = 0.5
-"""Utilization that is enough if connections wait, and that remaining workers may reach when one is
-stopped: between this and :data:`FULL` the number stays."""
+"""Utilization that justifies scaling up if connections are waiting, and that the remaining workers
+may reach after scaling down. Between this and :data:`FULL` the number is stable.
+"""
 FULL_LOOKS = 2
-"""Consecutive looks with too much load until there are more workers."""
+"""Consecutive overloaded samples before scaling up."""
 CALM_LOOKS = 120
-"""Consecutive looks with little load until there is one worker less: visitors come in waves."""
+"""Consecutive quiet samples before removing a worker: traffic comes in waves."""
 SCARCE_LOOKS = 10
-"""The same while another app lacks memory for a worker."""
+"""Replaces :data:`CALM_LOOKS` while another app lacks memory for a worker."""
 CORES_MIN = 0.3
-"""Unused processors that are worth another worker."""
+"""Idle processor capacity required to add a worker."""
 MEMORY_SHARE = 0.5
 """Share of the free memory for new workers: requests need some, too."""
 
@@ -33,7 +34,7 @@ MEMORY_SHARE = 0.5
 class AppLoad(NamedTuple):
     """Load of an app in the last second.
 
-    :ivar workers: the wanted number, which all run.
+    :ivar workers: the desired number of workers, all of them running.
     :ivar loops: event loops: more than workers if the app has a cluster of its own.
     :ivar busy: sum of their utilizations.
     :ivar waiting: connections that no worker has taken yet.
@@ -59,7 +60,7 @@ class AppLoad(NamedTuple):
 
     @property
     def is_calm(self) -> bool:
-        """Whether one worker less would do."""
+        """Whether the app could do with one worker fewer."""
         rest = self.workers - 1
         return not self.waiting and self.utilization * self.workers <= HALF * rest
 
@@ -82,7 +83,7 @@ class Scaling:
     def look(self, loads: Sequence[AppLoad], cores: int, free_bytes: int) -> list[Change]:
         """Record the ``loads`` of the last second; return the changes to make now.
 
-        :param loads: those of all apps; one whose number can't change has equal limits.
+        :param loads: the loads of all apps; an app that can't be scaled has equal limits.
         :param free_bytes: unused memory.
         """
         full, calm = self._full, self._calm
@@ -100,9 +101,7 @@ class Scaling:
         return load.workers < load.most and self._full.get(load.name, 0) >= FULL_LOOKS
 
     def _more(self, loads: Sequence[AppLoad], cores: int, room: int) -> Iterator[Change]:
-        """Distribute free resources among apps that need them, the busiest first; double at
-        most.
-        """
+        """Allocate free resources to overloaded apps, busiest first, at most doubling each."""
         unused = cores - sum(one.busy for one in loads)
         wanting = [one for one in loads if self._wants(one)]
         for load in sorted(wanting, key=lambda one: (one.utilization, one.waiting), reverse=True):

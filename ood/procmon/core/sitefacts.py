@@ -15,14 +15,14 @@ class SiteFacts:
     :ivar packages: dependencies in its package.json.
     :ivar scripts: the scripts of its package.json.
     :ivar commands: programs in its own node_modules that can run TypeScript.
-    :ivar windows_file: a start script whose lines end as on Windows; empty if there is none.
+    :ivar windows_file: a start script with Windows line endings; empty if there is none.
     :ivar barred: nearest existing parent of a path that the app can't access.
     :ivar absent: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
     :ivar serves: whether it depends on a framework for servers.
     :ivar handed: whether ood listens for it and hands over connections.
     :ivar unset: environment variables that its code reads, but that aren't set.
-    :ivar port_variable: one of these that has its port; only determined while it runs.
+    :ivar port_variable: the unset variable that holds its port; only determined while it runs.
     :ivar memory_mb: the machine's memory.
     :ivar lacking: the Node that its files require but that isn't available; otherwise empty.
     :ivar other_node: another release line of Node that it could run on; empty if there is none.

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from ood.common.system import EDGE_USER, ETCD_USER
 
 PREFIX = "ood-"
-"""Prefix of the names, so that people recognize them."""
+"""Prefix that makes the user names recognizable."""
 NAME_LENGTH_MAX = 31
 """Longest name that all tools accept."""
 _HASH_LENGTH = 6

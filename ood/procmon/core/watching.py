@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from ood.model.globs import Globs
 
 QUIET_SECONDS = 0.2
-"""A restart waits for such a pause in the changes: an editor writes several files."""
+"""Quiet period before a restart, because an editor may write several files."""
 WAIT_SECONDS_MAX = 2.0
-"""Longest wait for it: a build may write all the time."""
+"""Maximum wait for a quiet period: a build may write continuously."""
 SOON_SECONDS = 5.0
-"""A change so soon after a restart may come from the app itself."""
+"""A change within this time of a restart may have been made by the app itself."""
 IN_A_ROW_MAX = 5
-"""Consecutive restarts that a person may cause."""
+"""Consecutive restarts that can plausibly come from a person editing files."""
 PAUSE_SECONDS_MAX = 60.0
 """Longest pause between restarts of an app that changes watched files at each start."""
 NAMES_KEPT = 3

@@ -14,12 +14,12 @@ Files = Mapping[str, Version]
 """Files by path relative to the app's directory."""
 
 SIBLINGS_MAX = 32
-"""Maximum number of new entries between others in a directory that are shared one by one. More are
-no settings or databases, but pictures and the like, and are copied.
+"""Maximum number of new entries in an existing directory to share individually. A larger number
+suggests pictures and the like rather than settings or databases, so they are copied.
 """
 
 UNWATCHED = frozenset({"node_modules", ".git"})
-"""Directories to ignore: they are large, and installed again."""
+"""Directories to ignore: they are large, and each release reinstalls them."""
 REMADE = frozenset(
     {
         ".angular", ".astro", ".cache", ".next", ".npm", ".nuxt", ".output", ".parcel-cache",
@@ -29,27 +29,27 @@ REMADE = frozenset(
 )  # fmt: skip
 """Directories with generated content."""
 PASSING = (".pid", ".sock", ".lock", ".tmp", ".swp", "~")
-"""Endings of files without a meaning for the next process."""
+"""Suffixes of transient files, which mean nothing to the next process."""
 CODE = (
     ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".vue", ".svelte", ".astro",
     ".css", ".scss", ".html", ".ejs", ".pug", ".hbs", ".md", ".map", ".sh", ".patch",
 )  # fmt: skip
-"""Endings of sources: a changed one is replaced by the next release's."""
+"""Suffixes of source files; the next release's version replaces a modified one."""
 MANIFESTS = frozenset(
     {
         "package.json", "package-lock.json", "npm-shrinkwrap.json", "pnpm-lock.yaml", "yarn.lock",
         "bun.lock", "tsconfig.json", "ood.json",
     }
 )  # fmt: skip
-"""More names of sources."""
+"""Other files that count as sources."""
 PLACEHOLDERS = frozenset({".gitkeep", ".keep", ".gitignore", ".placeholder"})
 """Files that only keep a directory in a repository."""
 BESIDE_DATABASE = ("-wal", "-shm", "-journal")
-"""Endings of SQLite's files beside a database, which belong to it."""
+"""Suffixes of SQLite's auxiliary files, which belong with their database."""
 
 
 def written(before: Files, now: Files) -> Written:
-    """:param before: the files of its release when that was complete."""
+    """:param before: the release's files at the time it was completed."""
     changed = (path for path, version in now.items() if before.get(path) != version)
     held = _directories(path for path in before if posixpath.basename(path) not in PLACEHOLDERS)
     entries: dict[str, list[str]] = defaultdict(list)
@@ -94,9 +94,7 @@ def _directories(paths: Iterator[str]) -> Collection[str]:
 
 
 def _outermost_new(path: str, held: Collection[str]) -> str:
-    """Return the topmost directory of ``path`` without earlier files; ``path`` itself if all had
-    some.
-    """
+    """Return the topmost directory of ``path`` that had no files before, or else ``path``."""
     found, directory = path, posixpath.dirname(path)
     while directory not in held:
         found, directory = directory, posixpath.dirname(directory)
@@ -104,7 +102,7 @@ def _outermost_new(path: str, held: Collection[str]) -> str:
 
 
 def outermost(paths: Collection[str]) -> tuple[str, ...]:
-    """Return ``paths`` without those below another one."""
+    """Return the ``paths`` that aren't nested in another one."""
     plain = {path.rstrip("/") for path in paths}
 
     def covered(path: str) -> bool:

@@ -24,11 +24,11 @@ from ood.procmon.system.machine import OomKills
 from ood.procmon.system.preflight import NodeRuntime
 
 FRESH_SECONDS = 5.0
-"""Maximum time between the death of a process and its worker's if the former caused the latter."""
+"""Maximum time between a process's death and its worker's for the first to count as the cause."""
 SAMPLES_MAX = 120
-"""Memory samples to keep: ten minutes, at one each five seconds."""
+"""Memory samples to keep: ten minutes, at one every five seconds."""
 SPAN_SECONDS_MIN = 5.0
-"""Shortest span for the growth of memory, because a start takes memory, too."""
+"""Shortest period over which to measure memory growth, because startup also uses memory."""
 RISES = 3
 """Consecutive rises that count as a leak: an app's memory levels off after its first requests."""
 RISE_MIN = 1.02
@@ -64,8 +64,8 @@ class CrashEvidence:
     """:ivar hung: whether its event loop is blocked.
     :ivar stack: its stack when it hung, once that is known.
     :ivar requests: its requests when it hung.
-    :ivar growth: of its memory.
-    :param directory: has its processes' crash reports.
+    :ivar growth: recent samples of its memory use.
+    :param directory: holds its processes' crash reports.
     :param tail: its last lines.
     :param runtime: knows its version of Node.
     """
@@ -92,7 +92,7 @@ class CrashEvidence:
         self.requests: tuple[RequestInFlight, ...] = ()
 
     def weigh(self, count: float) -> None:
-        """Record the worker's present memory."""
+        """Record the worker's current memory use."""
         self.growth.add(self._clock.seconds(), count)
 
     def gone(self, joined: JoinedEndpoint) -> None:
@@ -180,7 +180,7 @@ class Growth:
         )
 
     def per_minute(self) -> float | None:
-        """Return the growth in bytes a minute, by least squares."""
+        """Return the growth in bytes per minute, by least squares."""
         samples = self._samples
         if len(samples) < 3 or samples[-1][0] - samples[0][0] < SPAN_SECONDS_MIN:
             return None

@@ -19,7 +19,7 @@ class CrashFacts:
     :ivar release: its release.
     :ivar cwd: its working directory.
     :ivar memory_bytes: its last measured memory.
-    :ivar memory_growth: growth of its memory in bytes a minute.
+    :ivar memory_growth: memory growth in bytes per minute.
     :ivar requests: its requests in flight.
     :ivar thrown: the exception, if the guard has seen it.
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
@@ -51,7 +51,7 @@ NO_EVIDENCE = CrashFacts()
 class Death:
     """An unexpected end of a worker.
 
-    :ivar reason: for people: exit status or signal, or why ood ended it.
+    :ivar reason: human-readable exit status or signal, or why ood ended the worker.
     :ivar uptime_seconds: how long it ran.
     :ivar code: its exit status, if it exited by itself.
     :ivar signal: the signal that killed it, if one did.
@@ -83,7 +83,7 @@ def describe_exit(code: int | None, number: int | None) -> str:
 
 
 def describe_seconds(seconds: float) -> str:
-    """Format a duration as people say it."""
+    """Format a duration in human-readable form."""
     if seconds < 60:
         return f"{seconds:.1f} s"
     if seconds < 3600:

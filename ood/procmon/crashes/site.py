@@ -27,7 +27,7 @@ from ood.procmon.system.preflight import OWN_PROGRAMS, package
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
 SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})
 HEAD_BYTES = 4096
-"""Size to read of a start script to determine its line ends."""
+"""Bytes to read from a start script to detect its line endings."""
 
 _OWN_PORT = re.compile(r"(?:APP|SERVER|HTTP|WEB|API|NODE|LISTEN|EXPRESS|BACKEND|SERVICE)_?PORT")
 """Variables in which programs expect their own port, not a database's."""
@@ -39,7 +39,7 @@ _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 def site_facts(
     app: App, said: Iterable[str], *, node: Version | None = None, running: bool = False
 ) -> SiteFacts:
-    """:param said: the worker's last words.
+    """:param said: the worker's last output.
     :param node: its version of Node, if known.
     :param running: whether it was alive, and ood ended it.
     """
@@ -101,7 +101,7 @@ def _newer_node(node: Version | None) -> str:
 
 
 def _rights(app: App) -> AbstractContextManager[None]:
-    """Look where the app may: it chooses what its last words name."""
+    """Act as the app's user, because the app controls the paths named in its output."""
     try:
         return userfiles.acting_as(find(app.user, app.group).identity)
     except OodError:
@@ -109,7 +109,7 @@ def _rights(app: App) -> AbstractContextManager[None]:
 
 
 def _barred(said: str, app: App) -> str:
-    """Return the nearest existing parent of a path without access."""
+    """Return the nearest existing parent of a path that the app can't access."""
     denied = _DENIED.search(said)
     if denied is None:
         return ""

@@ -24,9 +24,9 @@ from ood.procmon.core.devtools import DevtoolsError, Talk, listening
 from ood.procmon.system import processes
 
 LOOK_SECONDS = 2.0
-"""Timeout, because the worker's successor waits; usually it takes some 60 ms."""
+"""Timeout, kept short because the worker's successor is waiting; 60 ms is typical."""
 POLL_SECONDS = 0.02
-"""Interval of checks whether the inspector is open."""
+"""Interval between checks for the inspector to open."""
 LOOPBACK = "127.0.0.1"
 
 

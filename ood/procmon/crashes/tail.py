@@ -18,7 +18,7 @@ HEAD_LINES = 12
 """Lines to keep of an exception's beginning: its message, and where it was thrown."""
 
 _CONTINUES = re.compile(r"\s|[\]})]|$|Node\.js v")
-"""Beginning of a line that belongs to one above."""
+"""Start of a continuation line."""
 
 Line = tuple[int, str]
 
@@ -50,7 +50,7 @@ class Tail:
             self._keep_head(lines)
 
     def _keep_head(self, lines: list[Line]) -> None:
-        """Keep the last line to which all later ones belong, as in an exception."""
+        """Keep the last line that is followed only by continuation lines, as in an exception."""
         at = len(lines)
         while at and _CONTINUES.match(lines[at - 1][1]):
             at -= 1

@@ -1,4 +1,4 @@
 """Endpoints: how connections reach an app's processes.
 
-By the guard in a process that joined, by Node's own cluster channel, or by a TCP port.
+They arrive through the guard in a joined process, Node's cluster channel, or a TCP port.
 """

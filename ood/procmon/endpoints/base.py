@@ -44,11 +44,11 @@ class EndpointOwner(Protocol):
         """The process broke the protocol."""
 
     def remark(self, text: str) -> None:
-        """Write a message of ood into the app's log."""
+        """Write a message from ood to the app's log."""
 
 
 class Endpoint(ABC):
-    """An endpoint of an app: takes connections.
+    """An endpoint that accepts connections for an app.
 
     :ivar worker: the process as the proxy sees it.
     :ivar short: whether it has recently run out of file descriptors.
@@ -60,18 +60,18 @@ class Endpoint(ABC):
     @property
     @abstractmethod
     def listening(self) -> bool:
-        """Whether there is a server behind it."""
+        """Whether a server is listening behind this endpoint."""
 
     @property
     def serves(self) -> bool:
-        """Whether that server is for visitors, as far as known."""
+        """Whether that server is meant for visitors, as far as is known."""
         return self.listening
 
     @abstractmethod
     def connect(self) -> BackendConnection | None: ...
 
     def drain(self) -> None:  # noqa: B027 - only the guard can move connections
-        """Ask it to finish its open requests."""
+        """Ask the process to finish its open requests."""
 
     @property
     @abstractmethod
@@ -83,7 +83,7 @@ class Endpoint(ABC):
 
     @property
     def left(self) -> bool:
-        """After :meth:`leave`: whether it may get its stop signal."""
+        """After :meth:`leave`: whether the process is ready for the stop signal."""
         return True
 
     @abstractmethod
@@ -131,13 +131,13 @@ class HandoffEndpoint(Endpoint):
         """Hand ``sock`` to the server that listens on ``port``."""
 
     def refused(self, entry: Entry, *, full: bool) -> None:
-        """The process refused a connection, which another one gets."""
+        """Handle a connection that the process refused, so that another process gets it."""
         if full:
             self.lacked_descriptor()
         self.owner.refused(self, entry)
 
     def lacked_descriptor(self) -> None:
-        """Give it no connections for a while, because it could not receive one.
+        """Pause handoffs for a while, because the process could not receive a descriptor.
 
         The kernel then drops the descriptor but delivers the accompanying bytes. So the process can
         report the loss, and ood still has its own copy.

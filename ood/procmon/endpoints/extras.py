@@ -18,7 +18,7 @@ EVERYWHERE = "::"
 """All addresses of the machine, including IPv4."""
 EVERYWHERE_V4 = "0.0.0.0"  # noqa: S104 - where there is no IPv6
 EXTRA_PORTS_MAX = 16
-"""Additional ports of one app, for metrics, a debugger, an old address; more is a mistake."""
+"""Limit on an app's additional ports (metrics, a debugger, an old address); more is a mistake."""
 BACKLOG = 511
 
 Give = Callable[[int, socket.socket], bool]

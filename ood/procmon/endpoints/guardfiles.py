@@ -46,7 +46,7 @@ def install(run: Path, *, in_use: bool = False) -> str:
 
 
 def _is_there(path: Path, content: bytes) -> bool:
-    """Whether ``path`` is a file with this content that everybody may read."""
+    """Whether ``path`` is a world-readable file with this content."""
     try:
         mode = path.lstat().st_mode
         return mode == stat.S_IFREG | 0o644 and path.read_bytes() == content

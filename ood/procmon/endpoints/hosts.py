@@ -74,7 +74,7 @@ class HostsByApp:
         )
 
     def _foreign(self, name: str, own: tuple[str, ...], *, default: bool) -> tuple[str, ...]:
-        """Return the hosts of other apps that this one's names or ``default`` would match."""
+        """Return other apps' hosts that this app's names or ``default`` would match."""
         if default:
             return tuple(sorted(host for host, other in self._hosts if other != name))
         covered = (self._below[host[1:]] for host in own if host.startswith("*."))

@@ -36,7 +36,7 @@ class JoinedEndpoint(HandoffEndpoint):
     :param cost: limits the messages of all processes of its worker.
     :ivar pid: its process id, from the kernel.
     :ivar stats: its last statistics.
-    :ivar told: takes its reports about requests.
+    :ivar told: receives its request reports.
     :ivar work: its answer to :meth:`ask_work`, if any.
     :ivar staying: remaining connections that only clients end, reported when it drained.
     """
@@ -91,16 +91,16 @@ class JoinedEndpoint(HandoffEndpoint):
         self._send(join.encode_hosts(hosts))
 
     def watch(self, *, on: bool) -> None:
-        """Switch logging of requests before the app sees them on or off."""
+        """Turn the recording of requests before the app sees them on or off."""
         self._send(join.WATCH[on])
 
     def ask_work(self) -> None:
-        """Ask for the time since its last visitor, and for its work without visitors."""
+        """Ask for the time since the last visitor, and for any background work."""
         self.work = None
         self._send(join.WORK)
 
     def open_way(self, number: int, taken: TakeWay) -> None:
-        """Ask it for another socket, through which an edge can hand over connections.
+        """Ask the process for another socket, through which an edge can hand over connections.
 
         :param number: unique among all sockets into this app's processes.
         :param taken: called with the socket, unless the process ends first.
@@ -109,7 +109,7 @@ class JoinedEndpoint(HandoffEndpoint):
             self._ways[number] = taken
 
     def opened_way(self, number: int, channel: FdChannel) -> bool:
-        """Take a socket that the process opened; return False if nobody asked for it."""
+        """Accept a socket that the process opened; return False if it wasn't requested."""
         taken = self._ways.pop(number, None)
         if taken is not None:
             taken(channel.release())
@@ -121,7 +121,7 @@ class JoinedEndpoint(HandoffEndpoint):
         self._send(join.DRAIN)
 
     def relieve(self, share: float, heir: Backend) -> None:
-        """Ask for connections that bring ``share`` of its requests, to pass them to ``heir``."""
+        """Ask for connections that account for ``share`` of the requests, to pass to ``heir``."""
         self._heir = heir
         self._send(join.give_back(share))
 
@@ -142,11 +142,11 @@ class JoinedEndpoint(HandoffEndpoint):
 
     @property
     def left(self) -> bool:
-        """Whether it has sent its final messages."""
+        """Whether the process has sent its final messages."""
         return self._left or not self.servers
 
     def requests_per_second(self) -> float:
-        """Return the requests of the last second."""
+        """Return the number of requests in the last second."""
         stale = self._clock.seconds() - self._stats_at > RATE_STALE_SECONDS
         return 0.0 if stale else self._rate
 
@@ -195,9 +195,7 @@ class JoinedEndpoint(HandoffEndpoint):
         )
 
     def _count_anew(self) -> None:
-        """Ask how many connections the process got; until it answers, it gets no new ones from
-        here.
-        """
+        """Ask the process for its connection count, and pause handoffs until it answers."""
         self._counting = self._torn = self._uncounted = True
         self.handoffs.blocked_changed(True)
         self._send(join.COUNT)
@@ -211,8 +209,9 @@ class JoinedEndpoint(HandoffEndpoint):
     # -- from the process
 
     def line_received(self, line: bytes) -> None:
-        """Process a message; the previous ood may have read the beginning of the first one before
-        it was killed.
+        """Process a message.
+
+        The first may be truncated, if the previous ood read part of it before being killed.
         """
         if self._counting and line.startswith(SETTLING):
             return  # it is about a connection that the previous ood handed over

@@ -98,17 +98,13 @@ class JoinHandler(Protocol):
     """The app whose processes join."""
 
     def admit(self, channel: FdChannel, hello: join.Hello, pid: int) -> str:
-        """Admit a process that joined; return the reason if it is refused, otherwise an empty
-        string.
-        """
+        """Admit a joining process; return the reason for refusing it, or an empty string."""
 
     def misrouted_requests(self, sock: socket.socket, pid: int) -> bool:
-        """Take a stream of misrouted requests; return False if it isn't from one of the app's
-        processes.
-        """
+        """Accept a stream of misrouted requests; return False if the sender isn't the app's."""
 
     def remark(self, text: str) -> None:
-        """Write a message of ood into the app's log."""
+        """Write a message from ood to the app's log."""
 
 
 class JoinListener:
@@ -255,7 +251,7 @@ class _Joining:
 
     def _received(self, data: bytes, descriptors: list[int]) -> None:
         head, newline, rest = data.partition(b"\n")
-        if not rest:  # else they come with the next message
+        if not rest:  # otherwise the descriptors belong to the next message
             close_held(descriptors)
             descriptors = []
         try:

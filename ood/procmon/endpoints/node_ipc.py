@@ -122,9 +122,7 @@ class SharedServers:
 
 
 def loopback_pair() -> tuple[socket.socket, socket.socket]:
-    """Return both ends of a TCP connection, because apps recognize a local proxy by its address
-    127.0.0.1.
-    """
+    """Return both ends of a TCP connection: apps recognize a local proxy by 127.0.0.1."""
     with socket.socket() as listener:
         listener.bind((LOOPBACK, 0))
         listener.listen(1)
@@ -192,12 +190,12 @@ class ClusterEndpoint(HandoffEndpoint):
         return BackendConnection(ours, self.worker, pipe=False)
 
     def leave(self) -> None:
-        """Ask it to close its servers, to finish open requests and to exit."""
+        """Ask the worker to close its servers, finish open requests and exit."""
         self._send(node_ipc.disconnect(self._next()), -1)
 
     @property
     def drained(self) -> bool:
-        """Whether nothing is on the way to it."""
+        """Whether no connection is in transit to the worker."""
         return not self.handoffs.pending
 
     @property

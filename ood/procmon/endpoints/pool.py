@@ -18,7 +18,7 @@ _load = attrgetter("handoffs.load")
 class EndpointPool:
     """The endpoints of one app.
 
-    :param obstacle: returns why no request should wait for a worker; None if it may.
+    :param obstacle: returns the reason why requests should not wait for a worker, or None.
     :param changed: called after endpoints, or their willingness to take connections, changed.
     :ivar wait_seconds: maximum time that a request waits for a worker.
     :ivar waking_seconds: the same while the app sleeps or is being woken; 0 if it is awake.
@@ -44,11 +44,11 @@ class EndpointPool:
 
     @property
     def sockets(self) -> list[HandoffEndpoint]:
-        """Those of them that get sockets."""
+        """The accepting endpoints that take sockets by handoff."""
         return [one for one in self.accepting if isinstance(one, HandoffEndpoint)]
 
     def add(self, endpoint: Endpoint) -> None:
-        """Add an endpoint, which accepts nothing yet."""
+        """Add an endpoint, which doesn't accept connections yet."""
         endpoint.worker.accepting = False
         self.all.append(endpoint)
         self.changed()
@@ -69,7 +69,7 @@ class EndpointPool:
 
     @contextmanager
     def patience(self, seconds: float) -> Iterator[None]:
-        """Let requests wait this long within the block, in which no worker serves."""
+        """Let requests wait up to ``seconds`` within the block, while no worker is serving."""
         before, self.wait_seconds = self.wait_seconds, seconds
         self.changed()
         try:
@@ -78,7 +78,7 @@ class EndpointPool:
             self.wait_seconds = before
             self.changed()
 
-    # -- connections that the service itself opens, or takes on further ports
+    # -- connections that the service opens itself, or accepts on additional ports
 
     def connect(self) -> BackendConnection | None:
         """Open a connection to a process; None if there is none."""

@@ -11,9 +11,9 @@ from ood.net.connect import accepts, connect_local
 from ood.procmon.endpoints.base import Endpoint
 
 FREE_PORT_FIRST = 20_000
-"""First port for workers: above those of services."""
+"""First port for workers, above the ports of common services."""
 FREE_PORT_LAST = 32_767
-"""Last port for workers: from 32768 on the kernel takes them for outgoing connections."""
+"""Last port for workers: the kernel's ephemeral range starts at 32768."""
 FREE_PORT_TRIES = 200
 """Ports to try before giving up."""
 

@@ -18,7 +18,7 @@ COUNTS_MAX = 10_000_000
 
 
 class ProcessRequestStats:
-    """Takes the reports of one process.
+    """Handles the request reports of one process.
 
     :ivar tally: all requests that it has answered.
     """
@@ -37,7 +37,7 @@ class ProcessRequestStats:
         self._traffic.tally(HANDED).in_flight += stats.handed.in_flight
 
     def count(self, stats: join.Stats, now: float) -> None:
-        """Add the difference to the last counts."""
+        """Add the increase since the previous report."""
         last, self._last = self._last, stats
         handed = self._traffic.tally(HANDED)
         _add(handed, stats.handed, last.handed, now)

@@ -11,12 +11,12 @@ SERVERS_MAX = 64
 
 
 def is_local(host: str | None) -> bool:
-    """Whether a server on ``host`` is only for this machine."""
+    """Whether a server on ``host`` is reachable only from this machine."""
     return host is not None and (host in {"localhost", "::1"} or host.startswith("127."))
 
 
 class ListeningServers:
-    """The servers that listen in one process.
+    """The listening servers of one process.
 
     :ivar main: the server that gets the app's connections.
     :ivar aside: whether another process of the worker has the app's port, so that all these servers
@@ -33,7 +33,7 @@ class ListeningServers:
         return len(self._servers)
 
     def __iter__(self) -> Iterator[ListeningServer]:
-        """Yield them, the oldest first."""
+        """Yield the servers, oldest first."""
         return iter(list(self._servers.values()))
 
     def add(self, server: ListeningServer) -> bool:

@@ -21,7 +21,8 @@ class Keep(msgspec.Struct, frozen=True, tag=True):
 
     The first one is a file that describes them.
 
-    :ivar outputs: how many after it are pipes to read while there is no service.
+    :ivar outputs: how many of the following descriptors are pipes to read while there is no
+        service.
     """
 
     name: str
@@ -39,7 +40,7 @@ class Lead(msgspec.Struct, frozen=True, tag=True):
 
 
 class Stopping(msgspec.Struct, frozen=True, tag=True):
-    """The service stops: end all remaining workers when it has exited."""
+    """The service is stopping: end any remaining workers once it has exited."""
 
 
 class Over(msgspec.Struct, frozen=True, tag=True):
@@ -78,7 +79,7 @@ def send(sock: socket.socket, message: Message, *descriptors: int) -> None:
 
 
 def receive(sock: socket.socket) -> tuple[Message | None, list[int]]:
-    """Return a message, with its descriptors; None at the sender's end."""
+    """Return a message and its descriptors; the message is None at end of file."""
     data, descriptors, _, _ = socket.recv_fds(
         sock, MESSAGE_BYTES_MAX, DESCRIPTORS_MAX, socket.MSG_CMSG_CLOEXEC
     )

@@ -36,7 +36,7 @@ PATIENCE_SECONDS = 60.0
 longer.
 """
 SPOOL_BYTES_MAX = 4 << 20
-"""Output to keep of each stream meanwhile; the oldest is dropped."""
+"""Output to buffer per stream while there is no service; the oldest is dropped."""
 READ_BYTES = 65_536
 ANSWER_SECONDS = 10.0
 """Timeout for the next service to take over, which is the first thing it does."""
@@ -62,15 +62,15 @@ class _Output:
         return bool(data)
 
     def written(self) -> tuple[int, bytes]:
-        """Return the number of omitted lines, and the others.
+        """Return the number of omitted lines, and the buffered output.
 
-        They are kept, because the service that got them may be killed before it has logged them.
+        The output stays buffered, because the service may be killed before logging it.
         """
         return self._read.end()
 
 
 class _Entry:
-    """The descriptors with one name.
+    """The descriptors stored under one name.
 
     :ivar content: their description.
     """
@@ -95,8 +95,9 @@ class StoreProcess:
         self._entries: dict[str, _Entry] = {}
 
     def hear_all(self, service: socket.socket) -> bool:
-        """Process messages of the service until there are no more, if ``service`` doesn't block;
-        return False if it has exited, or no longer needs a store.
+        """Process the service's messages until the socket would block.
+
+        Return False if the service has exited or no longer needs a store.
         """
         while True:
             try:
@@ -137,9 +138,7 @@ class StoreProcess:
             self._next.close()
 
     def _await_next(self) -> socket.socket | None:
-        """Wait for the next service and pass everything to it; return the connection, None if there
-        was none.
-        """
+        """Wait for the next service and pass it everything; return the connection, or None."""
         workers = [one.content for one in self._entries.values() if os.fstat(one.content).st_size]
         if self._next is None or not workers:
             return None  # sockets alone would only block the ports
@@ -164,9 +163,7 @@ class StoreProcess:
                 poll.register(ending, select.POLLIN)
 
     def _given(self, listener: socket.socket) -> socket.socket | None:
-        """Pass everything to the service that connected; return the connection, None if it is
-        closed.
-        """
+        """Pass everything to the connecting service; return the connection, or None if closed."""
         service, _ = listener.accept()
         raw = service.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
         if _CREDENTIALS.unpack(raw)[1] != os.geteuid():
@@ -214,7 +211,7 @@ def begin_to_end(contents: Sequence[int]) -> int:
             traceback.print_exc()
         finally:
             os._exit(0)
-    os.close(ending)  # only that process still has it
+    os.close(ending)  # only that process holds it now
     return ended
 
 

@@ -22,11 +22,11 @@ from ood.procmon.system.heritage import Inheritance, SavedWorker
 SOCKET = "store.sock"
 """Socket in the run directory on which the next service finds the store."""
 ANSWER_SECONDS = 10.0
-"""Timeout of the store's answer: it has nothing else to do."""
+"""Timeout for the store's reply; the store has nothing else to do."""
 JOINING = "joining "
 """Prefix of the names of the sockets that workers connect to; their directory follows."""
 VISITORS = "visitors"
-"""The name of the sockets for visitors."""
+"""Name under which the public listening sockets are stored."""
 
 
 def _with_kept(left: Inheritance, kept: m.Kept, descriptors: list[int]) -> Inheritance:
@@ -56,18 +56,19 @@ def _with_descriptors(worker: SavedWorker, kept: m.Kept, descriptors: list[int])
 
 
 def _name(token: str) -> str:
-    """Return a worker's name in the store; edges inherit the store's memory, and must not get the
-    token.
+    """Return a worker's name in the store.
+
+    Edges inherit the store's memory, so the name must not reveal the token.
     """
     return hashlib.sha256(token.encode()).hexdigest()
 
 
 @implementer(IReadDescriptor)
 class FdStore:
-    """Keeps what workers need to outlive this service if it is killed.
+    """Holds the descriptors that workers need to outlive this service if it is killed.
 
-    :param sock: connects to the store.
-    :ivar pid: its process.
+    :param sock: the connection to the store process.
+    :ivar pid: the store's process id.
     """
 
     log = Logger(namespace="ood")
@@ -83,7 +84,7 @@ class FdStore:
     # -- storage
 
     def keep(self, worker: SavedWorker) -> None:
-        fitting = m.DESCRIPTORS_MAX - 2 * len(worker.outputs) - 2  # and the files, when it is given
+        fitting = m.DESCRIPTORS_MAX - 2 * len(worker.outputs) - 2  # plus files added on handover
         worker = msgspec.structs.replace(worker, endpoints=worker.endpoints[:fitting])
         content = msgspec.msgpack.encode(worker)
         message = m.Keep(_name(worker.token), len(worker.outputs))
@@ -125,7 +126,7 @@ class FdStore:
         except OSError as error:
             self._not_kept(error)
 
-    # -- whether it is there
+    # -- liveness
 
     def watch(self, reactor: IReactorFDSet, lost: Callable[[], None]) -> None:
         """Call ``lost`` if the store ends before the service does."""
@@ -136,11 +137,11 @@ class FdStore:
         return "fdstore"
 
     def doRead(self) -> None:
-        """Detect its exit; it never sends anything to this service."""
+        """Detect the store's exit; it never sends anything to this service."""
         self._end_of_it()
 
     def connectionLost(self, reason: Failure) -> None:
-        """Do nothing: the reactor stops."""
+        """Do nothing: the reactor is stopping."""
 
     def _end_of_it(self) -> None:
         self._close()
@@ -201,7 +202,7 @@ class FdStore:
         return self._sock.fileno()
 
     async def stopping(self) -> None:
-        """End all workers if this service fails to do so, and release the listening sockets."""
+        """Have the store release the listening sockets, and end workers that outlive us."""
         self._tell(m.Forget(VISITORS))
         self._tell(m.Stopping())
 

@@ -31,12 +31,12 @@ from ood.procmon.workers.worker import Worker, WorkerOwner
 WATCHED_SECONDS = 5.0
 """How long a command that starts a job waits for its end, to report the result of a short one."""
 STOP_SLACK_SECONDS = 10.0
-"""How much longer than killTimeout an end may take: SIGKILL, and its reaping."""
+"""Time allowed beyond killTimeout for SIGKILL and reaping."""
 
 
 @implementer(IApp)
 class JobApp(BaseApp, WorkerOwner):
-    """One job, of which only one run exists at a time."""
+    """A job, with at most one run at a time."""
 
     def __init__(
         self,
@@ -73,19 +73,19 @@ class JobApp(BaseApp, WorkerOwner):
     # -- the wanted state
 
     def end(self) -> None:
-        """Stop the job: it is no longer wanted, or ood stops."""
+        """Stop the job, because it is no longer configured or ood is stopping."""
         self._timetable.stop()
         settings = msgspec.structs.replace(self.settings, running=False)
         self._apply(settings, self.hosts)
         self._stop()
 
     def forget(self) -> None:
-        """Remove what is stored about a deleted app."""
+        """Remove the stored state of a deleted app."""
         self.crashes.forget()
         self._record.forget()
 
     def _become(self, settings: App, hosts: Hosts) -> None:
-        """The current run continues unchanged, unless the job is stopped."""
+        """Leave the current run alone, unless the job is stopped."""
         self._apply(settings, hosts)
         self._run = self._run or self._launcher.inherited(0, self)
         self._launcher.end_inherited(self.context.heritage.take_rest(self.name))
@@ -102,7 +102,7 @@ class JobApp(BaseApp, WorkerOwner):
 
     @deferred
     async def settled(self) -> None:
-        """Wait until the run has ended or takes long, or the job is stopped; fail with the run."""
+        """Wait until the run ends or takes too long, or the job stops; fail if the run fails."""
         changes, now = self.changes, self.context.clock.seconds()
         if self.settings.running:
             await changes.until(lambda: self._run is None, now + WATCHED_SECONDS)
@@ -124,7 +124,7 @@ class JobApp(BaseApp, WorkerOwner):
             self._become(candidate, self.hosts)
         return succeed(None)
 
-    # -- its runs
+    # -- runs
 
     def _due(self) -> None:
         if self._run is None:
@@ -134,7 +134,7 @@ class JobApp(BaseApp, WorkerOwner):
         self.remark(self._left_out)
 
     def run_now(self) -> None:
-        """Start a run, unless there is one."""
+        """Start a run, unless one is in progress."""
         if self._run is not None:
             return
         self._left_out, self.failure = "", None
@@ -144,7 +144,7 @@ class JobApp(BaseApp, WorkerOwner):
             self._failed(self.not_started(0, error))
 
     def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002 - there is just one
-        """The run ended, successfully if its exit status is 0."""
+        """Handle the end of a run, which succeeded if its exit status is 0."""
         self._run = None
         if death.code is None and death.signal is None:
             self._keep("ended", death.uptime_seconds)

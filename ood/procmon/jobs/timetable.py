@@ -1,4 +1,4 @@
-"""Starts a job on its schedule, and once if runs were missed while the machine was off."""
+"""Starts a job on schedule, with one catch-up run if any were missed during downtime."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def due(expression: str, since: datetime, now: datetime) -> bool:
 
 
 class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One job.
+    """The stored state of a job.
 
     :ivar schedule: the last cron expression and time zone.
     :ivar since: the last check; runs that became due later have to be started.

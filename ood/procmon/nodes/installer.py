@@ -1,6 +1,6 @@
 """Downloads, unpacks and removes versions of Node.js.
 
-Each is in ``nodes/VERSION/`` of ood's home, as Node's own archives have it.
+Each version is in ``nodes/VERSION/`` under ood's home, laid out as in Node's own archives.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ PARTIAL = ".partial"
 """Suffix of a directory that is being unpacked."""
 
 Told = Callable[[str], None]
-"""``told(text)``: called with the present step, if that takes long."""
+"""``told(text)``: called with the current step, if it is slow."""
 
 _LIBRARY = re.compile(r"loading shared libraries: (lib[\w+]+)\.so\.(\d+)")
 """The dynamic linker's message; Node 25 and later need libatomic, which small systems lack."""
@@ -212,8 +212,9 @@ class NodeInstaller:
 
 
 def take_over(tree: Path) -> None:
-    """Make ood's user own the files that an unprivileged user has unpacked, whose processes have
-    exited.
+    """Give ood's user the files that an unprivileged user unpacked.
+
+    That user's processes have exited by then.
     """
     uid, gid = os.geteuid(), os.getegid()
     for directory, names, files in os.walk(tree):

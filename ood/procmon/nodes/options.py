@@ -47,7 +47,7 @@ async def check_options(runner: Runner, node: str, app: App) -> None:
 
 
 def _instead(app: App) -> str:
-    """Return how to run the file without a launcher."""
+    """Return advice on running the file without a launcher."""
     file = "FILE"
     if app.interpreter == "npm":
         project = Project(Directory(Path(app.cwd)))

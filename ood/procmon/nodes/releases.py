@@ -29,7 +29,7 @@ NPMRC_BYTES_MAX = 1 << 16
 
 _PROGRAM = "ood.procmon.nodes.remote"
 _MACHINES = {"x86_64": "x64", "aarch64": "arm64"}
-"""Names of processors in releases, by the kernel's names."""
+"""Architecture names in Node releases, keyed by the kernel's names."""
 _REGISTRY = re.compile(r"^\s*registry\s*=\s*(\S+)", re.MULTILINE)
 
 

@@ -24,14 +24,14 @@ from ood.procmon.archives.program import fill
 NPM = "lib/node_modules/npm"
 """Path of npm in a release of Node."""
 NPM_MAJORS = ((0, 2), (5, 3), (8, 6), (15, 7), (16, 8), (18, 10), (24, 11))
-"""Majors of npm by the first major of Node that came with them."""
+"""npm major versions, each with the first Node major that bundled it."""
 ABBREVIATED = "application/vnd.npm.install-v1+json"
 """Media type of a package's list of versions without descriptions."""
 INDEX_BYTES_MAX = 64 << 20
 """Maximum size of a list of versions: npm's own has 3 MB."""
 PIECE_BYTES = 1 << 20
 FUTURE = date(2100, 1, 1)
-"""npm's own ranges contain no aliases that depend on the date."""
+"""An arbitrary date: npm's own ranges contain no date-dependent aliases."""
 
 
 class Source(Protocol):

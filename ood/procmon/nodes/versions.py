@@ -43,7 +43,7 @@ RETRY_PAUSES_SECONDS = (5.0, 15.0, 60.0, 300.0, 900.0)
 
 
 LOOK_SECONDS = 86_400.0
-"""Interval between checks for versions with vulnerabilities; new ones are known every few weeks."""
+"""Interval between checks for vulnerable versions; new ones are announced every few weeks."""
 
 
 @dataclass
@@ -51,7 +51,7 @@ class _Offer:
     """Available versions.
 
     :ivar machine: the version of the machine's own Node.
-    :ivar versions: what can be downloaded.
+    :ivar versions: the versions that can be downloaded.
     :ivar fault: why something failed.
     """
 
@@ -60,13 +60,13 @@ class _Offer:
     fault: UnavailableError | None = None
 
     def give_up(self, version: Version, error: UnavailableError) -> None:
-        """Stop offering what would fail as ``version`` has."""
+        """Stop offering versions that would fail the way ``version`` did."""
         self.fault = error
         is_too_new = isinstance(error, UnusableNodeError)
         self.versions = [one for one in self.versions if is_too_new and one[0] < version[0]]
 
     def refusal(self, wanted: Wanted) -> OodError:
-        """Return the error that says what isn't available, and what is."""
+        """Return an error that names the unavailable version and the available ones."""
         if self.fault is not None:
             return self.fault
         newest = {version[0]: spelled(version) for version in sorted(self.versions)}
@@ -130,7 +130,7 @@ class NodeVersions(TaskService):
         return shortcoming(parsed, max(newer) if closes else None, today())
 
     async def _look(self) -> None:
-        """Find out which versions have vulnerabilities, if apps use versions of ood's."""
+        """Check which versions are vulnerable, if any app uses a version installed by ood."""
         if self.present():
             with suppress(UnavailableError):
                 await self.tracked(self._ask)

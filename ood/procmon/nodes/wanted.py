@@ -28,9 +28,9 @@ from ood.procmon.system.preflight import package
 from ood.text.encoding import decode_anyhow
 
 WISH_BYTES_MAX = 4096
-"""Maximum size to read of a file that specifies a version."""
+"""Maximum bytes to read from a version file."""
 LOCK_BYTES_MAX = 32 << 20
-"""Maximum size to read of a lock file: those of the largest sites have about 5 MB."""
+"""Maximum bytes to read from a lock file; the largest sites have about 5 MB."""
 NODE_PROGRAMS = frozenset({"node", "npm"})
 """Interpreters that need Node."""
 PNPM_WORKSPACE = "pnpm-workspace.yaml"
@@ -128,8 +128,7 @@ def _lock(directory: Path, name: str) -> bytes | None:
 def _with_packages(
     wanted: Wanted | None, packages: Iterable[NodeWish], machine: Version | None
 ) -> Wanted | None:
-    """Return ``wanted`` restricted to what packages accept, or unchanged if the machine's own
-    suits.
+    """Narrow ``wanted`` to versions that the packages accept, unless the machine's Node fits.
 
     Versions that are newer than a package are accepted, too.
     """
@@ -189,7 +188,7 @@ def wishes(package: Mapping[str, Any], read: Callable[[str], str | None]) -> lis
     found.append(NodeWish(_runtime(package), f"devEngines.runtime in {PACKAGE}"))
     image = _image(read(DOCKERFILE))
     found.append(NodeWish(image, DOCKERFILE))
-    if not image.isdigit():  # an old one is exact
+    if not image.isdigit():  # an old image pins an exact major
         found += _of_tools(package)
     found.append(NodeWish(_at(package, "engines", "node"), f"engines.node in {PACKAGE}"))
     return [wish for wish in found if wish.text]
@@ -213,7 +212,7 @@ def _runtime(package: Mapping[str, Any]) -> str:
 
 
 def _image(text: str | None) -> str:
-    """Return the version in a Dockerfile, or newer ones if these will do."""
+    """Return the Node major in a Dockerfile, as a lower bound if newer ones are compatible."""
     majors = _IMAGE.findall(text or "")
     if not majors:
         return ""

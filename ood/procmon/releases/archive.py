@@ -35,7 +35,7 @@ _PACK = (
     "--use-compress-program=gzip -1",
     "--format=posix",  # times to the nanosecond, which ETags depend on
     "--pax-option=delete=atime,delete=ctime",
-    "--force-local",  # names with colons aren't machines
+    "--force-local",  # a colon in a name doesn't mean a remote host
 )
 _UNPACK = ("tar", "--extract", "--gzip", "--no-same-owner", "--same-permissions", "--file=-")
 _CHANGED = "exited with status 1"
@@ -133,7 +133,7 @@ async def pack(
 
 
 def _lend(descriptor: int, account: SystemUser) -> None:
-    """Let ``account``, and nobody else, fill a file."""
+    """Let only ``account`` write to a file."""
     os.fchmod(descriptor, 0o600)
     if account.other:
         os.fchown(descriptor, account.uid, account.gid)

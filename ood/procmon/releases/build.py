@@ -127,7 +127,7 @@ class SourceFetch:
         await self._fetch(source)
         if not isinstance(source, core.GitSource):  # a read-only copy can't be built
             await self._steps.run(("chmod", "-R", "u+rwX", self._target), FETCH_SECONDS_MAX)
-        # cp and tar give it the mode of the original directory.
+        # cp and tar copy the mode of the original directory.
         os.chmod(self._target, RELEASE_MODE)
 
     async def _fetch(self, source: core.Source) -> None:

@@ -26,13 +26,13 @@ USUAL_REDIS = (
     "this machine: apt install redis-server"
 )
 MONGODB = "mongodb"
-"""How the URLs of its databases begin."""
+"""URL scheme prefix of MongoDB databases."""
 
 
 def no_mongodb(name: str, variable: str) -> str:
-    """Return how to give a site the database that ood can't.
+    """Return advice on setting up MongoDB, which ood can't provide.
 
-    :param variable: has its address; empty if it isn't known.
+    :param variable: the variable for the database address; empty if unknown.
     """
     url = f"{MONGODB}://127.0.0.1/{re.sub(r'[^a-z0-9]+', '-', name.lower())}"
     setting = f"ood config -a {quote(name)} -s {quote(f'env.{variable}')} {quote(url)}"
@@ -63,7 +63,7 @@ ABOUT_LENGTH_MAX = 120
 """Characters of a developer's description to show."""
 MKDIR_SECONDS_MAX = 60.0
 SECRET_BYTES = 32
-"""Length of the keys that are derived from it."""
+"""Size of a generated secret, matching the keys that are derived from it."""
 
 
 async def provide_own(
@@ -73,9 +73,9 @@ async def provide_own(
     steps: Steps,
     filled: Callable[[Mapping[str, str]], Mapping[str, str]],
 ) -> Provided:
-    """Give a new site its secrets, usual values, address, and places for its data.
+    """Give a new site its secrets, default values, address and data directories.
 
-    A site with a release keeps what it has.
+    A site that already has a release keeps its values.
 
     :param before: variables of the current release.
     :param filled: replaces the placeholders in variables.
@@ -107,12 +107,12 @@ async def provide_own(
 
 
 def _directory_of(path: str) -> str:
-    """Return a directory's path itself, and for a file's the directory above."""
+    """Return ``path`` if it names a directory, otherwise its parent."""
     return posixpath.dirname(path) if posixpath.splitext(path)[1] else path
 
 
 def _lacking(project: Project, known: Collection[str], steps: Steps) -> Iterator[str]:
-    """Yield how to set what only the user knows."""
+    """Yield instructions for setting the variables that only the user can supply."""
     for name, about in appjson.needed_variables(project):
         if name not in known:
             app = steps.context.env["OOD_APP"]
@@ -121,7 +121,7 @@ def _lacking(project: Project, known: Collection[str], steps: Steps) -> Iterator
 
 
 FILE = f"file:{DATA}/site.db"
-"""Path of Prisma's database if that is a file."""
+"""URL of Prisma's database when it is file-based."""
 
 
 async def provide(

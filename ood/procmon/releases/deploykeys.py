@@ -43,8 +43,7 @@ class DeployKey:
 
     @contextmanager
     def lent(self) -> Iterator[dict[str, str]]:
-        """Return variables that make git use the key, which the app's user can read within the
-        block.
+        """Lend the key to the app's user within the block; yield variables that make git use it.
 
         A new server is trusted, and its host key must not change afterwards.
         """

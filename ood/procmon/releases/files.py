@@ -1,4 +1,4 @@
-"""Where releases are, and what is recorded of each, below ``apps/`` of the home.
+"""The layout of releases and their records, under ``apps/`` in ood's home.
 
 ==========================================  =============================================
 ``apps/APP/releases/NAME/``                 a release; it belongs to the app's user
@@ -27,7 +27,7 @@ from ood.procmon.system.runner import Runner
 RELEASE_MODE = 0o750
 """Mode of a release: it may contain secrets, so only its user and group can read it."""
 PASSAGE_MODE = 0o711
-"""Mode of the directories above a release: its user can pass, but list nothing."""
+"""Mode of a release's parent directories: its user can traverse but not list them."""
 REMOVE_SECONDS_MAX = 600.0
 """Timeout for removing a release: node_modules can have 100,000 files."""
 PACKED = ".tar.gz"
@@ -98,7 +98,7 @@ class ReleaseFiles:
     # -- making and removing
 
     def make_passages(self, name: str) -> None:
-        """Create the directories above the releases of an app.
+        """Create the parent directories of an app's releases.
 
         :raises OSError: that failed.
         """
@@ -128,7 +128,7 @@ class ReleaseFiles:
         return target
 
     async def remove(self, runner: Runner, name: str, release: str) -> None:
-        """Remove everything of a release.
+        """Remove all files of a release.
 
         :raises ReleaseError: something is left.
         """

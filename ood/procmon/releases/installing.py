@@ -43,8 +43,7 @@ LENIENT = {"npm_config_legacy_peer_deps": "true"}
 
 
 async def install(steps: Steps, argv: tuple[str, ...], step: str, *, directory: str = "") -> None:
-    """Run a command that installs packages; repeat it without the check for conflicts if that
-    fails.
+    """Run an install command; if it fails on a dependency conflict, retry without that check.
 
     :param step: the step to report.
     :raises ReleaseError: it failed for another reason.
@@ -72,7 +71,7 @@ def has_type_errors(error: ReleaseError) -> bool:
 
 
 def lacks_old_python(error: ReleaseError) -> bool:
-    """Whether native code wasn't compiled because the tools want an older Python."""
+    """Whether native code failed to compile because the tools require an older Python."""
     return any(_PYTHON.search(line) for line in error.log)
 
 
@@ -93,7 +92,7 @@ class Installation:
     :param builds: returns the build commands of a plan.
     :ivar files: the sources, without an outdated lock file.
     :ivar warnings: for the user.
-    :ivar type_errors: the error of a build that may have succeeded despite errors of types.
+    :ivar type_errors: the error of a build that may have succeeded despite type errors.
     """
 
     def __init__(
@@ -155,11 +154,11 @@ class Installation:
         return plan
 
     async def _resume(self, plan: Plan, command: tuple[str, ...], step: str) -> bool:
-        """Complete the packages that the last try has installed; return whether there are such."""
+        """Resume the previous attempt's installation; return whether that succeeded."""
         assert plan.manager is not None
         if self._steps.resumed.get(plan.base) != plan.manager.name:
             return False
-        if plan.manager.name == "npm":  # its "ci" begins with removing them
+        if plan.manager.name == "npm":  # "npm ci" would start by removing them
             command = without_lock(plan.manager, command)
         try:
             await self._run_install(command, f"{step}, those of the last try are here", plan.base)
@@ -176,7 +175,7 @@ class Installation:
             if lacks_old_python(error):
                 await compile_with_python_3(self._steps, self._runtime)
             elif lacks_package(error) and {"install", "--omit=dev"} <= {*command}:
-                # Without a lock file npm looks for all versions, also of tools it doesn't install.
+                # Without a lock file, npm also resolves the tools that it doesn't install.
                 npm = command[: command.index("install")]
                 forget = (*npm, "pkg", "delete", "devDependencies")
                 await self._steps.run(forget, directory=directory)

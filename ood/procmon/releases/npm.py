@@ -49,7 +49,7 @@ async def unpack_project(source: NpmSource, steps: Steps, runtime: NodeRuntime) 
 
 
 def is_open(directory: Path) -> bool:
-    """Whether no lock file says which versions to install."""
+    """Whether the versions to install are not pinned by a lock file."""
     about = package(str(directory))
     if not (about.get("dependencies") or about.get("devDependencies")):
         return False

@@ -1,4 +1,4 @@
-"""Connects a front end that is a server with its API, which is another app of the same site.
+"""Connects a server-rendered front end to its API, which is another app of the same site.
 
 Browsers reach the API by the site's own address, and the front end's server by the API's port.
 """
@@ -16,7 +16,7 @@ from ood.model.placeholders import URL
 from ood.procmon.releases.steps import Steps
 
 API = "api"
-"""The answer that has an :class:`ApiAddress`."""
+"""Key of the answer that holds an :class:`ApiAddress`."""
 REWRITE_SECONDS_MAX = 300.0
 REWRITE = r"""
 const fs = require("fs"), path = require("path"), zlib = require("zlib");
@@ -53,9 +53,9 @@ function walk(directory) {
 }
 [".next", ".output", "build", "dist"].forEach(walk);
 """
-"""Replaces the API's address in what frameworks build: for servers, and for browsers."""
+"""Script that replaces the API's address in build output, for both servers and browsers."""
 NUXT_ROUTE = "server/routes/api/[...].ts"
-"""The file of Nuxt's server that answers what is below ``/api``."""
+"""The Nuxt server route that handles paths under ``/api``."""
 _PUBLIC = re.compile(r"\bpublic\s*:\s*\{([^{}]*)")
 _CAPITAL = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 
@@ -64,7 +64,7 @@ _CAPITAL = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 class ApiAddress:
     """:ivar developers: the API's port on its developer's machine; 0: unknown.
     :ivar port: its port on this machine.
-    :ivar path: what the site's own address lacks to be the API's.
+    :ivar path: suffix that turns the site's address into the API's.
     """
 
     developers: int
@@ -98,12 +98,12 @@ class ApiAddress:
         return rf"https?://(localhost|127\.0\.0\.1):({ports})(?!\d)"
 
     def variables(self, project: Project, known: Container[str]) -> dict[str, str]:
-        """Return the variables with the API's address, as a front end's build wants them."""
+        """Return the variables that give a front end's build the API's address."""
         examples = api_variables(project, known)
         return {name: re.sub(self._pattern, self._url, text) for name, text in examples.items()}
 
     def variables_of_workers(self, project: Project, known: Container[str]) -> Mapping[str, str]:
-        """Return the same for its server, which passes some of them on to browsers."""
+        """Return the API variables for the front end's server, which passes some to browsers."""
         site = self.path if project.uses("nuxt") else f"{URL}{self.path}"
         public = {
             name: text.replace(self._url, site) if "PUBLIC_" in name else text
@@ -119,8 +119,8 @@ class ApiAddress:
     def files(self, project: Project) -> Mapping[str, str]:
         """Return files to add to the sources.
 
-        Nuxt uses one address for browsers and for its server, which answers the site's own paths
-        without asking anybody.
+        Nuxt uses the same address in browsers and on its server, which handles the site's own paths
+        internally.
         """
         if not project.uses("nuxt"):
             return {}
@@ -129,7 +129,7 @@ class ApiAddress:
         return {NUXT_ROUTE: f"export default {code}\n"}
 
     async def rewrite(self, steps: Steps, directory: str) -> None:
-        """Replace the developer's address in what was built."""
+        """Replace the developer's address in the build output."""
         steps.begin("connecting the front end with its API")
         command = ("node", "-e", REWRITE, *self.arguments)
         await steps.run(command, REWRITE_SECONDS_MAX, directory=directory)

@@ -126,7 +126,7 @@ class ProjectBuild:
         return Found({**found.settings, "healthPath": path}, found.notes)
 
     async def _make_frontend(self, directory: str) -> Found:
-        """Prepare the pages in front of a server, which are installed and built separately."""
+        """Prepare a server's front end, which is installed and built separately."""
         if self._settled:
             return Found()
         self._for_visitors = True
@@ -149,7 +149,7 @@ class ProjectBuild:
         return await self._with_pages(Found(notes=site._installation.warnings), path)
 
     async def _hand_to_server(self, front: Found, plan: Plan, script: str) -> Found:
-        """Copy a built front end to the directory from which the server wants to send it."""
+        """Copy a built front end to the directory that the server serves it from."""
         server = Project(self._files, plan.directory)
         pages = front.settings.get("frontend") or built_beside(Project(self._files), server)
         place, sends_all = vacancy(server, Server(script)) if pages else ("", False)
@@ -165,7 +165,7 @@ class ProjectBuild:
         return Found({**found.settings, "frontend": path}, notes)
 
     async def _make_ready_with_api(self, plan: Plan) -> Found:
-        """Make a server with pages ready that calls an API of its own site."""
+        """Prepare a server-rendered front end that calls its own site's API."""
         assert self._api is not None
         project, known = Project(self._files, plan.directory), self._steps.context.env
         env = self._api.variables_of_workers(project, known)
@@ -182,7 +182,7 @@ class ProjectBuild:
         )
 
     def _settings(self, project: Project) -> Iterator[str]:
-        """Yield what the user has to do with example settings before the first start."""
+        """Yield instructions for example settings that need attention before the first start."""
         if self._app.release is None:
             for example, real in missing_settings(project):
                 yield (
@@ -210,7 +210,7 @@ class ProjectBuild:
     async def _with_old_hashes(self, found: Found, project: Project) -> Found:
         if not hashes_with_md4(project):
             return found
-        try:  # Node 16 and older have them, and refuse the option
+        try:  # Node 16 and older still have these hashes, and reject the option
             await self._steps.run(("node", OLD_OPENSSL, "--version"), COPY_SECONDS_MAX)
         except ReleaseError:
             return found
@@ -218,7 +218,7 @@ class ProjectBuild:
         return Found({**found.settings, "nodeArgs": options}, found.notes)
 
     def _unused(self, project: Project, name: str, command: str) -> str:
-        """Return the hint how to run another program of a Procfile."""
+        """Return a hint on running another program from the Procfile."""
         start = start_of_command(project, command)
         server = start.serving if start is not None else None
         script = server.script if isinstance(server, Server) else "FILE"
@@ -262,7 +262,7 @@ class ProjectBuild:
             raise ReleaseError(error.message, hint, error.log) from None
 
     async def _write_files(self, plan: Plan) -> None:
-        """Write what installation and build need, or need otherwise."""
+        """Add or replace the files that installation and build need."""
         for name, text in plan.files.items():
             self._steps.write(os.path.join(plan.directory, name), text)
         for name, text in plan.changed.items():
@@ -422,7 +422,7 @@ class ProjectBuild:
 
 
 def place_package(files: Directory, steps: Steps) -> None:
-    """Copy a package.json into place that the app's own set-up command would copy."""
+    """Copy a package.json into place, as the app's own setup command would."""
     if package := package_elsewhere(files):
         steps.begin(f"using {package}")
         steps.write(PACKAGE, files.text(package) or "")

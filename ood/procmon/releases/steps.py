@@ -1,4 +1,4 @@
-"""Runs the steps of building a release, which are reported, as the app's user."""
+"""Runs and reports the steps of a release's build, as the app's user."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from ood.procmon.system.runner import TOO_SLOW, Runner
 MEMORY_SHARE_MAX = 0.8
 """Share of the machine's memory that a command may use; running sites need the rest."""
 FULL_BYTES = 1 << 20
-"""Free space below which a failure is put down to the disk: git, for one, doesn't say so."""
+"""Free space below which a failure is blamed on the disk; git, for one, doesn't say so."""
 COMPILERS = {"make": "build-essential", "g++": "build-essential", "python3": "python3"}
-"""Debian's packages by the programs that compile native modules."""
+"""The Debian package for each program needed to compile native modules."""
 PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
-"""The only packages that a release can have installed, whatever it runs or prints."""
+"""The only system packages that a release can cause to be installed, whatever it runs or prints."""
 
 Told = Callable[[str, str], None]
-"""``told(step, line)``: called with the present step, and with a line of output, if any."""
+"""``told(step, line)``: called with the current step, and with a line of output, if any."""
 
 BeforeMigration = Callable[[], Awaitable[None]]
 """Called before a command that may change the app's data."""
@@ -69,8 +69,8 @@ class Steps:
     :ivar runner: runs commands that aren't a step of their own.
     :ivar context: may be replaced between steps.
     :ivar before_migration: None if there is no data yet.
-    :ivar installed: what the next try can go on with if this one fails.
-    :ivar resumed: the package managers whose packages the last try installed, by directory.
+    :ivar installed: packages that the next attempt can reuse if this one fails.
+    :ivar resumed: package managers whose packages the previous attempt installed, by directory.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class Steps:
         raise ReleaseError(reason, f"install it (apt install {os.path.basename(program)})")
 
     def write(self, name: str, text: str) -> None:
-        """Write a file of ood into the release, for the app's user; keep an existing one.
+        """Write a file into the release for the app's user, unless it already exists.
 
         :raises ReleaseError: it can't be written.
         """
@@ -132,12 +132,12 @@ class Steps:
         stdin: int | None = None,
         account: SystemUser | None = None,
     ) -> tuple[str, ...]:
-        """Run a command of the present step; return its last lines of output.
+        """Run a command of the current step; return its last lines of output.
 
         :param seconds: its timeout; by default the setting ``buildTimeout``.
         :param directory: working directory, relative to the release.
         :param env: additional variables.
-        :param account: another user than the app's to run it, without the app's environment.
+        :param account: a different user to run it as, without the app's environment.
         :raises ReleaseError: it failed.
         """
         context, heard = self.context, CommandErrors()

@@ -51,7 +51,7 @@ from ood.procmon.system.runner import Runner
 KEYS_DIRECTORY = "keys"
 """Directory of the keys for private repositories, beside the apps."""
 TIDY_SECONDS = 3600.0
-"""Interval at which what failed builds left is looked at."""
+"""Interval between cleanups of the remains of failed builds."""
 RESUMED = "what it has installed is kept: the next try goes on from there"
 
 
@@ -181,10 +181,10 @@ class ReleaseStore(TaskService):
         return self.tracked(lambda: self._purge(name))
 
     def abandon(self, name: str) -> Deferred[None]:
-        """Remove everything of an app that couldn't be made but what the next try can use."""
+        """Remove an app whose creation failed, keeping what the next attempt can reuse."""
         return self.tracked(lambda: self._abandon(name))
 
-    # -- making one
+    # -- building a release
 
     async def _build(
         self,
@@ -289,7 +289,7 @@ class ReleaseStore(TaskService):
         )
 
     def _found(self, name: str, app: App) -> Mapping[str, Any]:
-        """Return the settings that the current release brought; ``app`` has only the user's."""
+        """Return the settings detected for the current release; ``app`` has only the user's."""
         return next((one.found for one in self.listed(name, app.release) if one.current), {})
 
     async def _provide(
@@ -384,12 +384,12 @@ class ReleaseStore(TaskService):
         await self._files.remove(self._runner, name, release)
 
     def _installed(self, name: str, release: str) -> Installed:
-        """Return what the last release of an app has installed; nothing for earlier ones."""
+        """Return the packages installed for ``release``; known only for an app's latest release."""
         made, installed = self._made.get(name, ("", Installed()))
         return installed if made == release else Installed()
 
     async def _give_up(self, name: str, release: str, installed: Installed) -> None:
-        """Remove a release that failed; keep what it has installed for the next try."""
+        """Remove a failed release, keeping its installed packages for the next attempt."""
         if installed.managers:
             with suppress(ReleaseError):
                 await self._unfinished.keep(name, self._files.directory(name, release), installed)
@@ -420,16 +420,16 @@ class ReleaseStore(TaskService):
 
 
 def _identity(runtime: NodeRuntime) -> str:
-    """Return what tells the program of a Node from others: native modules fit only one."""
+    """Return a string that identifies a Node binary: native modules work with only one."""
     try:
         node = os.path.realpath(runtime.node())
         return f"{node} {os.stat(node).st_mtime_ns}"
-    except (OodError, OSError):  # a site of files may need none
+    except (OodError, OSError):  # a static site may not need Node
         return ""
 
 
 def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping[str, Any]:
-    """Return a release's settings with variables, which a static site doesn't have."""
+    """Add variables to a release's settings, unless it is a static site."""
     if not env or found.get("type") == STATIC:
         return found
     return {**found, "env": {**env, **found.get("env", {})}}

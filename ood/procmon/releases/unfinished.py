@@ -1,4 +1,4 @@
-"""What failed builds leave for the next try: installed packages and downloads.
+"""Keeps the installed packages and downloads of failed builds for the next attempt.
 
 ==============================================  =========================================
 ``apps/.unfinished/APP/release/``               the release that failed
@@ -7,8 +7,8 @@
 ==============================================  =========================================
 
 Only root may enter ``apps/.unfinished``. The user of a failed new app is removed, and another
-site's user can get the same number: it must not change what the next try builds from. That one's
-user owns these files before it gets them.
+site's user can get the same uid, but must not be able to change the next attempt's input. The files
+are given to the next attempt's user before they are moved to it.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from ood.procmon.system.runner import Runner
 
 DIRECTORY = ".unfinished"
 KEPT_MAX = 3
-"""Apps to keep something for: each can take a gigabyte."""
+"""Maximum number of apps to keep files for: each can take a gigabyte."""
 KEPT_SECONDS_MAX = 24 * 3600.0
-"""How long it is kept: whoever wants to try again does so soon, or on the next morning."""
+"""Retention time: people retry either soon or the next morning."""
 
 
 class Installed(msgspec.Struct):
@@ -48,10 +48,10 @@ class Installed(msgspec.Struct):
 
 
 class UnfinishedBuilds:
-    """Keeps what failed builds have installed, for a while.
+    """Temporarily keeps the packages that failed builds have installed.
 
     :param apps: the directory with all apps' files.
-    :param in_thread: runs what blocks on the disk.
+    :param in_thread: runs functions that block on the disk.
     """
 
     def __init__(self, apps: Path, runner: Runner, in_thread: InThread) -> None:
@@ -63,7 +63,7 @@ class UnfinishedBuilds:
     # -- keeping
 
     async def keep(self, name: str, release: Path, installed: Installed) -> None:
-        """Take the directory of a failed release, in place of an earlier one.
+        """Keep the directory of a failed release, replacing any earlier one.
 
         :raises ReleaseError: that failed.
         """
@@ -77,10 +77,10 @@ class UnfinishedBuilds:
         await self.tidy()
 
     async def keep_downloads(self, name: str) -> None:
-        """Take the downloads of an app that is about to be removed."""
+        """Keep the downloads of an app that is about to be removed."""
         for cache in (self._apps / name).glob("cache-*"):
             await remove_tree(self._runner, self._place / name / "cache")
-            with suppress(OSError):  # it is only faster with them
+            with suppress(OSError):  # they only save time
                 cache.rename(self._make(name) / "cache")
         await self.tidy()
 
@@ -124,11 +124,11 @@ class UnfinishedBuilds:
     # -- removing
 
     async def discard(self, name: str) -> None:
-        """Remove what is kept for an app."""
+        """Remove the files kept for an app."""
         await self._remove(self._place / name)
 
     async def tidy(self) -> None:
-        """Remove what is old or too much, and everything if the sites need the room."""
+        """Remove expired and excess entries, or all of them if disk space is short."""
         try:
             kept = sorted(self._place.iterdir(), key=_changed, reverse=True)
             has_room = room_bytes(os.statvfs(self._place)) > 0
@@ -140,11 +140,11 @@ class UnfinishedBuilds:
                 await self._remove(one)
 
     async def _remove(self, place: Path) -> None:
-        """Remove a directory, out of sight of a build that begins meanwhile."""
+        """Remove a directory, first hiding it from any build that starts meanwhile."""
         with suppress(OSError):
             if not place.name.startswith("."):
                 place = place.rename(place.with_name(f".{place.name}"))
-        with suppress(ReleaseError):  # the rest goes with the next one
+        with suppress(ReleaseError):  # the next cleanup removes the rest
             await remove_tree(self._runner, place)
 
 
@@ -163,7 +163,7 @@ def _give(directory: Path, account: SystemUser) -> None:
 def _moved(
     managers: Mapping[str, str], release: Path, target: Path, account: SystemUser
 ) -> dict[str, str]:
-    """Move the installed packages of one release to another; return the managers of these."""
+    """Move installed packages from one release to another; return their package managers."""
     moved = {}
     with Tree(release, account) as old, Tree(target, account) as new:
         for directory, manager in managers.items():

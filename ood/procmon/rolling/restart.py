@@ -1,4 +1,4 @@
-"""A rolling restart: the first new worker is watched, the others follow together.
+"""A rolling restart: the first new worker is watched, then the others start together.
 
 A new worker answers before the old one drains, unless the two can't run side by side.
 """
@@ -48,7 +48,7 @@ def start_seconds(app: App) -> float:
 class Restart:
     """One rolling restart: all workers run ``target`` afterwards, or their previous settings.
 
-    :param slots: the app's slots; changes while this runs.
+    :param slots: the app's slots, which may change during the restart.
     :param trusted: whether workers have served well with ``target``, and needn't be watched.
     :ivar coming: new workers that don't serve yet.
     """
@@ -198,7 +198,7 @@ class Restart:
 
         If it dies because the old worker holds an exclusive resource, the old one is stopped first.
 
-        :param seconds: how long it has to stay up, if possible before it gets requests.
+        :param seconds: how long the worker has to stay up, if possible before it gets requests.
         :raises OodError: that failed; the old worker serves, or another one with its settings.
         """
         app = self._app
@@ -376,10 +376,10 @@ class Restart:
         message = f"{name}: the new worker {death.instance} {death.reason} soon after it started"
         return WorkerError(message, f"see: ood why {quote(name)}", death.log)
 
-    # -- time and room
+    # -- timing and resources
 
     def _settle_seconds(self, least: float = 0) -> float:
-        """Return how long a new worker is watched; if no old one serves, nothing can be lost."""
+        """Return how long to watch a new worker; nothing is at risk if no old one is serving."""
         if self._trusted or not any(slot.is_online for slot in self._slots.values()):
             return 0
         return min(max(self._app.settings.min_uptime / 1000, least), SETTLE_SECONDS_MAX)
@@ -428,9 +428,9 @@ class Replacement(WorkerOwner):
         self.worker = self._launcher.launch(self.instance, self.settings, self, held=True)
 
     def take(self) -> Worker:
-        """Give the worker up.
+        """Hand the worker over to the caller.
 
-        :raises WorkerError: it doesn't respond; it is stopped.
+        :raises WorkerError: the worker doesn't respond, and has been stopped.
         """
         if self.worker is None or not self.is_online:
             self.drop("the new worker doesn't respond")

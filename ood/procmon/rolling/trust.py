@@ -1,4 +1,4 @@
-"""Decides whether new workers have to be watched, by what has run before, and changed files."""
+"""Decides from past runs and changed files whether new workers have to be watched."""
 
 from __future__ import annotations
 
@@ -26,16 +26,14 @@ PROVEN_MAX = 8
 ENTRIES_MAX = 5_000
 """Maximum number of files to check, which takes some 10 ms; larger apps count as changed."""
 SECONDS_MAX = 0.1
-"""The same as a time, for slow file systems: the service is blocked meanwhile."""
+"""Time limit for that check, which blocks the service, on slow file systems."""
 PACKAGES = "node_modules"
 """Only the direct entries of this directory are checked: installing a package replaces one."""
 _NO_CODE = Globs((*(one for one in DEFAULTS if one != PACKAGES), ".git", "cache", ".cache"))
 
 
 class Trust:
-    """Remembers settings with which an app's workers have served well: new ones needn't be
-    watched.
-    """
+    """Remembers proven settings, with which new workers needn't be watched."""
 
     def __init__(self, app: BaseApp, slots: Mapping[int, Slot]) -> None:
         self._app = app

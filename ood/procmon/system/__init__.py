@@ -1,1 +1,1 @@
-"""Linux for the process monitor: users, processes, file changes, commands."""
+"""Linux facilities for the process monitor: users, processes, file changes, commands."""

@@ -1,4 +1,4 @@
-"""Users of the system: which one an app runs as, and what they can access."""
+"""System users: which one an app runs as, and what it can access."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class SystemUser:
     """A user of the system.
 
     :ivar groups: every group, including the primary one.
-    :ivar other: whether this isn't the user that ood runs as.
+    :ivar other: whether this is a different user from the one that ood runs as.
     """
 
     name: str
@@ -90,8 +90,7 @@ def name_of(user: str | None, group: str | None) -> str:
 
 
 def nobody(*directories: str | os.PathLike[str]) -> SystemUser:
-    """Return an unprivileged user who owns ``directories``, and nothing else; without root, return
-    ood's user.
+    """Return an unprivileged user who owns only ``directories``, or ood's user if not root.
 
     Programs that read from the network run as this user. Its id is used only once, so that nobody
     can change its files after its processes have ended.
@@ -106,7 +105,7 @@ def nobody(*directories: str | os.PathLike[str]) -> SystemUser:
 
 
 def runner_of(program: str) -> SystemUser:
-    """Return the user who runs a program to query it: one who could change the program anyway."""
+    """Return the user to run a program as when querying it: one who could modify it anyway."""
     try:
         user = user_of(program)
     except OSError:  # running it reports the error

@@ -17,16 +17,16 @@ from ood.model.document import App
 from ood.procmon.core.join import Stats
 
 UNKNOWN = -1
-"""Number of connections that a process has got, if the ood that counted them was killed."""
+"""Stands for a process's connection count if the ood that kept the count was killed."""
 
 
 class ListeningServer(msgspec.Struct, frozen=True):
-    """A server that listens.
+    """A listening server.
 
     :ivar name: its id (joined) or key (cluster channel).
     :ivar plain: whether it speaks HTTP without TLS, as far as known.
     :ivar http2: whether it speaks only HTTP/2, without TLS.
-    :ivar head_bytes: the longest head of a request that it takes.
+    :ivar head_bytes: maximum size of a request head.
     :ivar http: whether it speaks HTTP, perhaps with TLS, as far as known.
     :ivar public: whether the app wants other machines to reach it.
     """
@@ -64,10 +64,10 @@ class SavedWorker(msgspec.Struct, frozen=True):
     :ivar ipc: Node's channel to it, if any.
     :ivar own_port: the port that was assigned to it, if any.
     :ivar started: time of its start, on the monotonic clock.
-    :ivar began: the same by the kernel, which distinguishes it from a later process with the same
-        id.
+    :ivar began: start time according to the kernel, which distinguishes the process from a later
+        one with the same id.
     :ivar state: its state; only one that is ``online`` can be taken over.
-    :ivar held: whether it hasn't got requests yet.
+    :ivar held: whether requests are still withheld from it.
     :ivar unread: files with its output while no ood was running, by stream.
     :ivar omitted: number of lines missing in each file.
     """
@@ -169,22 +169,22 @@ class Heritage:
         self._joining = dict(joining or {})
 
     def take(self, name: str, instance: int) -> SavedWorker | None:
-        """Return, once, the worker that serves in a slot; None if there is none."""
+        """Remove and return the worker that serves in a slot; None if there is none."""
         return self._serving.pop((name, instance), None)
 
     def take_leaving(self, name: str) -> list[SavedWorker]:
-        """Return, once, the workers of an app that can't be taken over."""
+        """Remove and return an app's workers that can't be taken over."""
         found = [one for one in self._leaving if one.name == name]
         self._leaving = [one for one in self._leaving if one.name != name]
         return found
 
     def take_rest(self, name: str) -> list[SavedWorker]:
-        """Return, once, the remaining workers of an app."""
+        """Remove and return an app's remaining workers."""
         places = [place for place in self._serving if place[0] == name]
         return [*self.take_leaving(name), *(self._serving.pop(place) for place in places)]
 
     def take_joining(self, directory: str) -> tuple[int, int] | None:
-        """Return, once, the sockets in ``directory``; None if there are none."""
+        """Remove and return the sockets in ``directory``; None if there are none."""
         return self._joining.pop(directory, None)
 
     def workers(self) -> list[SavedWorker]:

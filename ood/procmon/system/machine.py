@@ -1,4 +1,4 @@
-"""Measures the free resources of the machine, or of ood's part of it, and how many new workers fit.
+"""Measures the free resources available to ood, and how many new workers fit in them.
 
 Limits of control groups are read from cgroup v2 only.
 """
@@ -51,7 +51,7 @@ class Headroom:
 
 
 ONE_MORE = Headroom(starting=1, extra=1)
-"""One is always allowed: otherwise no worker could be replaced without interruption."""
+"""One extra worker is always allowed; otherwise none could be replaced without downtime."""
 
 
 def headroom(machine: Machine, worker_bytes: int) -> Headroom:
@@ -83,7 +83,7 @@ def cores() -> int:
 
 @cache
 def total_bytes() -> int:
-    """Return the machine's memory, or what a control group leaves of it."""
+    """Return the machine's memory, or the control group's limit if that is lower."""
     return min([_meminfo("MemTotal:"), *(limit for _, limit in _memory_limits())])
 
 
@@ -155,9 +155,9 @@ class OomKills:
         self._before, self._seen = self._seen, self._count()
 
     def rose(self) -> bool:
-        """Whether a process was killed since the last look but one.
+        """Whether a process was killed since the second-to-last check.
 
-        The last look may have been between a worker's death and its detection.
+        The last check may have come between a worker's death and its detection.
         """
         return self._count() > self._before
 

@@ -34,9 +34,7 @@ Output = Callable[[str, bytes], None]
 READ_SECONDS = 0.05
 """Period for the limit of :data:`READ_BYTES_MAX`."""
 READ_BYTES_MAX = 1 << 20
-"""Maximum output to read from one process in a period; then it has to wait, so that a flood delays
-no others.
-"""
+"""Maximum output to read from one process per period, so that a flood can't delay others."""
 
 
 class RootProcess(ProcessProtocol):
@@ -106,7 +104,7 @@ class RootProcess(ProcessProtocol):
 
 @contextmanager
 def silent_input(account: SystemUser) -> Iterator[int]:
-    """Return the descriptor of an input without any data, not even its end.
+    """Return a descriptor for an input that never yields data or end of file.
 
     Servers with a console, and development servers, exit at the end of their input, as with
     /dev/null. The descriptor is both ends of a pipe, which therefore stays open as long as it is
@@ -177,10 +175,10 @@ def _is_child(pid: int) -> bool:
 def _watch_exit(reactor: Any, pid: int, began: int, ended: Callable[[], None]) -> None:
     """Call ``ended`` when a process that isn't a child has exited, but not immediately.
 
-    :param began: its start; a process with another start has taken over its id.
+    :param began: the process's start time; a different one means that the id was reused.
     """
     with suppress(ProcessLookupError):
-        watched = RunningProcess(reactor, pid)  # first: its pidfd refers to one process for good
+        watched = RunningProcess(reactor, pid)  # open first: a pidfd is immune to id reuse
         process = processes.read(pid)
         if process is not None and not process.zombie and began in (0, process.started):
             _ = watched.ended().addCallback(lambda _: ended())
@@ -197,7 +195,7 @@ def wait_for(reactor: Any, pid: int) -> RootProcess:
 
 
 async def kill_rest(clock: IReactorTime, children: Iterable[RootProcess]) -> None:
-    """Kill those of ``children`` that haven't exited, with all their descendants."""
+    """Kill any ``children`` that are still running, and all their descendants."""
     roots = [child.pid for child in children if child.pid is not None and not child.exited]
     left = processes.family(processes.table(), roots)
     processes.send_signal(left, signal.SIGKILL)

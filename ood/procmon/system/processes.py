@@ -60,7 +60,7 @@ def read(pid: int) -> Process | None:
 
 
 def lives(process: Process) -> bool:
-    """Whether a process still exists, and no other one has taken its id."""
+    """Whether a process still exists and its id hasn't been reused."""
     now = read(process.pid)
     return now is not None and now.started == process.started and not now.zombie
 
@@ -122,7 +122,7 @@ def belongs(pid: int, root: int) -> bool:
 
 
 class Kinship:
-    """The tree of a table of processes."""
+    """Parent and session relations in a process table."""
 
     def __init__(self, processes: Mapping[int, Process]) -> None:
         self._processes = processes
@@ -149,14 +149,12 @@ class Kinship:
 
 
 def family(processes: Mapping[int, Process], roots: Collection[int]) -> list[Process]:
-    """Return the family of ``roots``, as :meth:`Kinship.family`, for a table that is used only
-    once.
-    """
+    """Like :meth:`Kinship.family`, for a table that is used only once."""
     return Kinship(processes).family(roots)
 
 
 def send_signal(processes: Iterable[Process], number: signal.Signals) -> None:
-    """Signal those of ``processes`` whose ids haven't been reused."""
+    """Signal the ``processes`` whose ids haven't been reused."""
     for process in processes:
         now = read(process.pid)
         if now is not None and now.started == process.started:

@@ -14,7 +14,7 @@ from ood.procmon.system import processes
 from ood.procmon.system.processes import Process
 
 LOOK_AGAIN_SECONDS = 0.025
-"""Interval between checks whether processes have exited: the end of a grandchild isn't reported."""
+"""Interval between checks for exited processes: a grandchild's exit isn't reported."""
 LAUNCHER_SECONDS = 2.0
 """Time for a launcher to exit by itself once its app has exited."""
 REST_SHARE = 0.2
@@ -40,7 +40,7 @@ class ProcessTree:
         may have exited, and its id may have been reused.
     :param token: the worker's ``OOD_TOKEN``.
     :param group: the worker's control group, if it has one.
-    :ivar began: the same; 0 if it exited immediately.
+    :ivar began: the root's start time; 0 if it exited immediately.
     :ivar sent: signals that were sent; SIGKILL only if the root got it.
     """
 
@@ -144,7 +144,7 @@ class ProcessTree:
         return survivors
 
     def _find_detached(self) -> None:
-        """Find processes that only their environment connects with the worker.
+        """Find processes that are linked to the worker only by their environment.
 
         After its parent's exit, such a process is a child of one of ood's ancestors, usually init.
         """
@@ -181,8 +181,7 @@ class ProcessTree:
 
 
 def addressees(processes: Iterable[Process], root: int) -> list[Process]:
-    """Return the processes of a worker that get the stop signal: the app's own, and shells above
-    it.
+    """Return the processes that get the stop signal: the app's own, and shells above it.
 
     A package manager gets none: it would forward the signal, and an app that gets two may cut its
     clean-up short. A launcher that started several programs gets the signal itself.

@@ -14,7 +14,7 @@ from ood.procmon.system.preflight import package
 SAMPLE_SECONDS = 1.0
 """Maximum age of a sample: reading /proc for all workers takes several milliseconds."""
 NEW_SAMPLE_SECONDS = 0.1
-"""The same if there is a worker without any sample."""
+"""Maximum age of a sample while some worker has none yet."""
 FORGET_SECONDS = 60.0
 """Older samples aren't used to calculate processor use."""
 VERSION_LENGTH_MAX = 64
@@ -81,7 +81,7 @@ class Resources:
 
 
 class Versions:
-    """Reads the version in each app's package.json, again only if the file has changed."""
+    """Reads the version in each app's package.json, cached until the file changes."""
 
     def __init__(self) -> None:
         self._known: dict[str, tuple[tuple[int, int], str]] = {}

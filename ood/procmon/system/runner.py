@@ -28,19 +28,19 @@ LINES_KEPT = 20
 LINE_BYTES_MAX = 2000
 """Maximum length of a line; longer ones are truncated."""
 PIECE_BYTES_MAX = 16_384
-"""Maximum size to process of each chunk of output; only its end counts.
+"""Maximum bytes to process from each chunk of output; only the end is kept.
 
 A flood of output must not block the service.
 """
 TOO_SLOW = "took longer than"
-"""Beginning of the fault of a command that ran into its timeout."""
+"""Prefix of the fault of a command that timed out."""
 STOP_SECONDS = 3.0
 """Time for a command to stop on SIGTERM: npm and git have little to clean up."""
 LAST_WORDS_SECONDS = 2.0
 """Time for remaining output to arrive after all processes have exited."""
 
 MEMORY_LOOK_SECONDS = 2.0
-"""Interval of checking the memory of a command with a limit, which takes milliseconds."""
+"""Interval between memory checks of a command with a limit; each takes milliseconds."""
 NICENESS = 10
 """Commands get less processor time than running sites."""
 OUT_OF_MEMORY_SCORE = 500

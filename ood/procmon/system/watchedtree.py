@@ -238,7 +238,7 @@ class WatchedTree:
             self._inside(place, event)
 
     def _root_happened(self, root: str, mask: int) -> None:
-        """A root was written or replaced."""
+        """Handle a root that was written or replaced."""
         if mask & (inotify.CREATE | inotify.MOVED_TO | inotify.CLOSE_WRITE):
             self._forget(lambda place: place.root == root)
             self._look_through(root, tell=True)
@@ -264,9 +264,7 @@ class WatchedTree:
             self._begin(found, tell=True)
 
     def _forget(self, meant: Callable[[_Place], bool]) -> None:
-        """Stop watching the directories for which ``meant`` is true, because they have been moved
-        or replaced.
-        """
+        """Stop watching the moved or replaced directories for which ``meant`` is true."""
         for watch, place in list(self._places.items()):
             if not meant(place) or self._inotify is None:
                 continue

@@ -24,9 +24,7 @@ GIVERS_SECONDS = 2.0
 LEAVE_SECONDS = 1.0
 """Time for the guard to close servers and send close frames, even on a busy machine."""
 POLL_SECONDS = 0.05
-"""Interval of checking conditions without notification, such as the end of the proxy's
-connections.
-"""
+"""Polling interval for conditions without notification, such as proxy connections closing."""
 LAST_WORDS_SECONDS = 0.25
 """Time for output to arrive after an exit, if a grandchild keeps the pipe open."""
 LEFTOVER_SECONDS = 5.0
@@ -38,7 +36,7 @@ async def drain(
 ) -> None:
     """Drain a worker: return when it has no clients left, or at its timeout.
 
-    :param endpoints: its endpoints; changes meanwhile.
+    :param endpoints: the worker's endpoints, which may change during the drain.
     :param finishes: whether a process finishes its requests after closing its servers, as in Node's
         own cluster.
     """

@@ -41,19 +41,19 @@ class WorkerEndpoints:
 
     @property
     def listening(self) -> bool:
-        """Whether any of them has a listening server."""
+        """Whether any endpoint has a listening server."""
         return any(one.listening for one in self.all)
 
     @property
     def serving(self) -> bool:
-        """Whether one of those servers is for visitors, as far as known."""
+        """Whether one of those servers is meant for visitors, as far as is known."""
         return any(one.serves for one in self.all)
 
     # -- each kind
 
     def add_port(self, port: int, *, listening: bool = False) -> PortEndpoint:
         """Add an endpoint for a TCP port."""
-        owner = self._app.uid or None  # a program of root may have switched to another user
+        owner = self._app.uid or None  # a program started as root may have switched users
         endpoint = PortEndpoint(self._backend(), port, owner)
         endpoint.listening = listening
         self._add(endpoint)
@@ -99,9 +99,7 @@ class WorkerEndpoints:
         channel.start()
 
     def opened_way(self, number: int, channel: FdChannel) -> str:
-        """Take an additional socket from a process that has joined; return the reason if it is
-        refused, otherwise an empty string.
-        """
+        """Accept an extra socket from a joined process; return the reason for refusal, if any."""
         if any(endpoint.opened_way(number, channel) for endpoint in self.joined()):
             return ""
         return "this wasn't requested"
@@ -116,12 +114,12 @@ class WorkerEndpoints:
     # -- connections
 
     def connect(self) -> BackendConnection | None:
-        """Open a connection to one that listens; None if that is impossible."""
+        """Open a connection to a listening endpoint; None if that is impossible."""
         tried = (endpoint.connect() for endpoint in self.all if endpoint.listening)
         return next((upstream for upstream in tried if upstream is not None), None)
 
     def accept(self, wanted: bool) -> None:
-        """Start or stop sending new connections to all that can take them."""
+        """Start or stop sending new connections to the endpoints that can take them."""
         joined = self.joined()
         named = any(one.servers.on(self._port) for one in joined)
         for one in joined:  # a start script may run a second server, which has its own port

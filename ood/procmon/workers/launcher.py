@@ -289,9 +289,7 @@ class Launcher:
         return listener
 
     def admit(self, channel: FdChannel, hello: join.Hello, pid: int) -> str:
-        """Admit a process that joined; return the reason if it is refused, otherwise an empty
-        string.
-        """
+        """Admit a joining process; return the reason for refusing it, or an empty string."""
         if hello.v != join.VERSION:
             return f"it speaks version {hello.v} of the protocol"
         for worker in self.workers:
@@ -307,9 +305,7 @@ class Launcher:
         return "there is no such worker"
 
     def misrouted_requests(self, sock: socket.socket, pid: int) -> bool:
-        """Take a stream of misrouted requests; return False if it isn't from one of the app's
-        processes.
-        """
+        """Accept a stream of misrouted requests; return False if the sender isn't the app's."""
         edge = self.app.context.edge
         if edge is None or not any(processes.belongs(pid, one.pid) for one in self.workers):
             return False

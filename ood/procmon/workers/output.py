@@ -12,9 +12,7 @@ from ood.procmon.crashes.tail import Tail
 from ood.procmon.logs import Logs
 
 LINE_BYTES_MAX = 1 << 20
-"""Maximum length of a line: enough for long JSON, but a missing line end can't exhaust the
-memory.
-"""
+"""Maximum line length: enough for long JSON, while a missing newline can't exhaust memory."""
 BYTES_PER_SECOND_MAX = 2 << 20
 """Sustained log rate of one worker's stream: it fills a whole rotation in about 50 s."""
 BURST_BYTES_MAX = 8 << 20
@@ -26,7 +24,7 @@ JUNK_COST_FACTOR = 16
 and slow to compress.
 """
 LAST_WORDS_BYTES = 32_768
-"""Size of a flood's end to keep, which may explain a death."""
+"""Bytes to keep from the end of a flood, which may explain a death."""
 STREAMS = {1: "out", 2: "err"}
 """Names of standard streams by descriptor."""
 QUIET_SECONDS = 1.0
@@ -59,7 +57,7 @@ class WorkerOutput:
         }
 
     def catch_up(self, unread: Mapping[int, int], omitted: Mapping[int, int]) -> None:
-        """Process the worker's output from the time when no ood was running.
+        """Process the output that the worker wrote while no ood was running.
 
         :param unread: files with the output, by descriptor of the stream; they are closed
             afterwards.
@@ -75,7 +73,7 @@ class WorkerOutput:
         self._streams[stream].write(data)
 
     def end(self) -> None:
-        """Process a last line without a line end, after the worker's exit."""
+        """Process an unterminated last line after the worker's exit."""
         for stream in self._streams.values():
             stream.end()
 
@@ -135,7 +133,7 @@ class _Stream:
             self._quiet.reset(QUIET_SECONDS)
 
     def _resume(self) -> None:
-        """Log the length of a flood, and its end."""
+        """Log the number of dropped lines, and the tail of the flood."""
         if self._quiet is not None:
             if self._quiet.active():
                 self._quiet.cancel()

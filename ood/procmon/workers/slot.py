@@ -16,7 +16,7 @@ from ood.procmon.workers.worker import Worker, WorkerOwner
 DEPENDENCIES_SECONDS = 30.0
 """Maximum time that a start waits for other apps: otherwise one broken app would block all."""
 LOOK_AGAIN_SECONDS = 0.1
-"""Interval of checks whether they respond."""
+"""Interval between checks on those apps."""
 
 FAILED_STARTS = 3
 """Consecutive failed starts after which requests don't wait for the next one."""
@@ -27,7 +27,7 @@ NEXT_SECONDS = 0.25
 
 
 class Spare(WorkerOwner):
-    """The spare of one app.
+    """An app's standby worker.
 
     :ivar worker: None before its start.
     """
@@ -67,7 +67,7 @@ class Spare(WorkerOwner):
         self._app.changed()
 
     def take(self) -> Worker | None:
-        """Return the spare and release it, if it is online."""
+        """Remove and return the spare, if it is online."""
         worker = self.worker
         if worker is None or worker.state != "online":
             return None
@@ -87,18 +87,18 @@ class Spare(WorkerOwner):
     # -- the worker's events
 
     def unfit(self) -> None:
-        """Start another one at the next call of :meth:`keep`."""
+        """Start another spare at the next call to :meth:`keep`."""
         self.worker = None
 
     def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002
-        """Start another one later."""
+        """Start another spare after a delay."""
         self.worker = None
         self._app.note(death)
         self._try_later(death.reason)
 
 
 class Slot(WorkerOwner):
-    """A place for one of the wanted workers, which is replaced if it dies.
+    """A position for one of an app's workers, which is refilled when the worker dies.
 
     :param spare: replaces a dead worker at once, if it is online.
     :ivar worker: the current worker.
@@ -170,7 +170,7 @@ class Slot(WorkerOwner):
         worker.serve(self, self.instance)
 
     def vacate(self) -> Worker | None:
-        """Return the worker and release it; the slot stays empty until it gets another one."""
+        """Remove and return the worker; the slot stays empty until it is given another."""
         self._cancel()
         worker, self.worker = self.worker, None
         self.state = "launching"
@@ -218,7 +218,7 @@ class Slot(WorkerOwner):
         self.reason, self.proven = "", worker.settings
 
     def unfit(self) -> None:
-        """Start another one, without the guard."""
+        """Start another worker, without the guard."""
         self.worker = None
         self.fill()
 

@@ -19,9 +19,9 @@ from ood.procmon.system.processtree import ProcessTree
 from ood.procmon.workers.endpoints import WorkerEndpoints
 
 PORT_POLL_SECONDS = 0.05
-"""Interval of checking whether a port accepts connections, which takes microseconds."""
+"""Interval between checks whether a port accepts connections; each takes microseconds."""
 OTHERS_SECONDS = 5.0
-"""Time for a server for visitors to open after others, such as one for mail."""
+"""Time allowed for the visitors' server to open after other servers, such as one for mail."""
 PROOF_SECONDS_MAX = 10.0
 """Maximum time until a worker that doesn't listen counts as online, whatever minUptime is."""
 ASK_AGAIN_SECONDS = 0.25
@@ -56,7 +56,7 @@ class Startup:
         return self._watching
 
     def look(self) -> None:
-        """Check again, because its servers have changed."""
+        """Check again after the worker's servers have changed."""
         self._changes.notify()
 
     def ready(self) -> None:
@@ -92,7 +92,7 @@ class Startup:
             # A server for visitors may still open; the app may also have none.
             await until(lambda: endpoints.serving, min(clock.seconds() + OTHERS_SECONDS, deadline))
         if not await until(is_up, deadline):
-            await deferLater(clock, 0)  # even without any time, not before the launch has returned
+            await deferLater(clock, 0)  # even with no wait, don't fire before the launch returns
             return self._too_late()
         if settings.health_path is None:
             return ""
@@ -100,7 +100,7 @@ class Startup:
 
     @property
     def _listens(self) -> bool:
-        """Whether it can receive requests, if it should."""
+        """Whether the worker can receive requests, if it is meant to."""
         return self._mode == "none" or self._endpoints.listening
 
     def _too_late(self) -> str:
@@ -111,7 +111,7 @@ class Startup:
         return f"{SILENT} on a port {within}" + (f"{ELSEWHERE} {ports}" if ports else "")
 
     async def _check_health(self, path: str, seconds: float) -> str:
-        """Request ``path`` until the answer is good; return the problem at the timeout."""
+        """Request ``path`` until the response is healthy; on timeout, return the problem."""
         clock, reactor, host = self._clock, self._app.context.reactor, f"{self._app.name}.localhost"
         deadline, problem = clock.seconds() + seconds, "got no response"
         while (left := deadline - clock.seconds()) > 0:

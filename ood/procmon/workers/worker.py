@@ -60,20 +60,20 @@ class WorkerOwner(ABC):
 class Worker:
     """A worker of an app.
 
-    :param record: describes the process, which runs already.
+    :param record: describes the process, which is already running.
     :param group: its control group, if any.
     :param reports: directory in which its processes leave crash reports.
     :param gone: called when all its processes have exited.
     :ivar tree: all its processes.
     :ivar token: identifies its processes.
     :ivar started: time of its start, on the monotonic clock.
-    :ivar settings: its settings; ``app.settings`` are the wanted ones.
+    :ivar settings: its actual settings; ``app.settings`` are the desired ones.
     :ivar mode: how connections reach it, see :func:`~ood.procmon.workers.launcher.mode`.
     :ivar owner: its owner; None once it is being stopped.
     :ivar instance: number of its slot.
     :ivar number: its NODE_APP_INSTANCE; a spare keeps its own when it moves into a slot.
     :ivar serial: counts the app's workers; a later one has a higher number.
-    :ivar held: whether it gets no requests, even if it is online.
+    :ivar held: whether requests are withheld even if it is online.
     :ivar state: ``launching``, ``online``, ``draining``, ``stopping`` or ``stopped``.
     :ivar was_online: whether it ever was online.
     :ivar evidence: collects data that may explain its death.
@@ -128,7 +128,7 @@ class Worker:
 
     @property
     def stale(self) -> bool:
-        """Whether its settings are outdated."""
+        """Whether the worker's settings are outdated."""
         return needs_new_workers(self.settings, self.app.settings)
 
     def begin(self) -> None:
@@ -155,7 +155,7 @@ class Worker:
     # -- between services
 
     def resume(self) -> None:
-        """Go on with a process that an earlier ood has started, or prepare to stop it."""
+        """Take over a process that an earlier ood started, or prepare to stop it."""
         saved = self._record
         self._output.catch_up(saved.unread, saved.omitted)
         if saved.own_port is not None:
@@ -183,7 +183,7 @@ class Worker:
         return self._snapshot(one for one in endpoints if one is not None)
 
     def _keep(self) -> None:
-        """Store its state, in case ood is killed."""
+        """Save the worker in the descriptor store, so that it survives if ood is killed."""
         if self.state != "stopped":
             saved = self._snapshot(one.kept() for one in self.joined())
             if saved != self._kept:
@@ -207,9 +207,7 @@ class Worker:
     # -- joining
 
     def admit(self, channel: FdChannel, pid: int) -> str:
-        """Admit a process that joined; return the reason if it is refused, otherwise an empty
-        string.
-        """
+        """Admit a joining process; return the reason for refusing it, or an empty string."""
         if self.state not in ("launching", "online"):
             return "its worker is being stopped"
         if len(self.endpoints.all) >= PROCESSES_MAX:
@@ -281,7 +279,7 @@ class Worker:
             self.app.changed()
 
     def misbehaved(self, why: str) -> None:
-        """A process broke the protocol, so this worker is replaced."""
+        """Replace this worker, because one of its processes broke the protocol."""
         self._on("fails", f"broke the join protocol: {why}")
 
     def hangs(self, why: str) -> None:
@@ -317,7 +315,7 @@ class Worker:
             self.unfit("the app reads cluster.worker")
         self._on("fails", describe_exit(self.root.code, self.root.signal))
 
-    # -- its life cycle
+    # -- life cycle
 
     def stop(self, *, drain: bool) -> None:
         """End the worker, which has no owner from now on.
@@ -328,7 +326,7 @@ class Worker:
         self._on("drain" if drain else "stop")
 
     def _on(self, event: str, *arguments: str) -> None:
-        """Change the state according to the table; ignore events that it doesn't have."""
+        """Apply the transition for ``event``; ignore events that the table doesn't list."""
         if (self.state, event) not in self.TRANSITIONS:
             return
         self.state, action = self.TRANSITIONS[self.state, event]
@@ -386,10 +384,10 @@ class Worker:
         context.resources.roots.discard(self.pid)
         self._gone(self)
 
-    # -- its end
+    # -- exit
 
     def _look_back(self) -> None:
-        """Report, once, how it ended while it was being stopped, unless it ended as requested."""
+        """Report, once, an abnormal exit that happened while the worker was being stopped."""
         root = self.root
         if not root.exited or self._reported:
             return
