@@ -33,9 +33,7 @@ from ood.model.status import AppStatus
 BUILDS_KEPT = 20
 """Builds to keep for each app: more than its releases, since some fail."""
 LOG_BYTES_MAX = 4 << 20
-"""Size at which a build's output is cut off: nobody reads more, and a loop must not fill the
-disk.
-"""
+"""Size at which a build's output is truncated, so that a loop can't fill the disk."""
 
 Told = Callable[[Step], None]
 Work = Callable[[Told], Awaitable[AppStatus]]
@@ -44,9 +42,9 @@ _encode = msgspec.json.Encoder().encode
 
 
 class _Recording:
-    """Writes a running build to the disk, and notifies its followers.
+    """Writes a running build to disk, and notifies its followers.
 
-    :param directory: of the app's builds.
+    :param directory: the directory of the app's builds.
     """
 
     def __init__(self, build: Build, directory: Path) -> None:
@@ -55,7 +53,7 @@ class _Recording:
         self._directory = directory
         self._log: BinaryIO | None = None
         self._size = 0
-        with suppress(OSError):  # apps can be built although the disk is full
+        with suppress(OSError):  # a full disk must not stop the build
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
             self._log = open(directory / f"{build.name}.log", "wb", buffering=0)  # noqa: SIM115
         self._save()
@@ -70,7 +68,7 @@ class _Recording:
         self._tell(line)
 
     def end(self, state: str, release: str = "", error: OodError | None = None) -> None:
-        # Output of commands was reported when it arrived; output of the app's workers wasn't.
+        # Command output was reported as it arrived; output from the app's workers wasn't.
         if isinstance(error, WorkerError) and not isinstance(error, ReleaseError):
             for text in error.log:
                 self.take(Step(step=self.build.step, elapsed_ms=self.build.elapsed_ms, line=text))
@@ -171,7 +169,7 @@ class Builds:
     # -- IBuilds
 
     def present(self) -> list[Build]:
-        """Return the running builds, and the last failed ones of apps that don't exist yet."""
+        """Return running builds, and the last failed builds of apps that don't exist yet."""
         unborn = (one for name, one in self._unborn.items() if not self._is_app(name))
         return [*(recording.build for recording, _ in self._running.values()), *unborn]
 

@@ -1,4 +1,4 @@
-"""Events about changes of apps, settings and the balancer's services.
+"""Events for changes to apps, settings and balancer services.
 
 They contain the keys, never their values: an environment variable may be a secret.
 """
@@ -33,7 +33,7 @@ def _what_happened(app: App, keys: tuple[str, ...]) -> str:
 class ConfigChangePublisher:
     """Publishes the changes of each new document; subscribed to the store.
 
-    :param document: the present one.
+    :param document: the current document.
     """
 
     def __init__(self, events: EventBus, document: Document) -> None:

@@ -1,4 +1,4 @@
-"""Checks of apps, their files and their number of workers, for commands."""
+"""Checks that commands run on apps, their files and their number of workers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ SCRIPT_INTERPRETERS = ("node",)
 
 
 def newly_made(app: App) -> App:
-    """Return a new app: without an unnecessary port, and with its schedule enabled."""
+    """Normalize a new app: drop an unnecessary port and enable its schedule."""
     port = app.port if app.is_site else 0
     return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
 
@@ -41,7 +41,7 @@ def newly_made(app: App) -> App:
 def check_unneeded(document: Document, name: str) -> None:
     """Check that no other app routes to this one.
 
-    :raises ConflictError: one does.
+    :raises ConflictError: another app does.
     """
     for other, app in document.apps.items():
         for path, route in app.routes.items():
@@ -92,7 +92,7 @@ def check_user(app: App) -> None:
 
 
 def check_same(name: str, app: App, values: Mapping[str, Any]) -> None:
-    """Check that an existing app has the settings of a new one.
+    """Check that an existing app has the settings requested for a new one.
 
     :raises ConflictError: they differ.
     """
@@ -157,10 +157,10 @@ def check_files(app: App) -> None:
 
 
 def check_several(name: str, before: App, after: App) -> tuple[Advice, ...]:
-    """Return recommendations when an app gets a second worker; none later.
+    """Return advice if an app goes from one worker to several.
 
     :param after: with its real working directory.
-    :raises ConflictError: its data would be damaged.
+    :raises ConflictError: several workers would corrupt its data.
     """
     if before.worker_count() > 1 or after.worker_count() < 2:
         return ()

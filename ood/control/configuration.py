@@ -90,7 +90,7 @@ class Configuration:
         return {**self.show(name), "changed": True}
 
     async def change(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
-        """Change keys of the settings or of an app; return all, and whether one has changed."""
+        """Change the settings or an app's keys; return all keys, and whether any changed."""
         check_settable(changes)
         if name is not None:
             present = self._store.document.app(name)
@@ -154,7 +154,7 @@ class Configuration:
         return free_port(document, self._parts.port_is_free)
 
     def checked(self, document: Document) -> Document:
-        """Check ``document`` for conflicts, now and at a start without options; return it."""
+        """Return ``document`` after checking it for conflicts, with and without the options."""
         for overrides in (self._overrides, {}):
             before, after = (
                 _overridden(one, overrides) for one in (self._store.document, document)
@@ -166,6 +166,6 @@ class Configuration:
 
 
 def _overridden(document: Document, overrides: Mapping[str, int]) -> Document:
-    """Return a document with the ports in the service's options."""
+    """Return the document with the ports from the service's options."""
     settings = changed_settings(document.settings, overrides)
     return msgspec.structs.replace(document, settings=settings)

@@ -43,7 +43,7 @@ from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
 
 @implementer(IController)
 class Controller:
-    """Executes the commands of CLI and web page; :class:`IController` describes them.
+    """Executes commands from the CLI and the web page; see :class:`IController`.
 
     :ivar machines: the machines that run apps.
     """
@@ -87,7 +87,7 @@ class Controller:
         if not online and app.type == NODE and first_start is not None:
             running = self._apps.find(name)
             page = await first_start.watch(name, running, app.min_uptime / 1000)
-            if warnings is not None and not app.proxied_because():  # rules may answer for it
+            if warnings is not None and not app.proxied_because():  # rules may serve the scripts
                 warnings += await first_start.missing_scripts(name, running, page)
 
     @deferred
@@ -108,7 +108,7 @@ class Controller:
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name)
             return
-        node = await self.machines.choose_node(name, app)  # its files may require another one now
+        node = await self.machines.choose_node(name, app)  # the required Node may have changed
         await self.machines.switch_node(name, node, restart=True)
 
     async def _with_parts(
@@ -145,7 +145,7 @@ class Controller:
     ) -> AppStatus:
         """Execute a command on a machine that runs the app; return the app's state.
 
-        :param here: executes it on this one; may return advice that replaces the usual.
+        :param here: executes the command locally; may return advice that replaces the default.
         """
 
         async def executed() -> AppStatus:
@@ -185,7 +185,7 @@ class Controller:
         return self._carry_out(name, "signal", here, signal=signal)
 
     def found_exclusive(self, name: str) -> None:
-        """Store that an app's workers can't overlap, unless a user has decided about it."""
+        """Record that an app's workers can't overlap, unless a user has set that explicitly."""
 
         def change(document: Document) -> Document:
             app = document.apps.get(name)

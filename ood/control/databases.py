@@ -1,4 +1,4 @@
-"""Gives sites databases, and variables with the logins."""
+"""Provides sites with databases, and with variables that hold the credentials."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class DatabaseAdmin:
         )
 
     async def add(self, app: str, engine: str | None, url: str | None) -> Database:
-        """Give a site a database, and variables with its login.
+        """Give a site a database, and variables with its credentials.
 
         Variables that a user has set are kept.
         """
@@ -150,7 +150,7 @@ class DatabaseAdmin:
         return server.dumping(login) if dumps else server.shell(login)
 
     async def load(self, app: str, engine: str, path: str) -> None:
-        """Replace the content of a database by a dump."""
+        """Replace the content of a database with a dump."""
         other = self._elsewhere(app, engine)
         if other is not None:
             where = f"the database of {app} is on {other.machine}"

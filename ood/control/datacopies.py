@@ -1,4 +1,4 @@
-"""Copies of a site's data from before updates, to which a rollback can return."""
+"""Copies of a site's data taken before updates, which a rollback can restore."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from ood.interfaces.data import ISiteCopies
 from ood.model.release import KeptCopy
 
 OWN_DIRECTORY = "cwd"
-"""Name of the app's own directory for ``rollback``, which no release can have."""
+"""Name that stands for the app's own directory in ``rollback``; never a release name."""
 
 
 class UpdateCopy:
-    """The copy from before one update.
+    """The copy of a site's data taken before one update.
 
     :param copies: None if no copy is wanted.
     :param note: called with messages for the user.
@@ -31,7 +31,7 @@ class UpdateCopy:
         self._migrated = False
 
     async def keep(self) -> None:
-        """Create the copy, once. A full disk must not prevent an update, so failures are notes."""
+        """Create the copy, once. Failures are only reported: a full disk must not block updates."""
         if self._copies is None or self._made is not None:
             return
         try:
@@ -72,14 +72,14 @@ class DataCopies:
         return UpdateCopy(self._copies if is_program else None, name, note)
 
     def listed(self, name: str) -> list[KeptCopy]:
-        """Return a site's copies, newest first; the one to return to by default is marked."""
+        """Return a site's copies, newest first, marking the one restored by default."""
         current = self._store.document.app(name).release or ""
         copies = [] if self._copies is None else self._copies.copies(name)
         chosen = next((copy for copy in copies if copy.release <= current), None)
         return [msgspec.structs.replace(copy, previous=copy is chosen) for copy in copies]
 
     async def take_back(self, name: str, copy: str) -> None:
-        """Return to a copy.
+        """Restore a copy.
 
         :raises OodError: there is no such copy, or the attempt failed and changed nothing.
         """

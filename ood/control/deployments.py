@@ -1,7 +1,7 @@
 """Deployments of new and earlier releases.
 
-The document changes last: until the new workers answer, nothing has changed. Data of the app is
-moved to its data directory first, where both releases find it.
+The document is updated last, so nothing changes until the new workers respond. The app's data is
+first moved to its data directory, where both releases find it.
 """
 
 from __future__ import annotations
@@ -66,11 +66,11 @@ class DeploymentProgress:
         self._step = ""
 
     def of_part(self, name: str) -> DeploymentProgress:
-        """Return the progress of another app, reported here with its name."""
+        """Return a progress reporter for another app, whose steps appear here under its name."""
         return DeploymentProgress(_of_part(name, self._told), self._clock)
 
     def step(self, step: str, line: str = "") -> None:
-        """Report the present step, or a line of a command's output."""
+        """Report the current step, or a line of a command's output."""
         self._step = step
         self._tell(line=line)
 
@@ -109,7 +109,7 @@ class Deployments:
         return [one for one in parts if document.apps[one].source == source]
 
     async def deploy(self, name: str, order: Order, told: Told) -> None:
-        """Deploy a site after its parts; if that fails, these go back to their releases."""
+        """Deploy a site's parts and then the site; roll the parts back on failure."""
         before: dict[str, str | None] = {}
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
         try:
@@ -125,13 +125,13 @@ class Deployments:
         for part, release in releases.items():
             new = self._app(part).release
             if new != release:
-                with suppress(OodError):  # the first failure is the one to tell
+                with suppress(OodError):  # report the first failure
                     await self._rollback(part, release, None)
                     if new is not None:
                         await self._releases.remove(part, new)
 
     async def rollback(self, name: str, release: str | None, copy: str | None) -> None:
-        """Return to an earlier release, with the parts as they were then."""
+        """Roll back to an earlier release, and roll the site's parts back to match."""
         await self._rollback(name, release, copy)
         now = next((one.time for one in self.listed(name) if one.current), "")
         for part in self._of_same_source(name):
@@ -179,7 +179,7 @@ class Deployments:
                     await to_the_end(work, final=True)
 
     async def _settle_user(self, name: str) -> None:
-        """Create a user for a static site: otherwise root would build its sources."""
+        """Create a user for a static site, so that root doesn't build its sources."""
         app = self._app(name)
         if os.geteuid() != 0 or app.is_program or app.user is not None:
             return
@@ -189,9 +189,9 @@ class Deployments:
     async def _rollback(self, name: str, release: str | None, copy: str | None) -> None:
         """Activate an earlier release.
 
-        :param copy: a copy of the site to return to, with its release and data.
+        :param copy: a copy of the site to restore, with its release and data.
         """
-        if copy is None:  # else the site may have moved away, and only forwards requests
+        if copy is None:  # a copy can also restore a site that has moved away
             check_has_files(name, self._app(name))
         async with self.alone(name):
             wanted = None if copy else self._earlier(name, release)
@@ -217,7 +217,7 @@ class Deployments:
     async def alone(self, name: str) -> AsyncIterator[None]:
         """Lock the app's releases.
 
-        :raises ConflictError: they are locked already.
+        :raises ConflictError: they are already locked.
         """
         if name in self._busy:
             hint = "wait until it has finished, or cancel it with Ctrl-C where it was started"
@@ -302,9 +302,7 @@ class Deployments:
     async def _bring_data(
         self, name: str, release: Release, order: Order | None, note: Callable[[str], None]
     ) -> None:
-        """Distribute ``release`` to the app's machines, with the data that the app has written
-        so far.
-        """
+        """Prepare ``release`` on the app's machines, and share the data written so far with it."""
         before = self._app(name)
         here = self._machines.runs_here(before)
         app, _ = on_release(name, before, release, order)
@@ -322,7 +320,7 @@ class Deployments:
             await self._data.share(name, app, before, wrote.along)
 
     async def _switch(self, name: str, release: Release | None, order: Order | None = None) -> None:
-        """Activate ``release``, and store that after a success."""
+        """Activate ``release``, and record it in the document on success."""
         app, new = self._app(name), order is not None
         order = order or self._order_made_by(name, app, release)
 
@@ -383,7 +381,7 @@ class Deployments:
     def _earlier(self, name: str, wanted: str | None) -> str | None:
         """Return the release for a rollback.
 
-        :raises OodError: there is none, or it is active already.
+        :raises OodError: there is none, or it is already active.
         """
         current, listed = self._app(name).release, self.listed(name)
         names = [release.name for release in listed]

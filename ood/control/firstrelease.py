@@ -35,7 +35,7 @@ from ood.model.schema import check_app, check_settable
 from ood.procmon.releases.ownapi import API, ApiAddress
 
 OF_BOTH = ("env", "user", "node")
-"""Settings of a new site that its API gets, too."""
+"""Settings of a new site that also apply to its API."""
 
 
 class InitialDeployments:
@@ -78,7 +78,7 @@ class InitialDeployments:
         values: Mapping[str, Any],
         progress: DeploymentProgress,
     ) -> bool:
-        """Create an app for the API, and one that sends it the requests for its paths."""
+        """Create an app for the API, and a front-end app that routes the API's paths to it."""
         api = f"{name.replace('.', '-')}-api"  # with a dot it would be a host name
         progress.note(
             f"{site.api} is its API: an app of its own, {api}, for {', '.join(site.paths)}"
@@ -101,7 +101,7 @@ class InitialDeployments:
     async def _take_back(self, name: str) -> None:
         user = self._store.document.app(name).user
         await self._store.update(lambda document: document.without_app(name))
-        with suppress(OodError):  # the first reason is the one to tell
+        with suppress(OodError):  # report the first failure
             await self._remove(name, user or "", self._engines(name))
 
     async def _init(
@@ -168,7 +168,8 @@ class InitialDeployments:
     ) -> None:
         """Add the app to the document.
 
-        :param free_port: ood chose the port, which another app may have got during the build.
+        :param free_port: whether ood chose the port, which another app may have taken during the
+            build.
         """
         record: Release = self._deployments.record(name, release)
         final, overruled = on_release(name, app, record, order)

@@ -16,20 +16,18 @@ from ood.interfaces import IApp, ILogs
 from ood.procmon.core.causes import explain_page
 
 WATCHED_SECONDS_MIN = 1.0
-"""Minimum time for which an app has to run: most notice missing resources as soon as they
-listen.
-"""
+"""Minimum time to watch an app: most notice missing resources as soon as they listen."""
 WATCHED_SECONDS_MAX = 10.0
-"""The maximum, however long minUptime is."""
+"""Maximum time to watch an app, however long minUptime is."""
 SERVER_ERROR = 500
-"""The first status of server errors."""
+"""Lowest HTTP status code for a server error."""
 NOT_FOUND = 404
 NOT_READY = 503
-"""Status of an app that listens while it is still getting ready, as with a new database."""
+"""Status from an app that listens but is still initializing, for example a new database."""
 READY_SECONDS_MAX = 120.0
-"""Timeout of such an app, because the user waits."""
+"""Maximum wait for such an app, because the user is waiting."""
 ASK_AGAIN_SECONDS = 1.0
-"""Interval of further requests to it."""
+"""Interval between requests to such an app."""
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
 LINES_SHOWN = 10
@@ -53,7 +51,7 @@ class FirstStart:
         self._ask_page = ask_page
 
     async def watch(self, name: str, app: IApp, min_uptime: float) -> Page:
-        """Return the app's home page when it has kept running for a while, and is ready.
+        """Return the app's home page once the app has stayed up for a while and is ready.
 
         :raises WorkerError: it died soon after its start, or its first page is an error.
         """
@@ -93,7 +91,7 @@ class FirstStart:
         return pages[-1]
 
     async def missing_scripts(self, name: str, app: IApp, page: Page) -> list[str]:
-        """Return a warning if a page loads scripts that the app lacks: it may stay blank."""
+        """Return a warning if a page loads scripts that the app lacks, and so may stay blank."""
         missing = [
             path
             for path in page.scripts()

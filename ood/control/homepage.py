@@ -15,14 +15,14 @@ from ood.interfaces import IApp
 PAGE_SECONDS_MAX = 5.0
 """Timeout for a page; a slower one may still be correct."""
 PAGE_BYTES_MAX = 1 << 16
-"""Size of a page to read: those that only load scripts have a few kilobytes."""
+"""Bytes to read from a page; pages that only load scripts have a few kilobytes."""
 SCRIPTS_MAX = 4
-"""Scripts of a page to request, while the user waits."""
+"""Maximum number of a page's scripts to request while the user waits."""
 
 _HTML = re.compile(rb"\ncontent-type:[ \t]*text/html", re.IGNORECASE)
 _COMMENT = re.compile(r"<!--(?:.*?-->|.*)", re.DOTALL)
 _PATH = r"""["']?((?!//)[\w./@~+-]{1,200})(?=[?"'\s>])"""
-"""An attribute's value that is a path of the same site."""
+"""An attribute value that is a path on the same site."""
 _BASE = re.compile(rf"<base\s[^>]{{0,200}}?\bhref={_PATH}", re.IGNORECASE)
 _SCRIPT = re.compile(rf"<script(?:\s[^>]{{0,200}}?)?\ssrc={_PATH}", re.IGNORECASE)
 

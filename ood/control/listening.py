@@ -23,17 +23,16 @@ if TYPE_CHECKING:
     from ood.api.tls import ClientsWithCertificates
 
 API = "the API (apiPort)"
-"""Description of its port in errors."""
+"""Description of the API's port in error messages."""
 
 log = Logger()
 
 
 @dataclass(frozen=True)
 class ListeningSockets:
-    """:ivar http: one for each address family, none if the port is 0; the same applies to
-        ``https``.
-    :ivar api: the API's on loopback.
-    :ivar api_tls: the API's for other machines with its TLS options; None if disabled.
+    """:ivar http: one socket per address family, or none if the port is 0; likewise ``https``.
+    :ivar api: the API's loopback socket.
+    :ivar api_tls: the API's socket for other machines, with its TLS options; None if disabled.
     """
 
     http: list[socket.socket]
@@ -66,7 +65,7 @@ def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets
 
 
 def _bind_api(port: int) -> socket.socket:
-    """Bind the API's port, or another one if another user has taken it.
+    """Bind the API's port, or a different port if another user has taken it.
 
     Otherwise any user could prevent all sites from starting. Clients find the port in ood's home.
     """

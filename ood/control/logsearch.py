@@ -26,13 +26,13 @@ from ood.procmon.system.runner import Runner
 
 PROGRAM = "ood.control.searching"
 START_SECONDS = 60
-"""Time for the process to start on a busy machine; then it limits its own time."""
+"""Time allowed for the process to start on a busy machine; it then enforces its own timeout."""
 PROCESSES_MAX = 2
 """Maximum number of concurrent searches: each uses a whole processor."""
 
 
 class SearchError(OodError):
-    """The search failed, for example by a timeout."""
+    """The search failed, for example by timing out."""
 
     code = "search"
 
@@ -51,12 +51,12 @@ class LogSearch:
         self._turn = DeferredSemaphore(PROCESSES_MAX)
 
     async def here(self, request: WebRequest, app: str) -> bytes:
-        """Respond with matching lines of this machine."""
+        """Respond with the matching lines from this machine."""
         return answer(request, 200, {"lines": await self.search(app, wanted_of(request))})
 
     async def search(self, app: str, wanted: Search) -> Any:
         """Return the last matching lines."""
-        self._controller.status(app)  # reports that there is no such app
+        self._controller.status(app)  # raises if there is no such app
         argv = (sys.executable, "-m", PROGRAM, str(self._home), app)
         async with self._turn:
             with open(file_with(b""), "rb") as output:

@@ -35,19 +35,19 @@ class RemoteRequest:
 
 
 class Cluster(Protocol):
-    """Does what :class:`Machines` describes, on all machines of a cluster that answer."""
+    """Performs the operations of :class:`Machines` on all reachable machines of a cluster."""
 
     def deputy(self, name: str, app: App) -> str | None:
         """Return the machine that has to execute a command; None if this one can.
 
-        :raises UnavailableError: none of those that run the app answers.
+        :raises UnavailableError: none of the machines that run the app responds.
         """
 
     async def lock(self, name: str) -> Callable[[], None]:
         """Lock an app's releases; return a function that unlocks them."""
 
     async def restart(self, name: str, candidate: App | None) -> None:
-        """Restart machine by machine: on all or on none."""
+        """Restart one machine at a time, so that either all or none are restarted."""
 
     def pinned(self, app: App) -> App: ...
     def runs_here(self, app: App) -> bool: ...
@@ -77,7 +77,7 @@ class Machines:
     # -- on all machines
 
     async def settled(self, name: str, *, again: bool = False, now: bool = False) -> None:
-        """Wait until an app is as in the document.
+        """Wait until an app has converged on its configuration.
 
         :param again: start dead workers at once.
         :param now: run a job now.
@@ -120,14 +120,14 @@ class Machines:
             await self.cluster.notify(name, signal)
 
     async def clear_cache(self, name: str, path: str) -> None:
-        """As :meth:`~ood.interfaces.ICaches.clear`, on other machines."""
+        """Like :meth:`~ood.interfaces.ICaches.clear`, on other machines."""
         if self.cluster is not None:
             await self.cluster.clear_cache(name, path)
 
     async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
-        """Provide what ``app`` needs on other machines.
+        """Provision other machines for ``app``.
 
-        :param app: as in the future document.
+        :param app: the app as it will appear in the new document.
         :return: paths that it has written there, which its releases have to share.
         :raises OodError: it failed on one of them.
         """
@@ -143,7 +143,7 @@ class Machines:
     async def alone(self, name: str) -> AsyncIterator[None]:
         """Lock an app's releases on other machines.
 
-        :raises ConflictError: one of them has locked them already.
+        :raises ConflictError: another machine already holds the lock.
         """
         unlock = None if self.cluster is None else await self.cluster.lock(name)
         try:
@@ -153,12 +153,12 @@ class Machines:
                 unlock()
 
     async def purge(self, name: str) -> None:
-        """Remove everything of a deleted app on other machines."""
+        """Remove all traces of a deleted app from other machines."""
         if self.cluster is not None:
             await self.cluster.purge(name)
 
     def trouble(self, name: str) -> Sequence[str]:
-        """Return why an app doesn't run on this machine as in the document."""
+        """Return the reasons why an app doesn't run as configured on this machine."""
         if self.cluster is not None:
             return self.cluster.trouble(name)
         return (self.fault,) if self.fault else ()
@@ -179,9 +179,9 @@ class Machines:
         return await self._nodes.choose(self._releases.placed(name, app))
 
     async def settled_here(self, name: str, *, again: bool, now: bool) -> None:
-        """As :meth:`settled`, for the workers of this machine."""
+        """Like :meth:`settled`, for the workers of this machine."""
         app, wanted = self._apps.find(name), self._store.document.apps.get(name)
-        # Else old workers still use the files.
+        # While a restart is pending, old workers still use the files.
         if wanted is not None and not app.status().pending_restart:
             await self._data.settle(name, wanted)
         if again:
@@ -191,7 +191,7 @@ class Machines:
         await app.settled()
 
     async def restart_here(self, name: str, candidate: App | None) -> None:
-        """As :meth:`restart`, for the workers of this machine."""
+        """Like :meth:`restart`, for the workers of this machine."""
         app = self._store.document.app(name) if candidate is None else candidate
         placed = None if candidate is None else self._releases.placed(name, candidate)
         old_user = await self._data.lend(name, app)
@@ -205,7 +205,7 @@ class Machines:
             await self._data.settle(name, app)
 
     async def notify_here(self, name: str, signal: str) -> None:
-        """As :meth:`notify`, for the workers of this machine."""
+        """Like :meth:`notify`, for the workers of this machine."""
         await self._apps.find(name).notify(Signals[signal])
 
     def runs_here(self, app: App) -> bool:
@@ -222,9 +222,9 @@ class Machines:
     ) -> T:
         """Execute a command on a machine that has the app's files.
 
-        :param here: executes it on this one.
-        :param verb: the request to another one.
-        :param understood: the type of its response.
+        :param here: executes the command locally.
+        :param verb: the equivalent request to another machine.
+        :param understood: the type of that machine's response.
         """
         if self.cluster is not None:
             machine = self.cluster.deputy(name, self._store.document.app(name))
@@ -260,7 +260,7 @@ class Machines:
 
 
 class AppSource(Protocol):
-    """Has the apps of some types.
+    """Provides the apps of certain types.
 
     :ivar apps: by name; may include others that are being stopped.
     """
@@ -273,7 +273,7 @@ class AppSource(Protocol):
 
 
 AppHere = Callable[[str, App], App]
-"""``here(name, app)`` returns an app of the document as this machine can run it now."""
+"""``here(name, app)`` returns a configured app, adapted to what this machine can run now."""
 
 
 @implementer(IApps)
@@ -287,7 +287,7 @@ class Apps:
         self._here: AppHere | None = None
 
     def adapt(self, here: AppHere) -> None:
-        """Run apps as ``here`` returns them, where that differs from the document."""
+        """Use ``here`` to adapt each configured app before running it."""
         self._here = here
         self.converge(self._document)
 

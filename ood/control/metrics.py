@@ -99,7 +99,7 @@ def _upstream_metrics(upstream: UpstreamStatus, labels: Mapping[str, str]) -> li
 
 
 def _one_each(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
-    """Return one worker for each number: during a replacement the one that is online."""
+    """Return one worker per instance number; during a replacement, the one that is online."""
     chosen: dict[int, WorkerStatus] = {}
     for worker in workers:
         if worker.instance not in chosen or worker.state == "online":

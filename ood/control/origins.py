@@ -1,7 +1,7 @@
-"""Distinguishes users' settings of an app from those of its release.
+"""Distinguishes an app's user-defined settings from those supplied by its release.
 
-A release brings detected values, and those of the site's own file. Only they disappear with it;
-everything else was set by a user and takes precedence.
+A release supplies detected values and those in the site's own file. Only these disappear with the
+release; everything else was set by a user and takes precedence.
 """
 
 from __future__ import annotations
@@ -43,8 +43,7 @@ def _is_kept(app: App, key: str) -> bool:
 
 
 def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str, ...]]:
-    """Return ``app`` with the settings of ``release``, and the keys that a user has set
-    differently.
+    """Return ``app`` with the settings of ``release``, and the keys that a user overrides.
 
     :raises InvalidError: the values conflict.
     """
@@ -158,7 +157,7 @@ def _attributed(fault: Fault, origins: Mapping[str, str]) -> Fault:
 
 
 def remembered(app: App, order: Order) -> Order:
-    """Complete ``order`` by the app's settings and earlier answers."""
+    """Fill in ``order`` from the app's settings and earlier answers."""
     if app.source is None:
         return order
     answers = {**app.answers, **order.answers}
@@ -172,10 +171,10 @@ def remembered(app: App, order: Order) -> Order:
 def on_release(
     name: str, app: App, release: Release | None, order: Order | None = None
 ) -> tuple[App, tuple[str, ...]]:
-    """Return ``app`` as it runs ``release``, and the keys that a user has set differently.
+    """Return ``app`` configured for ``release``, and the keys that a user overrides.
 
-    :param release: None is the app's own directory.
-    :param order: of the release; stored by an app with a source.
+    :param release: None means the app's own directory.
+    :param order: the release's order, which an app with a source stores.
     :raises InvalidError: the release's settings conflict.
     """
     changes: dict[str, object] = {"release": None if release is None else release.name}

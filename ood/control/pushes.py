@@ -1,6 +1,6 @@
 """Deployments that a forge's webhook requests.
 
-They always deploy the repository's present content, so a replayed message does no harm.
+They always deploy the repository's current content, so a replayed message does no harm.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from ood.model.release import Order, Step
 from ood.model.status import AppStatus
 
 BUSY_SECONDS = 5.0
-"""Interval of retries while another deployment of the app is in progress."""
+"""Retry interval while another deployment of the app is in progress."""
 BUSY_TRIES_MAX = 720
-"""Retries for an hour: no deployment takes longer."""
+"""Enough retries for an hour: no deployment takes longer."""
 
 Deploy = Callable[[str, Order, Callable[[Step], None]], "Deferred[AppStatus]"]
 
 
 class PushHooks(Service):
-    """Handles webhooks, and deploys.
+    """Handles webhooks by deploying the app.
 
     At most one deployment of an app is in progress, and one more is queued.
 

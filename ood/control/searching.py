@@ -1,7 +1,7 @@
 """The process that searches an app's log files for :mod:`ood.control.logsearch`.
 
-An expensive pattern only takes this process's time, and ends with it.  The service only needs
-:class:`Search`, so what reads the files is imported by the process.
+An expensive pattern only costs this process time, and ends with it. The service needs only
+:class:`Search`, so the code that reads the files is imported in the process.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ood.api.types import LOG_LINES_DEFAULT, SEARCH_SECONDS_MAX
 class Search(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Parameters of a search.
 
-    :ivar lines: number of last matching lines.
+    :ivar lines: number of matching lines to return, counted from the end.
     :ivar since: earliest time, in the format of log lines; the others, too, are as in
         :class:`~ood.cli.history.Filter`.
     :ivar seconds: timeout.

@@ -1,7 +1,7 @@
 """Selects the document with which a service starts: the file's, or the last one that worked.
 
-An error in the file, or a port in use, must not take down every site at the next start, nor leave
-visitors waiting in sockets that systemd keeps while it restarts ood in a loop.
+An error in the file, or a port in use, must not take down every site at the next start, or leave
+visitors waiting on sockets that systemd holds while it restarts ood in a loop.
 """
 
 from __future__ import annotations

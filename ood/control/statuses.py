@@ -1,4 +1,4 @@
-"""The apps' states, with data from all parts, and advice about open admin tools."""
+"""Assembles app statuses from all parts, with advice about unprotected admin tools."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _NAME = re.compile(rf"(?:^npm:|/)({'|'.join(TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", r
 
 
 class AppStatuses:
-    """Completes an app's state."""
+    """Adds data from other parts to an app's status."""
 
     def __init__(self, parts: Parts, machines: Machines) -> None:
         self._parts = parts
@@ -82,7 +82,7 @@ class AppStatuses:
 
 
 def open_tool(name: str, app: App) -> tuple[Advice, ...]:
-    """Return the advice to protect an app that is such a tool."""
+    """Return advice to protect an app if it is one of :data:`TOOLS`."""
     if not app.running or not app.is_site or app.basic_auth or app.allow:
         return ()
     found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")

@@ -38,15 +38,15 @@ async def choose_user(data: IAppData, name: str, app: App) -> str | None:
             return owner
     if app.release is None:
         if not userfiles.is_directory(app.cwd):
-            return None  # the caller refuses that
+            return None  # the caller rejects a missing directory
         _check_open(name, Path(app.cwd))
     return await data.make_user(name)
 
 
 def _check_open(name: str, directory: Path) -> None:
-    """Check that a new user can access an app's directory, which isn't the case in root's home.
+    """Check that a new user can access an app's directory; under root's home it can't.
 
-    :raises InvalidError: it can't.
+    :raises InvalidError: the directory is inaccessible.
     """
     for one in (*reversed(directory.parents), directory):
         if not one.stat().st_mode & stat.S_IXOTH:
