@@ -1,4 +1,4 @@
-"""Finds out how a Node project is installed, built and served.
+"""Detects how a Node project is installed, built and served.
 
 :func:`ood.detect.detection.plan` examines sources and returns how to build them;
 :func:`ood.detect.detection.result` examines the build's result and returns how to serve it. Both

@@ -76,7 +76,7 @@ def with_migration(files: Files, found: Result) -> Result:
 
 
 def pages_beside(files: Files, found: Result) -> str:
-    """Return the directory of pages that a server is built with and doesn't send; empty: none."""
+    """Return the directory of pages that are built with a server but not served by it, if any."""
     if not isinstance(found.serving, Server):
         return ""
     return frontends.left_behind(Project(files, found.directory), found.serving, detectors())

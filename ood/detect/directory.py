@@ -10,16 +10,16 @@ from ood.common import userfiles
 from ood.text.encoding import decode_anyhow
 
 TEXT_BYTES_MAX = 1 << 20
-"""Size that is read of a file: lock files are longer, but only their first lines matter."""
+"""Bytes to read from a file: lock files are longer, but only their first lines matter."""
 NAMES_MAX = 2_000
-"""Names of a directory to examine: projects have some dozens."""
+"""Maximum directory entries to examine: projects have a few dozen."""
 
 
 class Directory:
     """A tree of files on disk.
 
     :param path: its root.
-    :param confined: ignore what lies outside, as for a release, which has to be complete.
+    :param confined: ignore files outside the root, as for a release, which must be self-contained.
     :param hidden: names of files to ignore.
     """
 

@@ -1,4 +1,4 @@
-"""Finds out how to run an app in its own directory, without releases."""
+"""Detects how to run an app in its own directory, without releases."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _ASSIGNMENT = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)")
 class Found:
     """How to run an app.
 
-    :ivar why: where that was found.
+    :ivar why: where the start command was found.
     :ivar uninstalled: whether dependencies are missing.
     """
 
@@ -37,7 +37,7 @@ class Found:
     uninstalled: bool = False
 
     def values(self) -> dict[str, Any]:
-        """Return it as configuration, without empty values."""
+        """Return the app's configuration, omitting empty values."""
         return self.server.settings()
 
     def command(self) -> str:
@@ -85,7 +85,7 @@ def is_server(files: Files) -> bool:
 
 
 def saving(files: Files, values: Mapping[str, Any], directory: str = "") -> Saving | None:
-    """Return what an app saves when it stops, for its next start; None: nothing.
+    """Return the data that an app saves on exit for its next start; None if there is none.
 
     The parameters are those of :func:`is_worker`.
     """

@@ -1,4 +1,4 @@
-"""Sites whose settings have them built for somebody's cloud: here they get what suits Node."""
+"""Retargets sites that are configured for a cloud platform, so that they build for Node."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from ood.detect.core.plan import Build, PackageManager
 from ood.detect.core.project import CONFIGURATION_ENDINGS, Project
 
 ADD = {"npm": ("install",), "pnpm": ("add", "--ignore-workspace-root-check")}
-"""Arguments that add a package, where that isn't just ``add``."""
+"""Arguments that add a package, for managers that don't use a plain ``add``."""
 FILE = "ood-adapter.mjs"
-"""Imported by a framework's settings in place of another adapter."""
+"""Module that a framework's configuration imports instead of the original adapter."""
 _PRESET = re.compile(
     r"""(\bpreset["']?\s*:\s*["'])(?:vercel|netlify|cloudflare|firebase|aws|azure|deno)[\w-]*(?=["'])"""
 )
@@ -22,12 +22,12 @@ _PRESET_FILES = ("nuxt.config", "app.config", "nitro.config")
 
 @dataclass(frozen=True)
 class Adapter:
-    """:ivar file: the framework's settings, without ending.
-    :ivar others: names of the adapters for clouds.
-    :ivar package: the one for Node.
-    :ivar call: returns it.
+    """:ivar file: the framework's configuration file, without extension.
+    :ivar others: matches the names of cloud adapters.
+    :ivar package: the Node adapter's package.
+    :ivar call: the expression that creates the Node adapter.
     :ivar framework: the framework's package.
-    :ivar versions: the adapter's major version by the framework's.
+    :ivar versions: the adapter's major version for each major version of the framework.
     """
 
     file: str
@@ -69,7 +69,7 @@ class Adapted:
 
 
 def adapted(project: Project, manager: PackageManager) -> Adapted:
-    """Return what has a site built for Node that would be built for a cloud."""
+    """Return the changes that make a site build for Node instead of a cloud platform."""
     for adapter in ADAPTERS:
         name, text = _settings(project, adapter.file)
         wanted = {**project.development, **project.dependencies}.get(adapter.framework, "")
@@ -89,7 +89,7 @@ def adapted(project: Project, manager: PackageManager) -> Adapted:
 
 
 def _settings(project: Project, stem: str) -> tuple[str, str]:
-    """Return the name and text of a file of settings; empty if there is none."""
+    """Return the name and text of a configuration file; empty if there is none."""
     names = (stem + end for end in CONFIGURATION_ENDINGS)
     found = next((name for name in names if project.has(name)), "")
     return found, project.text(found) if found else ""

@@ -1,4 +1,4 @@
-"""app.json, with settings of apps for Heroku and Dokku that a Procfile can't contain."""
+"""Reads app.json, which holds the Heroku and Dokku settings that a Procfile can't."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def before_release(project: Project) -> str:
 
 
 def needed_variables(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield the variables that only the person who runs the app knows, and what each is for."""
+    """Yield the variables that the operator must supply, with their descriptions."""
     for name, value in _object(project.settings(FILE).get("env")).items():
         about = _object(value)
         if about.get("required") is True and not about.get("value") and not about.get("generator"):
@@ -25,7 +25,7 @@ def needed_variables(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def generated_secrets(project: Project) -> tuple[str, ...]:
-    """Return the variables that want any secret."""
+    """Return the variables that need a generated secret."""
     variables = _object(project.settings(FILE).get("env")).items()
     return tuple(name for name, one in variables if _object(one).get("generator") == "secret")
 

@@ -16,7 +16,7 @@ LAST = 90
 """Rank of detectors that only apply if no other one matches."""
 
 CODE = (*ENDINGS, ".ts", ".mts", ".html")
-"""Endings of files that make a project more than its dependencies."""
+"""Extensions of files that show a project to be more than its dependencies."""
 
 
 def application_of(project: Project) -> str:
@@ -25,7 +25,7 @@ def application_of(project: Project) -> str:
 
 
 def only_package(project: Project, added: Collection[str] = ()) -> str:
-    """Return the only package that is installed in an otherwise empty directory; empty: none.
+    """Return the only package installed in an otherwise empty directory, or an empty string.
 
     :param added: files that ood itself may have added.
     """
@@ -39,7 +39,7 @@ def only_package(project: Project, added: Collection[str] = ()) -> str:
 
 
 def only_program(project: Project) -> str:
-    """Return the same if that package is installed, and has a program."""
+    """Like :func:`only_package`, but only if the package is installed and has a program."""
     name = only_package(project)
     return name if name and package_program(project, name) is not None else ""
 
@@ -57,7 +57,7 @@ class Application:
         the release because it has no program.
     :ivar shared: paths in its directory that it writes to; directories end with a slash.
     :ivar files: files that it needs on its first start.
-    :ivar makes_database: see :class:`~ood.detect.core.plan.Server`; so is ``health``.
+    :ivar makes_database: see :class:`~ood.detect.core.plan.Server`, also for ``health``.
     """
 
     name: str
@@ -81,7 +81,7 @@ class Application:
         return wanted == self.name or (bool(self.script) and itself)
 
     def results(self, project: Project) -> Iterator[Result]:
-        """Return how it is run, once it is installed."""
+        """Yield the way to run the installed app."""
         script = self.script or package_program(project, self.name, self.program)
         if script is not None and project.has(script):
             server = Server(
@@ -114,7 +114,7 @@ class AnyApplication:
         return bool(self.package(project))
 
     def results(self, project: Project) -> Iterator[Result]:
-        """Return its program, unless it has several and none has its name."""
+        """Yield the package's program, unless it has several and none is named after it."""
         name = self.package(project)
         yield from Application(name, name).results(project)
 

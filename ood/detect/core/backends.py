@@ -1,4 +1,4 @@
-"""An API beside a front end that is a server itself: what the two need to be one site."""
+"""Combines a server-rendered front end and the API beside it into one site."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from ood.detect.interfaces import IDetector
 from ood.errors import SiteWithApi
 
 API = "/api"
-"""The usual beginning of an API's paths."""
+"""The usual prefix of an API's paths."""
 _KNOWS_API = re.compile(r"[\"'`]/?api(?:/|[\"'`])")
 _MOUNTED = re.compile(
     r"\b(?:app|server|fastify)\.(?:use|get|post|put|patch|delete|all|route|register)\("
     r"\s*[\"'`]/([\w.-]+)"
 )
-"""The first part of paths that a server answers; those of its routers are below others."""
+"""The first segment of a path that a server handles; its routers' paths are nested deeper."""
 _PORT = re.compile(
     r"PORT[\"'\]\s)]*(?:\|\||\?\?|,)\s*[\"']?(\d{4,5})|\blisten\(\s*(\d{4,5})|\bport:\s*(\d{4,5})"
 )
@@ -28,7 +28,7 @@ _PORT_VARIABLE = re.compile(r"^PORT\s*=\s*[\"']?(\d{4,5})", re.M)
 def beside(
     root: Project, directories: Sequence[str], detectors: Sequence[IDetector]
 ) -> SiteWithApi | None:
-    """Return how two packages are one site; None if they aren't a front end and its API."""
+    """Return the site formed by two packages; None unless they are a front end and its API."""
     projects = [Project(root.files, one) for one in directories]
     apis = [one for one in projects if frontends.is_api(one, detectors)]
     pages = [one for one in projects if one not in apis and _renders(one)]

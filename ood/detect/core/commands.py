@@ -109,7 +109,7 @@ _ALWAYS_DEVELOPMENT = frozenset(
     | {"turbo", "nx", "lerna", "npm-run-all", "run-p", "run-s", "storybook", "echo", "jest"}
 )
 _PREVIEWS = frozenset({"vite", "astro", "gatsby", "docusaurus", "vitepress"})
-"""Programs that serve their build's result, with ``preview`` or ``serve``."""
+"""Programs that serve their build output with ``preview`` or ``serve``."""
 _FILE_SERVERS = frozenset({"serve", "http-server", "sirv"})
 _MONITORS = frozenset({"pm2", "pm2-runtime", "pm2-docker", "forever"})
 """Programs that keep a server running, as ood does."""
@@ -135,7 +135,7 @@ COMMAND_FILE = "ood-start.sh"
 
 
 def by_shell(command: str) -> Start:
-    """Return the start of a command that only a shell understands."""
+    """Return a start for a command that requires a shell."""
     return Start(Server(COMMAND_FILE, "sh", command_line=command), plain=True)
 
 
@@ -172,7 +172,7 @@ def start_of_command(project: Project, command: str, depth: int = 0) -> Start | 
 
 
 def with_env(start: Start, env: Mapping[str, str]) -> Start:
-    """Add variables to a start; existing ones win."""
+    """Add variables to a start; existing ones take precedence."""
     if not isinstance(start.serving, Server):
         return start
     return replace(start, serving=replace(start.serving, env={**env, **start.serving.env}))
@@ -313,7 +313,7 @@ def plain_node(project: Project, words: list[str]) -> Start | None:
 
 
 def _useful(project: Project, options: tuple[str, ...]) -> Iterator[str]:
-    """Yield Node's options without those for missing files of variables."""
+    """Yield Node's options, except those that name missing env files."""
     words = iter(options)
     for word in words:
         option = [word, next(words, "")] if word in WITH_VALUE else [word]
@@ -322,9 +322,9 @@ def _useful(project: Project, options: tuple[str, ...]) -> Iterator[str]:
 
 
 def _misses_file(project: Project, option: list[str]) -> bool:
-    """Whether an option names a missing file of variables.
+    """Whether an option names a missing env file.
 
-    It is usually missing, because it contains secrets; Node would refuse to start.
+    The file is usually missing because it contains secrets; Node would refuse to start.
     """
     name, equals, value = option[0].partition("=")
     file = value if equals else option[-1]

@@ -1,4 +1,4 @@
-"""Detects the databases that a site needs, and the variables for their logins."""
+"""Detects the databases that a site needs, and the variables for their credentials."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ DRIVERS: Mapping[str, frozenset[str]] = {
 }
 """Drivers by database engine."""
 LIKE_MONGODB = ("nedb", "nedb-promises", "@seald-io/nedb")
-"""Databases in files that a site uses unless it is given MongoDB."""
+"""File-based databases that a site falls back to without MongoDB."""
 _SQLITE = re.compile(r"sqlite|libsql|^sql\.js$")
-"""The many packages for databases in files."""
+"""Matches the many SQLite packages."""
 _IMAGE = re.compile(
     r"^[ \t]*(?:-[ \t]*)?image:[ \t]*[\"']?(?:[\w.:-]+/)*"
     r"(postg\w+|mariadb|mysql|redis|valkey|mongo)\b",
@@ -50,13 +50,13 @@ _PRISMA_URL = re.compile(
 )
 ORM_CONFIGURATION = tuple(f"ormconfig.{end}" for end in ("json", "js", "ts", "yml", "yaml"))
 _CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
-"""Where a file of settings names the kind of database."""
+"""The database type in a configuration file."""
 _IF_SET = re.compile(r"(?:!!|\bif\s*\(\s*)(?:process\.)?env\.\w*(?:REDIS|VALKEY)")
 """Code of a site that only uses Redis if a variable is set."""
 _USUAL_REDIS = re.compile(
     r"redis://(?:localhost|127\.0\.0\.1)|\b(?:redis\.createClient|new (?:IO)?Redis)\(\s*\)"
 )
-"""Code that looks for Redis in one place."""
+"""Code that expects Redis at its default address."""
 _ORM_TYPE = re.compile(r"\btype[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
 KINDS: Mapping[str, str] = {
     "better-sqlite3": SQLITE,
@@ -66,7 +66,7 @@ KINDS: Mapping[str, str] = {
     "postgresql": POSTGRES,
     "valkey": REDIS,
 }
-"""Other names of the same."""
+"""Aliases of database engines."""
 COMPOSE = ("docker-compose.yml", "docker-compose.yaml", "compose.yml", "compose.yaml")
 PRISMA = ("prisma/schema.prisma", "schema.prisma", "src/prisma/schema.prisma")
 
@@ -85,16 +85,16 @@ PARTS: Mapping[str, str] = {
     "user": "USER|USERNAME|USER_NAME",
     "password": "PASS|PASSWORD|PASSWD|PWD",
 }
-"""Ends of variables by the part of a login that they have."""
+"""Variable name suffixes for each part of a login."""
 STRANGE = "TEST|TESTING|SHADOW|MONGO|MONGODB|ELASTIC|ADMIN|ROOT|SQLITE"
-"""Words in names of variables that are about something else."""
+"""Words that mark a variable as unrelated to the site's main database."""
 REACHING = frozenset({"url", "host"})
-"""Parts of a login without which a site doesn't find its database."""
+"""Parts of a login that a site needs to locate its database."""
 DIALECTS: Mapping[str, Mapping[str, str]] = {
     POSTGRES: {"TYPE": "postgres", "DIALECT": "postgres", "CLIENT": "pg"},
     MARIADB: {"TYPE": "mysql", "DIALECT": "mysql", "CLIENT": "mysql2"},
 }
-"""Values by the ends of variables with which a site chooses among several engines."""
+"""Values for the variables that select one of several engines, by name suffix."""
 ALWAYS: Mapping[str, Mapping[str, str]] = {
     POSTGRES: {
         "PGHOST": "host",
@@ -109,12 +109,12 @@ USUAL: Mapping[str, str] = {POSTGRES: "DATABASE_URL", MARIADB: "DATABASE_URL", R
 """Default variables for a site that doesn't specify any."""
 
 _MONGODB_URL = re.compile(r"\b([A-Z]\w+)[\"']?[ \t]*[=:][ \t]*[\"']?mongodb(?:\+srv)?://")
-"""A variable in an example, or in what starts containers."""
+"""A MongoDB variable in an example file or a container definition."""
 _MONGODB_READ = re.compile(
     r"(?:connect|createConnection|MongoClient)\s*\(\s*process\.env\.(\w+)"
     r"|\benv(?:\.|\[[\"'])(\w*MONGO(?:DB|\w*(?:UR[IL]|HOST|CONN\w*|STRING))?)\b"
 )
-"""Code that reads its address."""
+"""Code that reads MongoDB's address."""
 
 _NAME = re.compile(r"\b[A-Z][A-Z0-9_]{2,60}\b")
 _SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)")
@@ -124,18 +124,18 @@ _NO_SOURCES = re.compile(
 DEPTH_MAX = 4
 """How deep in the sources to look."""
 CHARACTERS_MAX = 4_000_000
-"""Size of text to examine, which takes some tenths of a second."""
+"""Amount of text to examine, which takes a few tenths of a second."""
 
 
 TITLES: Mapping[str, str] = {POSTGRES: "PostgreSQL", MARIADB: "MariaDB", REDIS: "Redis"}
-"""Names for people."""
+"""Display names of the engines."""
 
 
 @dataclass(frozen=True)
 class Needs:
-    """:ivar engines: databases that a site can't do without, and hasn't got yet.
+    """:ivar engines: databases that a site requires and doesn't have yet.
     :ivar mongodb: whether it needs MongoDB, which ood doesn't provide.
-    :ivar usual_redis: whether it needs Redis where that is by default, because it reads no address.
+    :ivar usual_redis: whether it needs Redis at the default address, because it reads no other.
     """
 
     engines: tuple[str, ...] = ()
@@ -144,13 +144,13 @@ class Needs:
 
 
 class SiteDatabases:
-    """The databases of one site, by its sources."""
+    """Infers a site's databases from its sources."""
 
     def __init__(self, project: Project) -> None:
         self._project = project
 
     def needs(self, known: Container[str]) -> Needs:
-        """Return what the site needs.
+        """Return the databases that the site needs.
 
         :param known: variables that a user has set; a file ``.env`` may have others.
         """
@@ -168,7 +168,7 @@ class SiteDatabases:
         return Needs(tuple(missing), MONGODB in wanted, usual_redis)
 
     def variables(self, engine: str) -> dict[str, str]:
-        """Return the variables from which the site learns of a database, with placeholders."""
+        """Return the variables that point the site to a database, with placeholders."""
         parts = self._parts(engine)
         if not REACHING & {*parts.values()}:
             parts = {USUAL.get(engine, f"{engine.upper()}_URL"): "url", **parts}
@@ -177,14 +177,14 @@ class SiteDatabases:
         return {**placeholders, **dict(self._dialects(engine))}
 
     def variable_of_file(self) -> str:
-        """Return the variable that has the place of Prisma's database in a file; empty: none."""
+        """Return the variable for the path of Prisma's file database; empty if there is none."""
         provider, url = _PROVIDER.search(self._prisma), _PRISMA_URL.search(self._prisma)
         if not provider or not url or _kind(provider[1]) != SQLITE:
             return ""
         return "" if url[1] in own_variables(self._project) else url[1]
 
     def is_in_files(self) -> bool:
-        """Whether its database is SQLite."""
+        """Whether the site uses SQLite."""
         has_driver = any(map(_SQLITE.search, self._project.dependencies))
         return has_driver and {*self._wanted()} <= {SQLITE, REDIS}
 
@@ -195,7 +195,7 @@ class SiteDatabases:
         return next(given, "") or next((one or other for one, other in read), "")
 
     def usual_values(self) -> dict[str, str]:
-        """Return the variables of the examples that the site needs, but for its databases."""
+        """Return the example variables that the site needs, except database variables."""
         found = usual_values(self._project, self._code)
         return {name: value for name, value in found.items() if name not in self.own_variables}
 
@@ -207,17 +207,17 @@ class SiteDatabases:
 
     @cached_property
     def own_variables(self) -> frozenset[str]:
-        """All variables about its databases."""
+        """All of the site's database variables."""
         found = {name for engine in USUAL for name in self.variables(engine)}
         return frozenset({*found, self.variable_of_mongodb()})
 
     def _wanted(self) -> Iterator[str]:
-        """Yield the databases that the site can't do without."""
+        """Yield the databases that the site requires."""
         project = self._project
         beside = {_kind(one) for name in COMPOSE for one in _IMAGE.findall(project.text(name))}
         drivers = {one for one, names in DRIVERS.items() if names & project.dependencies.keys()}
         used = [one for one in SQL if one in drivers]
-        if used and {MONGODB, REDIS} <= drivers:  # it can use any, or watches over them
+        if used and {MONGODB, REDIS} <= drivers:  # it supports any, or monitors them
             drivers, used = drivers & beside, [one for one in used if one in beside]
         in_files = any(map(_SQLITE.search, project.dependencies))
         provider = _PROVIDER.search(self._prisma)
@@ -237,7 +237,7 @@ class SiteDatabases:
             yield REDIS
 
     def _of_settings(self, drivers: Container[str]) -> str:
-        """Return the server that examples of settings name, if the site has a driver for it."""
+        """Return the server named in example settings, if the site has a driver for it."""
         examples = (self._project.text(name) for name, _ in missing_settings(self._project))
         named = (_kind(one) for text in examples for one in _CHOSEN.findall(text))
         return next((one for one in named if one in drivers), "")
@@ -254,13 +254,13 @@ class SiteDatabases:
 
     @cached_property
     def _prisma(self) -> str:
-        """The part of Prisma's schema about the database; since version 7 its URL is elsewhere."""
+        """The database part of Prisma's schema; since version 7 the URL is elsewhere."""
         found = (_SCHEMA.search(self._project.text(name)) for name in PRISMA)
         source = next((one[1] for one in found if one is not None), "")
         return source and source + self._project.configuration("prisma.config")
 
     def _parts(self, engine: str) -> dict[str, str]:
-        """Return the site's variables about an engine, by the part of a login that each has."""
+        """Map the site's variables for an engine to the part of the login that each holds."""
         own = WORDS.get(engine, engine.upper())
         words = f"{own}|{ANY_SQL}" if engine in SQL else own
         ends = "|".join(f"(?P<{part}>{names})" for part, names in PARTS.items())
@@ -322,7 +322,7 @@ def _kind(name: str) -> str:
 
 
 def question(engines: Sequence[str]) -> Question:
-    """Return the question whether to create the databases that the site needs."""
+    """Return a question asking whether to create the databases that the site needs."""
     titles = " and ".join(TITLES[engine] for engine in engines)
     text = f"It needs {titles}. Shall ood install what is missing of that, and create a database?"
     yes = Choice(",".join(engines), "yes")

@@ -13,7 +13,7 @@ from itertools import takewhile
 _INSTRUCTION = re.compile(r"^[ \t]*([A-Za-z]+)[ \t]+(.*)$")
 _VARIABLE = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.DOTALL)
 _OF_THE_CONTAINER = frozenset({"PATH", "PORT", "HOME", "HOST", "HOSTNAME", "NODE_OPTIONS"})
-"""Variables about the container: ood sets its own."""
+"""Container-specific variables; ood sets its own."""
 _CONTAINER = re.compile(r"docker|container", re.IGNORECASE)
 """Variables by which a program detects a container, such as ``SOURCE=docker``."""
 _PATH = re.compile(r"/[\w./-]*")
@@ -34,8 +34,8 @@ class Image:
     :ivar paths: variables with absolute paths in the container.
     :ivar volumes: the directories with its data.
     :ivar directory: its working directory.
-    :ivar copies: what it has of other stages, as paths relative to their working directory and its
-        own.
+    :ivar copies: files copied from other stages, as source and target paths relative to each
+        stage's working directory.
     :ivar builds: arguments for the package manager that build it, those of other stages included.
     :ivar scripts: the scripts of package.json that any stage runs without changing its directory.
     """
@@ -94,7 +94,7 @@ def image(text: str) -> Image:
 
 
 def _copied(value: str, here: str, stages: Mapping[str, Image]) -> Iterator[tuple[str, str]]:
-    """Yield what COPY takes from another stage, except packages."""
+    """Yield the paths that COPY takes from another stage, except packages."""
     options, words = {}, value.split()
     while words and words[0].startswith("--"):
         key, _, options[key] = words.pop(0).partition("=")
@@ -121,7 +121,7 @@ def _instructions(text: str) -> Iterator[tuple[str, str]]:
 
 
 def _command(value: str) -> str:
-    """Convert a command in either notation for a shell."""
+    """Convert a command in exec or shell form to a shell command."""
     try:
         words = json.loads(value)  # noqa: TID251 - as Docker reads it
     except ValueError:

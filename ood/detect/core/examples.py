@@ -1,4 +1,4 @@
-"""Files that a person has to put in place before a finished app runs."""
+"""Finds files that must be put in place by hand before an app can run."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ _EXAMPLE = re.compile(r"[._-](?:example|sample|default|template|dist|tmpl)(?=\.|
 _SETTINGS = re.compile(r".*(?:config|settings|conf)\b.*\.(?:ya?ml|json5?|toml|ini|js|cjs|ts)")
 
 _LOOKS = re.compile(r"\b(?:exists|access|stat)(?:Sync)?\s*\(|\bpathExists")
-"""Code that finds out whether a file exists before it reads it."""
+"""Code that checks whether a file exists before reading it."""
 _COMPLAINS = re.compile(
     r"(?:not find|missing) (?:the )?config(?:uration)? file|config(?:uration)? file (?:is )?"
     r"(?:not found|missing|does not exist)",
     re.IGNORECASE,
 )
-"""Code that can't do without the file, although it checks first."""
+"""Code that requires the file even though it checks first."""
 
 
 def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield examples of files with settings, and the name that the app reads."""
+    """Yield example configuration files, each with the name that the app reads."""
     for directory in ("", "config"):
         for name in project.names(directory):
             path = f"{directory}/{name}".lstrip("/")
@@ -33,7 +33,7 @@ def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]]:
-    """Yield those of :func:`missing_settings` without which a program doesn't start."""
+    """Yield the :func:`missing_settings` that a program needs in order to start."""
     missing: set[str] = set()
     texts = [one.text for one in loaded_files(project, [script], missing)]
     for example, real in missing_settings(project):

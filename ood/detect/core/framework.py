@@ -41,7 +41,7 @@ class Directory:
     """A framework's output directory.
 
     :ivar default: used unless the configuration sets another one.
-    :ivar files: names of the configuration file, without ending.
+    :ivar files: names of the configuration file, without extension.
     :ivar key: its key for the directory.
     """
 
@@ -59,7 +59,7 @@ class Directory:
 @dataclass(frozen=True)
 class Framework:
     """:ivar name: unique.
-    :ivar title: its name for people.
+    :ivar title: its display name.
     :ivar packages: a project that depends on one of them uses the framework.
     :ivar outputs: possible results of its build, in order of preference.
     :ivar build: the build command if package.json has no script ``build``.
@@ -85,7 +85,7 @@ class Framework:
         return project.uses(*self.packages)
 
     def results(self, project: Project) -> Iterator[Result]:
-        """Return the present results of its build, in order of preference."""
+        """Yield the build outputs that exist, in order of preference."""
         safe = not any(project.has(name) for name in self.development)
         for output in self.outputs:
             here = f"{project.directory}/" if project.directory else ""

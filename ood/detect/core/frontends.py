@@ -1,4 +1,4 @@
-"""Front ends in another directory than their server: it sends their pages, or ood does."""
+"""Front ends in a different directory from their server, served by that server or by ood."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.detect.core.serving import PUBLISHED, detector_of, server_framework, st
 from ood.detect.interfaces import IDetector
 
 SOURCE_DIRECTORIES = ("", "src")
-"""Directories with the server's code that names the frontend."""
+"""Directories to search for server code that refers to the front end."""
 SOURCE_ENDINGS = (".js", ".mjs", ".cjs", ".ts", ".mts")
 SOURCES_MAX = 50
 """Number of the server's files to examine."""
@@ -24,9 +24,9 @@ BUILDING = ("build", "heroku-postbuild", *LIFECYCLE)
 NAMES = re.compile(
     r"(?:.*[/_-])?(?:client|front-?end|front|web|webapp|www|ui|spa|site|view)(?:[_-].*)?", re.I
 )
-"""Directories of front ends beside a server."""
+"""Usual directory names of a front end beside a server."""
 _CLIENT = re.compile(r"client|front", re.I)
-"""Those of them that can't be the project's own web site."""
+"""Directory names that can't be the project's own website."""
 OF_APIS = frozenset({"nest", "adonis", "strapi", "keystone"})
 """Frameworks for servers that have no pages for visitors."""
 RENDERING = (
@@ -37,15 +37,15 @@ RENDERING = (
 files.
 """
 MOBILE = ("expo", "react-native", "@capacitor/core", "nativescript", "electron")
-"""Packages of apps that are no sites."""
+"""Packages that indicate a mobile or desktop app rather than a site."""
 PAGES = ("index.html", "public/index.html", "src/index.html", "app/index.html")
-"""Where tools for the browser have their page."""
+"""Usual locations of a browser app's HTML page."""
 LOOPBACK = r"https?://(localhost|127\.0\.0\.1):[0-9]+"
-"""How a front end calls the API on its developer's machine."""
+"""The address at which a front end calls the API on its developer's machine."""
 EXAMPLES = (".env.example", ".env.sample", ".env.template", ".env.development", "env.example")
 """Files with the variables that a front end is built with."""
 BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "angular")
-"""Files that say where a front end is built to."""
+"""Configuration files that set a front end's output directory."""
 _STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
 """The path in a call that publishes a directory."""
 _PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
@@ -57,7 +57,7 @@ _SENDS = re.compile(
 )
 """Code of a server that sends pages of its own package."""
 _PUBLISHES = re.compile(r"[sS]tatic\b|sendFile|dirname\b")
-"""A line of a server that may name a directory which it publishes as it is."""
+"""A line of server code that may name a directory that is served as is."""
 _WRITES = (
     r"(?:\b(?:outDir|outputDir|outputPath|output-path|BUILD_PATH|cp|mv)\b"
     r"|\boutput\b[^}]{0,200}?\b(?:path|dir|file)\b)[^\n]{0,99}?"
@@ -66,7 +66,7 @@ _WRITES = (
 _BUILT = re.compile(r"^(?:dist|build|lib|out)/(?:src/)?")
 """Output directories of compilers."""
 _TEMPLATES = re.compile(r"\.render\(|\bview engine\b")
-"""Code of a server that makes pages itself."""
+"""Code of a server that renders pages itself."""
 
 
 def builds(root: Project, project: Project) -> Iterator[Build]:
@@ -93,7 +93,7 @@ def sent_by(root: Project, project: Project) -> list[str]:
 
 
 def _sent(server: Project) -> Callable[[Project], bool]:
-    """Return a predicate for servers that send a front end's pages."""
+    """Return a predicate that tells whether ``server`` serves a given front end's pages."""
     code = "\n".join(sources(server))
     published = "\n".join(line for line in code.splitlines() if _PUBLISHES.search(line))
 
@@ -110,7 +110,7 @@ def _sent(server: Project) -> Callable[[Project], bool]:
 
 
 def sources(project: Project) -> Iterator[str]:
-    """Yield the code of a server, whether it is in the usual places or not."""
+    """Yield a server's source code, wherever it is located."""
     started = started_file(project)
     if isinstance(started, Server) and started.interpreter == "node":
         places = (started.script, _BUILT.sub("src/", started.script))
@@ -167,7 +167,7 @@ def before(root: Project, server: Project, detectors: Sequence[IDetector]) -> st
 
 
 def _has_pages(server: Project, detectors: Sequence[IDetector]) -> bool:
-    """Whether a server has pages of its own, made, built or among its files."""
+    """Whether a server has pages of its own: rendered, built or static."""
     code = "\n".join(sources(server))
     if _TEMPLATES.search(code):
         return True
@@ -191,7 +191,7 @@ def left_behind(project: Project, server: Server, detectors: Sequence[IDetector]
 
 
 def built_beside(root: Project, server: Project) -> str:
-    """Return the directory with the built pages of another package; empty unless there is one."""
+    """Return the directory of another package's built pages; empty unless there is just one."""
     others = (one for one in workspaces.packages(root) if one != server.directory)
     places = (f"{one}/{out}" for one in others for out in ("dist", "build"))
     found = [one for one in places if root.has(f"{one}/index.html")]
@@ -201,7 +201,7 @@ def built_beside(root: Project, server: Project) -> str:
 def vacancy(project: Project, server: Server) -> tuple[str, bool]:
     """Return the directory that a server publishes, if the sources lack its pages.
 
-    A Dockerfile or a script of the developers' copies the built front end there.
+    A Dockerfile or a developer's script copies the built front end there.
 
     :return: its path from the root, empty if there is none; and whether the server sends the start
         page for the paths of the browser's router itself.

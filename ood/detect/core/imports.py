@@ -1,4 +1,4 @@
-"""Finds out whether a program imports development dependencies."""
+"""Detects whether a program imports development dependencies."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import NamedTuple
 from ood.detect.core.project import BrokenPackageError, Project
 
 TYPESCRIPT = (".ts", ".mts", "/index.ts")
-"""Ends of files that TypeScript imports without them, or with those of JavaScript."""
+"""Suffixes that a TypeScript import omits, or replaces with a JavaScript extension."""
 
 FILES_MAX = 500
-"""Number of a program's files to examine: bundles have some dozens."""
+"""Maximum number of a program's files to examine: bundles have a few dozen."""
 CHARACTERS_MAX = 8_000_000
-"""Size of text to examine, which takes some tenths of a second."""
+"""Amount of text to examine, which takes a few tenths of a second."""
 
 _IMPORT = re.compile(
     r"""\b(?:require|import)\s*\(\s*["']([^"'\n]{1,200})["']|\b(?:from|import)\s*["']([^"'\n]{1,200})["']"""
@@ -31,7 +31,7 @@ class Module(NamedTuple):
 
 
 def needs_development(project: Project, starts: Iterable[str]) -> bool:
-    """Whether files, or their imports, import a package that only ``devDependencies`` bring."""
+    """Whether the files transitively import a package that only ``devDependencies`` provide."""
     only = project.development.keys() - project.dependencies.keys()
     if not only:
         return _lacks_yaml(project)
@@ -52,7 +52,7 @@ def _own_files(start: str) -> Iterator[str]:
 
 
 def _are_brought(project: Project, names: Iterable[str]) -> bool:
-    """Whether one of some packages is installed, or will be, only because a tool depends on it."""
+    """Whether any of the packages is, or will be, installed only as a tool's dependency."""
     lock = project.text("package-lock.json")
     if not lock:
         return any(project.installed(f"{name}/package.json") for name in names)
@@ -61,7 +61,7 @@ def _are_brought(project: Project, names: Iterable[str]) -> bool:
 
 
 def _lacks_yaml(project: Project) -> bool:
-    """Whether the package ``config`` finds the parser of its files only among tools' packages."""
+    """Whether the ``config`` package needs a YAML parser that isn't a runtime dependency."""
     known = project.dependencies
     if "config" not in known or "js-yaml" in known:
         return False
@@ -69,7 +69,7 @@ def _lacks_yaml(project: Project) -> bool:
 
 
 def hashes_with_md4(project: Project) -> bool:
-    """Whether Express answers with a hash that OpenSSL 3 only has on request: so it did in 2014."""
+    """Whether Express hashes ETags with MD4, as in 2014; OpenSSL 3 disables MD4 by default."""
     etag = project.installed("etag/index.js")
     return etag is not None and "md4" in project.text(etag)
 
@@ -79,7 +79,7 @@ def loaded_files(
 ) -> Iterator[Module]:
     """Yield a program's own files.
 
-    :param missing: gets the paths of own files that it imports and that don't exist.
+    :param missing: collects the paths of imported project files that don't exist.
     """
     waiting = list(starts)
     seen: set[str] = set()

@@ -1,4 +1,4 @@
-"""Finds out whether a program is a server, or works by itself as a queue worker or a bot does."""
+"""Detects whether a program is a server, or a background process such as a queue worker or bot."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ _OF_NODE = frozenset(
 
 
 def opens_no_port(project: Project, script: str) -> bool:
-    """Whether a program certainly opens no port; in doubt it may."""
+    """Whether a program certainly opens no port; False if in doubt."""
     timer, loaded = False, set[str]()
     for _, text, packages in loaded_files(project, [script]):
         if len(text) >= TEXT_LENGTH_MAX or _SERVES.search(text) or _UNKNOWN.search(text):

@@ -21,7 +21,7 @@ _YARN_PATH = re.compile(r"^yarnPath:\s*[\"']?([\w./@-]+)", re.M)
 CLASSIC_YARN = "1.22.22"
 """The last version of Yarn 1."""
 _PNPM_OF_LOCK = {"5": "7", "6": "8", "9": "9"}
-"""pnpm's major version by the lock file's; 9 to 12 write the same."""
+"""pnpm's major version for each lock file version; pnpm 9 to 12 write the same format."""
 PNPM_WITH_SETTINGS = "10"
 """The first version with settings in pnpm-workspace.yaml; it still reads those in package.json."""
 _PNPM_SETTING = re.compile(r"^(?!packages:|catalogs?:)\w+:", re.M)
@@ -40,7 +40,7 @@ class Words:
     :ivar everything: install everything in the lock file.
     :ivar production: install without development dependencies.
     :ivar prune: remove development dependencies, without running scripts; may be impossible.
-    :ivar unlocked: replacements in all of them without a lock file, or with an outdated one.
+    :ivar unlocked: argument replacements that apply if the lock file is missing or outdated.
     """
 
     everything: tuple[str, ...]
@@ -51,7 +51,7 @@ class Words:
 
 _QUIET = ("--no-audit", "--no-fund")
 _PATIENT = "--network-timeout=300000"
-"""As long as npm waits (ms): Yarn 1 takes a slow line for a broken one after 30 s."""
+"""npm's timeout in ms; by default Yarn 1 gives up on a slow connection after 30 s."""
 _CLASSIC = Words(
     ("install", _PATIENT, "--frozen-lockfile", "--production=false"),
     ("install", _PATIENT, "--frozen-lockfile", "--production=true"),
@@ -123,7 +123,7 @@ def manager_of(project: Project, programs: Collection[str] = ()) -> PackageManag
 
 
 def _by_settings(project: Project) -> str:
-    """Return the manager that has settings in the project; npm if none has."""
+    """Return the manager that the project has settings for, or else npm."""
     files = (("pnpm", "pnpm-workspace.yaml"), ("yarn", ".yarnrc.yml"), ("yarn", ".yarnrc"))
     return next((name for name, file in files if project.has(file)), "npm")
 

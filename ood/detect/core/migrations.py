@@ -24,13 +24,13 @@ SCRIPTS = (
 DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
 _FOR_DEVELOPERS = re.compile(r"\b(?:dev|reset|create|generate|make|rollback|down|undo)\b")
 _STARTS = ("prestart", "start", "prestart:prod", "start:prod", "production")
-"""Scripts that may apply them at each start."""
+"""Scripts that may apply migrations on every start."""
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 
 
 def migration(project: Project) -> str:
-    """Return a command for a shell; empty if the site does it itself, or has no migrations."""
+    """Return a shell command that migrates; empty if the site migrates itself or needs none."""
     if any("migrat" in project.scripts.get(name, "") for name in _STARTS):
         return ""
     if project.uses("prisma") and project.has_directory("prisma/migrations"):
@@ -50,9 +50,9 @@ def migration(project: Project) -> str:
 
 
 def migration_at_start(project: Project, script: str) -> str:
-    """Return the same for a database in a file of the site, if its server doesn't migrate.
+    """Like :func:`migration`, for a file-based database that the server doesn't migrate.
 
-    Only a release that runs has that file.
+    The file only exists in a running release.
     """
     command = migration(project)
     if not command or any(_MIGRATES.search(one.text) for one in loaded_files(project, [script])):

@@ -23,7 +23,7 @@ class Server:
     :ivar writes: paths below the app's directory that the program writes to and needs again.
     :ivar makes_database: whether its first start takes long, because it creates a database.
     :ivar health: a page that exists only once it is ready, if it listens earlier.
-    :ivar command_line: what ``script`` has to contain, which ood creates: a line for a shell.
+    :ivar command_line: the shell command for ood to write to ``script``.
     """
 
     script: str
@@ -37,7 +37,7 @@ class Server:
     command_line: str = ""
 
     def settings(self) -> dict[str, Any]:
-        """Return it as settings of an app, without defaults."""
+        """Return the server as app settings, omitting defaults."""
         values = {
             "script": self.script,
             "interpreter": self.interpreter if self.interpreter != "node" else "",
@@ -75,7 +75,7 @@ class Site:
     fallback: str = ""
 
     def settings(self) -> dict[str, Any]:
-        """Return it as settings of an app, without defaults."""
+        """Return the site as app settings, omitting defaults."""
         values = {"type": "static", "root": self.directory, "fallback": self.fallback}
         return {key: value for key, value in values.items() if value}
 
@@ -93,7 +93,7 @@ class Question:
 
     :ivar option: name of the answer for :func:`~ood.detect.detection.plan`.
     :ivar choices: likely answers, the likeliest first; empty for free text.
-    :ivar site: what a new site can be made of without an answer.
+    :ivar site: a site that can be created without an answer.
     """
 
     option: str
@@ -156,15 +156,15 @@ class Plan:
     :ivar base: where to install: the root of the workspace that it belongs to.
     :ivar manager: the package manager; None: nothing has to be installed.
     :ivar everything: arguments that install everything for a build, in ``base``.
-    :ivar production: the same without development dependencies.
+    :ivar production: like ``everything``, without development dependencies.
     :ivar whole: whether everything is needed even without a build: to install, or to run.
     :ivar prune: arguments that remove the build's dependencies, if a :class:`Result` allows it.
     :ivar build: build commands, in order.
     :ivar env: variables for the build.
     :ivar files: content by name of files to create first, relative to ``directory``.
-    :ivar changed: the same for files that may exist, and get another content.
+    :ivar changed: like ``files``, but replacing files that may already exist.
     :ivar lacking: a program that the site runs on and that is not installed, such as Bun.
-    :ivar frontend: the directory of a front end that nobody but ood can send.
+    :ivar frontend: the directory of a front end that ood has to serve itself.
     :ivar expected: the likely result, as far as it is known before the build.
     :ivar question: has to be answered before anything is done.
     """
@@ -204,6 +204,6 @@ class Result:
     prune: bool = True
 
     def settings(self) -> dict[str, Any]:
-        """Return it as settings of an app, without defaults."""
+        """Return the result as app settings, omitting defaults."""
         place = {"directory": self.directory} if self.directory else {}
         return {**self.serving.settings(), **place}

@@ -35,7 +35,7 @@ _PREPARES = re.compile(
     r"(?!.*(?:test|lint|dev|docker|watch|migrat|seed|hook|post))"
     r".*(?:build|bundle|compile|generate|install|assets).*"
 )
-"""Scripts in a Dockerfile that make files which the site needs."""
+"""Scripts in a Dockerfile that generate files that the site needs."""
 _BUILDS_ITSELF = re.compile(r"build|bundle|compile")
 PAGES = ("dist", "build", "dist/client", "build/client")
 """Directories with pages that only a build creates."""
@@ -116,7 +116,7 @@ def _directory(root: Project, detectors: Sequence[IDetector], answer: str) -> st
         return ""
     found = together or workspaces.sites(root, detectors)
     if not found and not root.package:
-        found = workspaces.beside(root)[:2]  # a single one is what there is to run
+        found = workspaces.beside(root)[:2]  # if there is just one, run it
         return found[0] if len(found) == 1 else ""
     if len(found) < 2:
         return next(iter(found), "")
@@ -156,7 +156,7 @@ def _choice(root: Project, directory: str, detectors: Sequence[IDetector]) -> Ch
 
 
 def _runs_itself(root: Project, detectors: Sequence[IDetector]) -> bool:
-    """Whether the site is in the root, whatever else is in the tree."""
+    """Whether the site is in the root directory, regardless of other packages."""
     if not root.package:
         return root.has("Procfile") or root.has("index.html") or serving.is_server(root)
     if serving.detector_of(root, detectors) is not None and not workspaces.patterns(root):
@@ -168,7 +168,7 @@ def _runs_itself(root: Project, detectors: Sequence[IDetector]) -> bool:
 
 
 def _is_below(root: Project, served: Serving) -> bool:
-    """Whether a file belongs to a package below, which is a site by itself."""
+    """Whether a file belongs to a nested package that is a site in its own right."""
     script = served.script if isinstance(served, Server) else ""
     return any(
         script.startswith(f"{one}/") and _has_start(Project(root.files, one))
@@ -190,7 +190,7 @@ def _has_development(base: Project, project: Project) -> bool:
 
 
 def _is_built(project: Project, result: Result) -> bool:
-    """Whether the sources are built already, as in an npm package."""
+    """Whether the sources are already built, as in an npm package."""
     served = result.serving
     place = served.directory if isinstance(served, Site) else served.script
     if place.startswith(("dist/", "build/", "lib/", "out/", ".output/")):
@@ -207,13 +207,11 @@ def _builds(
     detector: IDetector | None,
     present: Result | None,
 ) -> tuple[Build, ...]:
-    """Return the commands that build the project and the packages of the same tree that it
-    needs.
-    """
+    """Return the commands that build the project and the sibling packages it needs."""
     if base is not project and workspaces.started_by(base) == project.directory:
         name = str(base.package.get("name")).rpartition("/")[2]
         script = next((one for one in (*BUILDS, f"build:{name}") if one in base.scripts), None)
-        if script is not None:  # who starts it from there builds it from there
+        if script is not None:  # a project started from the root is also built from there
             return (Build(managers.run_arguments(script), base.directory),)
     needed = workspaces.built_before(base, project.directory) if base is not project else ()
     before = [
@@ -227,7 +225,7 @@ def _builds(
 def _preparations(
     project: Project, manager: PackageManager, builds: Sequence[Build]
 ) -> Iterator[Build]:
-    """Yield what developers do before they build, and their build script takes for granted."""
+    """Yield the preparatory steps that the build script takes for granted."""
     scripts = [one.arguments[-1] for one in builds if one.directory == project.directory]
     for directory in (one for name in scripts for one in workspaces.uninstalled(project, name)):
         yield Build(("install",), directory)
@@ -240,7 +238,7 @@ def _preparations(
 
 
 def _lenient(root: Project, project: Project) -> Mapping[str, str]:
-    """Return variables without which warnings fail the build: Create React App's do under CI."""
+    """Return variables that stop warnings from failing a Create React App build under CI."""
     packages = (project, *(Project(root.files, one) for one in workspaces.packages(root)))
     return (
         {"CI": "false"} if any('"react-scripts"' in one.text(PACKAGE) for one in packages) else {}
@@ -248,7 +246,7 @@ def _lenient(root: Project, project: Project) -> Mapping[str, str]:
 
 
 def _own_packages(root: Project, project: Project, serving: Serving | None) -> Iterator[Build]:
-    """Yield the installation of what a server's file needs that is in a package below."""
+    """Yield the install command for a nested package that contains the server's file."""
     script = serving.script if isinstance(serving, Server) else ""
     for one in () if script.startswith("node_modules/") else workspaces.beside(root):
         below = project.path(script).startswith(f"{one}/") and one != project.directory

@@ -12,9 +12,9 @@ from ood.text.jsontext import parse_as_node, parse_json
 
 PACKAGE = "package.json"
 ENDINGS = (".js", ".mjs", ".cjs")
-"""Endings of files that Node runs."""
+"""Extensions of files that Node runs."""
 CONFIGURATION_ENDINGS = (".js", ".mjs", ".ts", ".cjs", ".mts", ".cts", ".json")
-"""Endings of frameworks' configuration files."""
+"""Extensions of frameworks' configuration files."""
 
 
 class Files(Protocol):
@@ -80,7 +80,7 @@ class Project:
         return package if isinstance(package, dict) else {}
 
     def table(self, key: str) -> Mapping[str, str]:
-        """Return an object in package.json without values that aren't strings."""
+        """Return the string-valued entries of an object in package.json."""
         return texts(self.package.get(key))
 
     @cached_property
@@ -89,7 +89,7 @@ class Project:
 
     @cached_property
     def dependencies(self) -> Mapping[str, str]:
-        """Dependencies at run time."""
+        """The runtime dependencies."""
         return {**self.table("optionalDependencies"), **self.table("dependencies")}
 
     @cached_property
@@ -97,10 +97,10 @@ class Project:
         return self.table("devDependencies")
 
     def uses(self, *packages: str) -> bool:
-        """Whether it depends on one of ``packages``, in any way."""
+        """Whether the project has any kind of dependency on one of ``packages``."""
         return any(name in self.dependencies or name in self.development for name in packages)
 
-    # -- further files
+    # -- other files
 
     def script_file(self, name: str) -> str | None:
         """Return the file that Node runs for ``name``; None if there is none."""
@@ -114,9 +114,7 @@ class Project:
         return next((name + end for end in ends if self.has(name + end)), None)
 
     def configuration(self, *stems: str) -> str:
-        """Return the text of the first configuration file with one of these names, with any
-        ending.
-        """
+        """Return the text of the first configuration file with one of these stems."""
         names = (stem + end for stem in stems for end in ("", *CONFIGURATION_ENDINGS))
         return next((self.text(name) for name in names if self.has(name)), "")
 

@@ -12,7 +12,7 @@ from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import Project
 
 ALONE = "it saves data when it stops, so restarts stop it before they start it (overlap false)"
-"""Message about it."""
+"""The note shown to the user for such a program."""
 CHARACTERS_MAX = 1_000_000
 """Size of text to examine: an app's own code is shorter."""
 BODY_CHARACTERS_MAX = 5_000
@@ -20,7 +20,7 @@ BODY_CHARACTERS_MAX = 5_000
 
 _HANDLER = re.compile(r"\bprocess\s*\.\s*(?:on|once|addListener|prependListener)\s*\(")
 _END = re.compile(r"\(\s*(?:[\"'`](?:SIGTERM|SIGINT|SIGHUP|beforeExit|exit)[\"'`]|[a-z]\w*)\s*,")
-"""Beginning of a handler for the end of the process; the signal may be a variable."""
+"""Start of an exit or signal handler; the signal may be a variable."""
 _BRACKETS = {"(": ")", "{": "}"}
 _READS = re.compile(r"\bread(?:File|Json|JSON)\w*\s*\(|\brequire\s*\(\s*[\"'][^\"']+\.json[\"']")
 _WRITES = re.compile(r"\b(?:write|output)(?:File|Json|JSON)\w*\s*\(\s*([^,\n]{1,200}?)\s*,")
@@ -40,9 +40,7 @@ class Saving:
 
 
 def saving_of(project: Project, script: str) -> Saving | None:
-    """Return the data that a program saves when it stops, for its next start; None if it saves
-    none.
-    """
+    """Return the data that a program saves on exit for its next start; None if there is none."""
     texts: list[str] = []
     for _, text, _ in loaded_files(project, [script]):
         texts.append(text)
@@ -56,9 +54,7 @@ def saving_of(project: Project, script: str) -> Saving | None:
 
 
 def _written_at_end(text: str) -> list[tuple[str, str]]:
-    """Return the paths that handlers for the end write to, as expressions with their file's
-    text.
-    """
+    """Return the path expressions that exit handlers write to, each with its file's text."""
     found: dict[str, None] = {}
     for handler in _HANDLER.finditer(text):
         body = _body(text, handler.end() - 1)

@@ -1,4 +1,4 @@
-"""Finds out from its packages whether an app can have several workers."""
+"""Infers from an app's packages whether it can run several workers."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ _KEEPS_SESSIONS = re.compile(
 class Sharing:
     """:ivar alone: why it can only have one worker; empty if it can have more.
     :ivar staying: why it needs sticky sessions; empty if it doesn't.
-    :ivar remark: anything else to know; mostly empty.
+    :ivar remark: any other note; usually empty.
     :ivar local: why it can run on one machine only; empty if no reason is known.
     """
 

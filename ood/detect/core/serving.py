@@ -1,4 +1,4 @@
-"""Finds out how to serve a project in its present state, built or not."""
+"""Detects how to serve a project in its current state, built or not."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ STARTS = (
 )
 """Scripts that start a site, beginning with those for production."""
 DEVELOPMENT = ("dev", "start:dev", "develop", "start")
-"""Scripts that start a server if it has no others."""
+"""Scripts that start a server if the project has no production script."""
 USUAL_NAMES = ("server", "app", "index", "main")
 """Usual names of the start file, in order of preference."""
 _LISTENS = re.compile(r"\blisten\s*\(")
 _EXPORTS = re.compile(r"^(?:module\.)?exports\b|^export\s", re.M)
 USUAL_DIRECTORIES = ("", "dist", "build", "lib", "out", "src", "server")
-"""Directories in which to look for it: built code comes before its source."""
+"""Directories to search for the start file; built code comes before its source."""
 PUBLISHED = (
     *("dist", "build", "out", "_site", "public", "www", "doc_build", "storybook-static"),
     *("dist/spa", "dist/client", "dist/browser", "build/client", ".output/public", "html", "site"),
@@ -54,7 +54,7 @@ _ROUTERS = (
 _OTHER_RUNTIME = re.compile(r"\b(bun|deno)(?:\s+run)?(?:\s+-\S+)*\s+\S+\.[cm]?[jt]sx?(?:\s|$)")
 _DENO_FILES = ("deno.json", "deno.jsonc")
 _AS_WRITTEN = re.compile(r"(?!.*(?:^|[\s'\"=])/)(?:sh -c ['\"])?(?:node|npm|npx|pnpm|yarn)\s.*")
-"""Commands of containers that run outside of them, too: their paths are the project's own."""
+"""Container commands that also work outside a container, because their paths are relative."""
 _PROCESS = re.compile(r"^([\w-]+):[ \t]*(\S.*)$", re.M)
 WEB, RELEASE = "web", "release"
 """Entries of a Procfile: the server, and a command for each deployment."""
@@ -76,7 +76,7 @@ def detector_of(project: Project, detectors: Sequence[IDetector]) -> IDetector |
 
 
 def title_of(project: Project, detector: IDetector | None) -> str:
-    """Return the project's kind, for people."""
+    """Return the display name of the project's kind."""
     if detector is not None:
         return str(detector.title)
     if not project.package:
@@ -85,7 +85,7 @@ def title_of(project: Project, detector: IDetector | None) -> str:
 
 
 def results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result]:
-    """Return the ways to serve the project in its present state, the likeliest first."""
+    """Yield the ways to serve the project in its current state, likeliest first."""
     for result in _results(project, detectors):
         yield replace(result, prune=result.prune and prunable(project, result.serving))
 
@@ -112,7 +112,7 @@ def _results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Resul
 
 
 def _contained(project: Project, title: str) -> Iterator[Result]:
-    """Yield a server whose container has its files elsewhere than its sources."""
+    """Yield a server whose Dockerfile copies its files to other locations."""
     server, container = contained_server(project), image(project.text("Dockerfile"))
     if server is not None:
         copies = [Copy(*one) for one in container.copies if any(project.matching(one[0]))]
@@ -123,7 +123,7 @@ def _contained(project: Project, title: str) -> Iterator[Result]:
 
 
 def contained_server(project: Project) -> Server | None:
-    """Return the server of a Dockerfile that puts its files together; None if it has none."""
+    """Return the server that a Dockerfile assembles by copying files, or None."""
     container = image(project.text("Dockerfile"))
     start = start_of_command(project, container.start()) if container.copies else None
     server = start.serving if start is not None and start.plain else None
@@ -131,7 +131,7 @@ def contained_server(project: Project) -> Server | None:
 
 
 def _listening(project: Project, title: str) -> Iterator[Result]:
-    """Yield a server with a usual name in a project that is built to pages, too."""
+    """Yield a conventionally named server in a project that also builds to static pages."""
     file = _file(project) if server_framework(project) else None
     code = (one.text for one in loaded_files(project, [file] if file else []))
     if file is not None and any(map(_LISTENS.search, code)):
@@ -183,17 +183,17 @@ def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
 
 
 def server_framework(project: Project) -> str:
-    """Return the title of the framework with which a project answers requests; empty: none."""
+    """Return the title of the project's server framework; empty if there is none."""
     return next((title for name, title in _TITLES.items() if name in project.dependencies), "")
 
 
 def started_file(project: Project) -> Serving | None:
-    """Return what the project's own files start directly, built or not."""
+    """Return the server or files that the project starts directly, built or not."""
     return next((one.serving for one in _starts(project) if one.plain), None)
 
 
 def lacking(project: Project, programs: Collection[str]) -> str:
-    """Return the program in Node's place that a project runs on and that isn't installed."""
+    """Return the alternative runtime that a project needs, if it isn't installed."""
     start = next((project.scripts[name] for name in STARTS if name in project.scripts), "")
     other = _OTHER_RUNTIME.search(start)
     found = other[1] if other else "deno" if _is_deno(project) else ""
@@ -216,7 +216,7 @@ def main_process(project: Project) -> str:
 
 
 def is_there(project: Project, serving: Serving | None) -> bool:
-    """Whether the server or files exist already."""
+    """Whether the server or files already exist."""
     if isinstance(serving, Site):
         return project.has(posixpath.join(serving.directory, "index.html"))
     return serving is not None and (
@@ -247,7 +247,7 @@ def prunable(project: Project, serving: Serving) -> bool:
 
 
 def _unnamed(project: Project, title: str) -> Iterator[Result]:
-    """Yield results for a project that specifies nothing: its files have the usual names."""
+    """Yield results for a project that specifies nothing, based on conventional file names."""
     yield from (replace(one, title=title) for one in generic.results(project))
     main = project.package.get("main")
     entry = project.script_file(main) if isinstance(main, str) else None
@@ -280,7 +280,7 @@ def by_program(project: Project, detectors: Sequence[IDetector]) -> Result | Non
 
 
 def _serves(project: Project) -> bool:
-    """Whether a file with a usual name may be a server."""
+    """Whether a conventionally named file may be a server."""
     return not project.package or any(name in project.dependencies for name in _TITLES)
 
 

@@ -1,4 +1,4 @@
-"""Asks a person how to start a site that doesn't say so itself."""
+"""Asks the user how to start a site that doesn't specify it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _NO_START = re.compile(
     r"(?:pre|post|un)?(?:test|lint|format|fmt|check|type|install|prepare|build|compile|clean|bundle"
     r"|release|version|publish|pack|deploy|docs?|docker|coverage|audit|husky|e2e|bench)"
 )
-"""Names of scripts for developers."""
+"""Names of development scripts."""
 DEPTH_MAX = 3
 """How deep in its output a compiler may have put a file."""
 
@@ -48,7 +48,7 @@ def which_start(files: Files, directory: str) -> Question:
 
 
 def _programs(project: Project) -> Iterator[str]:
-    """Yield the files that could start the project, for a person to choose from."""
+    """Yield the files that could start the project, for the user to choose from."""
     for directory in USUAL_DIRECTORIES:
         for name in project.names(directory):
             if name.endswith(ENDINGS) and not _TOOLS.search(name):
@@ -64,9 +64,9 @@ def _offered(project: Project) -> Iterator[str]:
 
 
 def _misnamed(project: Project) -> tuple[str, str, Sequence[str]] | None:
-    """Return a script that runs a missing file, that file, and where others of its name are.
+    """Return a script that runs a missing file, that file, and other files with its name.
 
-    Compilers keep directories of the sources, and a second one in the tree changes the place.
+    Compilers mirror the source layout, so a second source directory shifts the output path.
     """
     for name in (*STARTS, *project.scripts):
         found = start_of_script(project, name)
@@ -85,7 +85,7 @@ def _misnamed(project: Project) -> tuple[str, str, Sequence[str]] | None:
 def _with_name(
     project: Project, directory: str, file: str, depth: int = DEPTH_MAX
 ) -> Iterator[str]:
-    """Yield the files below a directory that have a name."""
+    """Yield the files with a given name below a directory."""
     for name in project.names(directory):
         path = f"{directory}/{name}"
         if name == file and project.has(path):

@@ -1,6 +1,4 @@
-"""Finds the environment variables that a program needs, because its code has no default for
-them.
-"""
+"""Finds the environment variables that a program reads without a default."""
 
 from __future__ import annotations
 
@@ -28,7 +26,7 @@ _SECRET = re.compile(
     r"(?:(?:ACCESS|ADMIN|APP|AUTH|COOKIE|CSRF|JWT|NEXTAUTH|REFRESH|SERVER|SESSION|TOKEN)_)*"
     r"(?:SECRET(?:_KEY(?:_BASE)?)?|APP_KEYS?)|(?:API|TRANSFER)_TOKEN_SALT"
 )
-"""Variables that any random text suits; those for other services are called after them."""
+"""Secrets that can be any random string; those of external services have the service's name."""
 _OWN_URL = re.compile(
     r"^((?:NEXTAUTH|AUTH|BETTER_AUTH|APP|BASE|SITE|PUBLIC)_URL|ORIGIN)="
     r"[\"']?https?://(?:localhost|127\.0\.0\.1)(?::\d+)?/?[\"']?[ \t]*(?:#.*)?$",
@@ -38,7 +36,7 @@ _EXAMPLE = re.compile(
     r"\.?(?:env(?:[._-](?:local|production))?[._-](?:example|sample|template|dist|defaults?)"
     r"|(?:example|sample|template)[._-]env)"
 )
-"""Names for examples of ``.env``, which developers don't publish."""
+"""Names of example files for ``.env``, which itself isn't committed."""
 _TO_FILL_IN = re.compile(
     r"[\"']{2}|[\"']?<.*|.*(?:modif|change|replace|your|secret|random|generate|xxx|todo).*|",
     re.IGNORECASE,
@@ -50,37 +48,37 @@ _PLAIN = re.compile(
     r"[A-Za-z0-9][\w., -]{0,60}",
     re.IGNORECASE,
 )
-"""Values that suit every machine: they turn nothing on or off, and are no paths or addresses."""
+"""Values that suit every machine: not switches, paths or addresses."""
 _OF_OWNER = re.compile(
     r"\w*(?:PASS|PASSWORD|PASSWD|PWD|PIN|SECRETS?|CREDENTIALS?|KEYS?|TOKENS?|SALT|USER|USERNAME|LOGIN|ID|PORT"
     r"|HOST|HOSTNAME|SERVER|DOMAINS?|E?MAIL|FROM|PHONE|PATH|FILE|DIR|DIRECTORY)"
 )
-"""Variables whose value only the person who runs the site knows."""
+"""Variables that only the site's operator can supply."""
 _OTHERWISE = re.compile(
     r"[\"'\])]*\s*(?:\|\||\?|[!=]=|&&)|[^\n]{0,99}(?:default|ptional)"
     r"|\s*:\s*\{[^}]*default",
     re.IGNORECASE,
 )
-"""Code after a variable's name by which the program does without it."""
+"""Code after a variable's name that shows the variable to be optional."""
 _REFUSES = re.compile(r"\A\s*\)\s*\{?\s*(?:console\.\w+\(.*\s*)?(?:throw\b|process\.exit\b)")
-"""Code after a condition that ends the program."""
+"""Code that exits or throws after a condition."""
 _VOLUME = re.compile(r"/(?:data|db|storage|uploads|var/lib)(?:/[\w./-]*)?")
 _DEFAULT_PATH = re.compile(
     rf"""process\.env\.(\w+)\s*(?:\|\||\?\?)\s*["']({_VOLUME.pattern}|/(?:etc|app)/[\w./-]+)["']"""
 )
 _FOR_DATA = re.compile(r"(?:DB|DATA|DATABASE|SQLITE|STORAGE|UPLOADS?)_(?:DIR|FILE|FOLDER|LOC|PATH)")
-"""Variables that name a place in the file system; others may be paths of URLs."""
+"""Variables that name a file system location; other variables may hold URL paths."""
 _FILE = re.compile(r"(?:--env-file[\s=]+|\benv-cmd\s+(?:-f|--file)\s+)[\"']?([\w./-]+)")
-"""Where a script wants a file of variables, and refuses to run without it."""
+"""An env file that a script requires."""
 
 
 def examples_in(project: Project) -> tuple[str, ...]:
-    """Return the texts of the examples of ``.env``."""
+    """Return the contents of the ``.env`` examples."""
     return tuple(project.text(name) for name in project.names() if _EXAMPLE.fullmatch(name))
 
 
 def absent_files(project: Project) -> tuple[str, ...]:
-    """Return the files of variables that scripts don't run without, and that aren't published.
+    """Return the env files that scripts require but that are missing from the sources.
 
     :return: their paths from the root of the sources.
     """
@@ -90,7 +88,7 @@ def absent_files(project: Project) -> tuple[str, ...]:
 
 
 def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
-    """Return what the examples of ``.env`` set and the site's code has no other value for."""
+    """Return values from the ``.env`` examples for variables that have no default in the code."""
     own, found = own_variables(project), dict[str, str]()
     for name, written in _DEFINED.findall("\n".join(examples_in(project))):
         value = _COMMENT.sub("", written).strip().strip("\"'")
@@ -111,7 +109,7 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
 
 
 def secrets_in(project: Project, names: Iterable[str], code: Sequence[str]) -> tuple[str, ...]:
-    """Return those of a site's variables that any random text suits."""
+    """Return the site's variables that can be set to any random string."""
     own = own_variables(project)
     found = (name for name in names if _SECRET.fullmatch(name) and name not in own)
     return tuple(name for name in found if not _is_switch(name, code))
@@ -129,7 +127,7 @@ def _is_switch(name: str, code: Sequence[str]) -> bool:
 
 
 def data_paths(project: Project, code: Iterable[str]) -> dict[str, str]:
-    """Return the variables whose usual value is a container's volume, which no site may create."""
+    """Return variables that default to a container volume path, which no site may create."""
     container = image(project.text("Dockerfile"))
     volumes = [one for one in container.volumes if not _is_below(one, container.directory)]
     found = {name: path for text in code for name, path in _DEFAULT_PATH.findall(text)}
@@ -147,7 +145,7 @@ def _is_below(path: str, directory: str) -> bool:
 
 
 def addresses_in(project: Project) -> tuple[str, ...]:
-    """Return the variables that have the site's own URL, by the examples of ``.env``."""
+    """Return the variables that hold the site's own URL, judging by the ``.env`` examples."""
     own = own_variables(project)
     found = [name for text in examples_in(project) for name in _OWN_URL.findall(text)]
     if project.uses("next-auth"):
@@ -156,7 +154,7 @@ def addresses_in(project: Project) -> tuple[str, ...]:
 
 
 def own_variables(project: Project) -> dict[str, str]:
-    """Return the variables that a site brings in its own ``.env``."""
+    """Return the variables set in a site's own ``.env``."""
     return dict(_DEFINED.findall(project.text(".env")))
 
 

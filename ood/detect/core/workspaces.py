@@ -1,4 +1,4 @@
-"""Several packages in one tree: which of them is the site, and which it is built from."""
+"""Finds the site among several packages in one tree, and the packages it is built from."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from ood.detect.core.serving import STARTS, can_serve, detector_of
 from ood.detect.interfaces import IDetector
 
 MEMBERS_MAX = 500
-"""Packages of a tree to examine: each is a file to read."""
+"""Maximum number of packages to examine: each costs a file read."""
 
 _PNPM_PACKAGES = re.compile(r"^packages:[ \t]*\n((?:[ \t]*(?:#.*|-.*)?\n?)+)", re.M)
 _ITEM = re.compile(r"""^[ \t]*-[ \t]*["']?([^"'#\n]+?)["']?[ \t]*(?:#.*)?$""", re.M)
 _USUAL = ("apps/*", "packages/*", "*")
 """Patterns for packages if none are specified."""
 _DEEPER = ("*/*", "*/*/*")
-"""Patterns for packages in a tree that has none above them."""
+"""Patterns for deeper packages, used if there are none higher up."""
 _HANDS_OVER = re.compile(
     r"(?:npm|pnpm|yarn|bun)\s(?:.*\s)?(?:--filter|-F|--workspace|-w|workspace)[\s=]+"
     r"[\"']?(?:\./)?([\w@/.-]+)"
 )
-"""A script that runs one of another package in the workspace."""
+"""A script that runs a script of another package in the workspace."""
 _CALLS = re.compile(r"(?:\b(?:npm|pnpm|yarn|bun) (?:run )?|\bnpm:)([\w:.-]+)")
 """The scripts that a script runs."""
 _PLACES = re.compile(
@@ -33,7 +33,7 @@ _PLACES = re.compile(
 _ACCESSORY = re.compile(
     r"(?:^|[/-])(?:e2e|tests?|docs?|documentation|examples?|storybook|marketing|landing)(?:$|[/-])"
 )
-"""Packages that come with a site, and are rarely the one that is wanted."""
+"""Auxiliary packages, which are rarely the site to deploy."""
 _INSTALLS = re.compile(
     r"\b(?:npm|pnpm|yarn|bun)\b[^&|;\n]*?\s(?:install|ci|i)(?![\w:-])|\byarn\s*(?:$|[&;)])", re.M
 )
@@ -106,12 +106,12 @@ def _entered(project: Project, command: str) -> Sequence[str]:
 
 
 def commands(project: Project, *names: str) -> str:
-    """Return those of some scripts that exist, and the scripts that they run, a line each."""
+    """Return the named scripts that exist and the scripts they run, one per line."""
     return "\n".join(_in_full(project, one) for one in names if one in project.scripts)
 
 
 def _in_full(root: Project, name: str, above: frozenset[str] = frozenset()) -> str:
-    """Return a script of the root, followed by those that it runs."""
+    """Return a root script, followed by the scripts that it runs."""
     command, above = root.scripts[name], above | {name}
     called = (one for one in _CALLS.findall(command) if one in root.scripts and one not in above)
     return "\n".join((command, *(_in_full(root, one, above) for one in called)))
@@ -148,7 +148,7 @@ def without_accessories(directories: Sequence[str]) -> Sequence[str]:
 
 
 def _made_of(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:
-    """Return the package whose program is made of all these parts; empty if there is none."""
+    """Return the package with a program that depends on all ``parts``; empty if none does."""
     names = {str(Project(root.files, one).package.get("name")) for one in parts}
     packages = (Project(root.files, one) for one in declared if parts)
     whole = (one for one in packages if one.package.get("bin") and names <= {*one.dependencies})

@@ -59,7 +59,7 @@ ghost = Application(
     },
     makes_database=True,
     health="/",
-    # Not its themes: each release brings the latest of its own.
+    # Themes aren't shared: each release brings its own up-to-date copies.
     shared=tuple(f"content/{name}/" for name in ("data", "files", "images", "media", "settings")),
 )
 directus = Application(

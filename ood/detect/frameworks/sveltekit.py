@@ -7,11 +7,11 @@ framework = Framework(
     title="SvelteKit",
     packages=("@sveltejs/kit",),
     build=("vite", "build"),
-    # adapter-auto chooses the adapter for Node where it believes to be in such a build.
+    # adapter-auto selects the Node adapter if it detects a Google Cloud buildpack.
     build_env={"GCP_BUILDPACKS": "1"},
     out=Directory("build", ("svelte.config",), "out"),
     outputs=(
-        # Otherwise it takes all requests for HTTPS, and refuses forms over HTTP.
+        # Otherwise it assumes that all requests use HTTPS, and rejects forms sent over HTTP.
         Output(
             "{out}/handler.js",
             Server("{out}/index.js", env={"PROTOCOL_HEADER": "x-forwarded-proto"}),
