@@ -16,9 +16,9 @@ PRIVATE_MODE = 0o600
 FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT)
 """Errors of writes to a full disk."""
 SITES_SHARE = 0.05
-"""Share of a disk that remains free for sites,"""
+"""Share of a disk to keep free for sites."""
 SITES_BYTES_MAX = 1 << 30
-"""and its maximum in bytes."""
+"""Upper bound on the space kept free for sites."""
 
 
 def room_bytes(disk: os.statvfs_result) -> float:
@@ -28,7 +28,7 @@ def room_bytes(disk: os.statvfs_result) -> float:
 
 
 def remedy(error: OSError, otherwise: str) -> str:
-    """Return what to do about a failed write, which is obvious for a full disk."""
+    """Return advice for a failed write: ``otherwise``, unless the disk is full."""
     return "free some disk space" if error.errno in FULL_ERRORS else otherwise
 
 

@@ -23,7 +23,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 InThread = Callable[..., "Deferred[Any]"]
-"""``in_thread(function, *arguments)``: calls it outside of the reactor's thread, as
+"""``in_thread(function, *arguments)``: calls the function outside the reactor's thread, as
 :func:`~twisted.internet.threads.deferToThread` does.
 """
 
@@ -70,9 +70,7 @@ async def to_the_end(work: Coroutine[Deferred[Any], Any, T], *, final: bool = Fa
 
 
 def cancellable(asked: Deferred[T]) -> Deferred[T]:
-    """Make cancelled work fail with CancelledError; Twisted's HTTP client uses many other
-    errors.
-    """
+    """Make cancelled work fail with CancelledError, unlike Twisted's HTTP client's errors."""
     cancelled: list[bool] = []
 
     def cancel(_: Deferred[T]) -> None:
@@ -90,7 +88,7 @@ def cancellable(asked: Deferred[T]) -> Deferred[T]:
 
 
 class Pending:
-    """Tracks work that callers wait for, so that its owner can wait for the end of all of it."""
+    """Tracks work that callers wait for, so that its owner can wait for all of it to finish."""
 
     def __init__(self) -> None:
         self._waiting: dict[Deferred[Any], Deferred[None]] = {}
@@ -106,12 +104,12 @@ class Pending:
         return work.addBoth(ended)
 
     def ended(self) -> Deferred[None]:
-        """Fire when all of it has ended."""
+        """Fire when all tracked work has finished."""
         return DeferredList(list(self._waiting.values())).addCallback(lambda _: None)
 
 
 class Background:
-    """Running coroutines of one owner."""
+    """The running coroutines of one owner."""
 
     log = Logger()
 
@@ -122,7 +120,7 @@ class Background:
         return len(self._running)
 
     def start(self, coroutine: Coroutine[Deferred[Any], Any, T]) -> Deferred[T]:
-        """Run a coroutine whose result the caller takes."""
+        """Run a coroutine whose result the caller handles."""
         work = Deferred.fromCoroutine(coroutine)
         self._running.add(work)
 
@@ -157,13 +155,13 @@ class Background:
 
 
 PARTS_PER_TURN = 32
-"""Parts to process in each turn of the reactor, if a part takes some 0.1 ms."""
+"""Parts to process per reactor turn, assuming about 0.1 ms each."""
 
 
 async def in_slices(
     clock: IReactorTime, parts: Iterable[T], per_turn: int = PARTS_PER_TURN
 ) -> list[T]:
-    """Return all of ``parts``, which are created while iterating."""
+    """Collect the lazily created ``parts``, yielding to the reactor between slices."""
     done: list[T] = []
     for part in parts:
         done.append(part)
@@ -179,7 +177,7 @@ class TaskService(Service):
         self._tasks = Background()
 
     def stopService(self) -> Deferred[None]:
-        """Cancel everything; fire when all of it has ended."""
+        """Cancel all coroutines; fire when they have ended."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         return self._tasks.stop()
 

@@ -1,4 +1,4 @@
-"""Control groups: each worker has one, which limits it and which its children can't leave.
+"""Control groups: each worker has one, which sets its limits and confines its children.
 
 systemd delegates the group of ood's own unit. Anywhere else, and with cgroup v1, there are none.
 """
@@ -18,7 +18,7 @@ SERVICE = "service"
 CONTROLLERS = ("cpu", "memory")
 """Controllers that limit processes; only enabled once an app has a limit."""
 PERIOD_MICROSECONDS = 100_000
-"""Period in which the kernel counts processor time, its default."""
+"""Accounting period for processor time; the kernel's default."""
 
 _OWN = Path("/proc/self/cgroup")
 
@@ -33,7 +33,7 @@ class WorkerGroup:
         return _members(self.path)
 
     def make(self, memory_bytes: int | None = None, processors: float | None = None) -> None:
-        """Create it, with limits for all its processes together.
+        """Create the group, with limits that apply to all its processes together.
 
         :raises OSError: that failed.
         """
@@ -48,21 +48,20 @@ class WorkerGroup:
         (self.path / "cpu.max").write_text(f"{quota} {PERIOD_MICROSECONDS}", "ascii")
 
     def take(self, pid: int) -> None:
-        """Move a process into it, where its future children will be, too."""
+        """Move a process, and thereby its future children, into the group."""
         with suppress(OSError):  # the process has exited, or there is no group
             _move(pid, self.path)
 
     def remove(self) -> None:
-        """Remove it, unless it still has processes."""
+        """Remove the group, unless it still has processes."""
         with suppress(OSError):
             self.path.rmdir()
 
 
 def enter() -> None:
-    """Move the service from its unit's group to its own, with remaining processes of an earlier
-    one.
+    """Move the service, and any processes left by an earlier one, into its own subgroup.
 
-    Call it before starting processes.
+    Call this before starting processes.
     """
     if not _delegated():
         return
@@ -84,7 +83,7 @@ def worker_group(app: str, token: str) -> WorkerGroup | None:
 
 
 def strays(own: Collection[WorkerGroup]) -> Iterator[tuple[str, int]]:
-    """Yield app and number of each process in the groups of other workers than ``own``."""
+    """Yield the app and pid of each process in a worker group that isn't in ``own``."""
     if not _delegated():
         return
     for path in UNIT.glob("*-*/"):

@@ -18,8 +18,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from zope.interface import implementer
 
 REAL_TIMES_BEGIN = 946_684_800
-"""The year 2000. Reproducible builds, as of ``npm pack`` or Nix, give files older times, by which
-browsers couldn't distinguish two releases.
+"""The year 2000. Reproducible builds, such as ``npm pack`` or Nix, give files older timestamps,
+which browsers couldn't use to tell two releases apart.
 """
 
 
@@ -77,7 +77,7 @@ class Throttle:
 
 
 def wall_time() -> datetime:
-    """Return the present time in UTC, for people."""
+    """Return the current wall-clock time in UTC, for display."""
     return datetime.now(timezone.utc)
 
 
@@ -87,10 +87,9 @@ def stamp(moment: datetime) -> str:
 
 
 def name_after(names: Iterable[str], moment: datetime, form: str) -> str:
-    """Return a name for what was made at ``moment``, which sorts after the others.
+    """Return a name based on ``moment`` that sorts after all of ``names``.
 
-    Whoever removes the oldest files by their names would otherwise remove new ones once the clock
-    was set back.
+    Otherwise, after the clock is set back, pruning the oldest files by name would remove new ones.
 
     :param form: as for ``strftime``, with microseconds.
     """
@@ -98,7 +97,7 @@ def name_after(names: Iterable[str], moment: datetime, form: str) -> str:
     for name in sorted(names, reverse=True):
         if name < made:
             break
-        with suppress(ValueError):  # it is somebody else's
+        with suppress(ValueError):  # not a name in this format
             return (datetime.strptime(name, form) + timedelta(microseconds=1)).strftime(form)
     return made
 
@@ -116,11 +115,11 @@ class Periodic:
         self._timer: IDelayedCall | None = None
 
     def start(self) -> None:
-        """Start; the first call comes after an interval."""
+        """Start the timer; the first call comes after one interval."""
         self._timer = self._clock.callLater(self._seconds, self.now)
 
     def now(self) -> None:
-        """Call it now; the next interval begins now."""
+        """Call the function now, and restart the interval."""
         self.stop()
         self.start()
         self._call()
@@ -151,7 +150,7 @@ class Condition:
         deadline: float,
         look_again_seconds: float | None = None,
     ) -> bool:
-        """Wait until ``true()`` holds; return False if ``deadline`` comes before.
+        """Wait until ``true()`` holds; return False if ``deadline`` passes first.
 
         :param look_again_seconds: interval of additional checks, for changes without notification.
         """

@@ -1,4 +1,4 @@
-"""Programs that continue while ood is replaced: etcd, keepalived and servers of databases."""
+"""Programs that keep running while ood is replaced: etcd, keepalived and database servers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PID_FILE = "pid"
 START_FIELD = 18
 """Index of the start time among the fields after the program's name and state, see proc(5)."""
 ENDED = frozenset("ZXx")
-"""States of processes that are only waited for."""
+"""States of processes that have exited but may not have been reaped."""
 
 
 @implementer(IReadDescriptor)
@@ -63,20 +63,20 @@ class RunningProcess:
         self._waiters.release()
 
     def close(self) -> None:
-        """Stop watching it."""
+        """Stop watching the process."""
         self.running = False
         self._reactor.removeReader(self)
         os.close(self._descriptor)
 
     def connectionLost(self, reason: Failure) -> None:
-        """Do nothing: the reactor stops, the process continues."""
+        """Do nothing: the reactor is stopping, and the process keeps running."""
 
     def ended(self) -> Deferred[None]:
-        """Fire when it has ended."""
+        """Fire when the process has exited."""
         return self._waiters.wait()
 
     def note(self, directory: Path) -> None:
-        """Record it in ``directory``, where :func:`running_in` finds it."""
+        """Record the process in ``directory``, for :func:`running_in`."""
         known = f"{self.pid} {_began(self.pid)}\n"
         replace_file(directory / PID_FILE, known.encode(), durable=False)
 
@@ -86,7 +86,7 @@ class RunningProcess:
         stop: signal.Signals = signal.SIGTERM,
         seconds: float = STOP_SECONDS,
     ) -> None:
-        """Terminate it; kill it after a timeout."""
+        """Terminate the process, and kill it after a timeout."""
         for number in (stop, signal.SIGKILL):
             if self.running:
                 with suppress(ProcessLookupError):  # it has exited, which the reactor will report
@@ -109,9 +109,7 @@ def _began(pid: int) -> str:
 
 
 def running_in(reactor: Any, directory: Path) -> RunningProcess | None:
-    """Return the process that an earlier ood has recorded in ``directory``; None if it has
-    exited.
-    """
+    """Return the process that an earlier ood recorded in ``directory``; None if it has exited."""
     try:
         number, began = (directory / PID_FILE).read_text("ascii").split()
         if _began(int(number)) == began:  # else the id has been reused
@@ -130,7 +128,7 @@ def start_program(
     output: int | None = None,
     user: struct_passwd | None = None,
 ) -> RunningProcess:
-    """Start a program in a new session, so that signals to ood's don't reach it.
+    """Start a program in a new session, out of reach of signals sent to ood's session.
 
     :param output: descriptor for its output, which is discarded if None.
     :param user: its user; None: the service's.

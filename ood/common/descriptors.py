@@ -54,5 +54,5 @@ def file_with(content: bytes) -> int:
 
 
 def content_of(descriptor: int) -> bytes:
-    """Return the content of such a file, which stays open."""
+    """Return the content of an in-memory file, leaving it open."""
     return os.pread(descriptor, os.fstat(descriptor).st_size, 0)

@@ -1,4 +1,4 @@
-"""Interface of TLS handshakes."""
+"""Interfaces for TLS handshakes."""
 
 from __future__ import annotations
 
@@ -36,10 +36,9 @@ class Handshake(Protocol):
     def step(self, sock: socket.socket) -> socket.socket:
         """Continue as far as possible on ``sock``; return the socket to use from then on.
 
-        :raises BlockingIOError: call it again when data has arrived, or for a
-            :class:`WriteFirstError` when there is space to
-            write.
-        :raises OSError: it failed; with a description.
+        :raises BlockingIOError: call again when the socket is readable, or writable for a
+            :class:`WriteFirstError`.
+        :raises OSError: the handshake failed; the message says why.
         """
         ...
 

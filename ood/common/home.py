@@ -84,8 +84,7 @@ class Home:
             )
 
     def _apps_in_sight(self) -> Path:
-        """Return the real directory of the apps' files, whose path must not include a hidden
-        directory.
+        """Return the real directory of the apps' files, whose path has no hidden component.
 
         Express and others answer 404 for files below one, such as ``~/.ood``. In this case the apps
         are in ``~/ood-apps``, and ``apps`` is a link to it.
@@ -97,7 +96,7 @@ class Home:
             return apps
         if apps.is_symlink():
             return apps.resolve()
-        moving = self.path / f"{APPS_DIRECTORY}.moving"  # tells a start after a crash where to
+        moving = self.path / f"{APPS_DIRECTORY}.moving"  # records the target in case of a crash
         if not moving.is_symlink():
             name = "-".join((*(part.strip(".") for part in parts[hidden:]), APPS_DIRECTORY))
             moving.symlink_to(_free(Path(*parts[:hidden], name)))
@@ -158,7 +157,7 @@ class Home:
         return f" (process {pid})"
 
     def announce(self, api_port: int) -> bool:
-        """Store the API's port, for the ``ood`` command; return whether that is a file.
+        """Store the API's port for the ``ood`` command; return whether it is stored in a file.
 
         If the disk is full, the port is stored in the target of a dangling symbolic link, which
         takes no space.
@@ -193,6 +192,6 @@ class Home:
 
 
 def _free(wanted: Path) -> Path:
-    """Return an unused path: ``wanted``, or with a number."""
+    """Return ``wanted``, with a number appended if that path is taken."""
     others = (wanted.with_name(f"{wanted.name}-{number}") for number in count(2))
     return next(path for path in chain((wanted,), others) if not os.path.lexists(path))

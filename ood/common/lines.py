@@ -15,7 +15,7 @@ class Lines:
         self._rest = b""
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Return the lines that ``data`` completes, without their ends.
+        """Return the lines that ``data`` completes, without line terminators.
 
         :raises TooLongError: a line is longer than ``limit_bytes``.
         """
@@ -25,7 +25,7 @@ class Lines:
         return lines
 
     def feed_pieces(self, data: bytes) -> list[bytes]:
-        """Return the same, but split long lines."""
+        """Like :meth:`feed`, but split long lines instead of raising."""
         *lines, rest = (self._rest + data).split(b"\n")
         limit = self.limit_bytes
         whole = [piece for line in lines for piece in self._pieces(line)]

@@ -27,7 +27,7 @@ APPS_DIRECTORY = "apps"
 COPIES_DIRECTORY = "copies"
 """Copies of sites' data from before updates and replacements."""
 MOVES_DIRECTORY = "moves"
-"""Sites on their way to or from another machine."""
+"""Sites being moved to or from another machine."""
 BUILDS_DIRECTORY = "builds"
 """Records of builds by app, with the commands' output."""
 NODES_DIRECTORY = "nodes"
@@ -40,7 +40,7 @@ DATABASES_DIRECTORY = "databases"
 """Servers of databases that ood runs itself."""
 CERTS_DIRECTORY = "certs"
 UPLOADED_CERTS_DIRECTORY = "certs/uploaded"
-"""Files of certificates that came through the web page."""
+"""Certificates uploaded through the web page."""
 CLUSTER_DIRECTORY = "cluster"
 """Data about this machine's cluster."""
 MEMBER_FILE = "cluster/member.json"
@@ -54,14 +54,14 @@ HISTORY_FILE = "history.sqlite"
 BACKUPS_DIRECTORY = "backups"
 """Keys and state of backups; see :mod:`ood.backups`."""
 SYSTEM_BACKUPS = Path("/var/backups/ood")
-"""Default place of the backups of root's service."""
+"""Default backup location for root's service."""
 RUN_DIRECTORY = "run"
 ADDRESS_FILE = "run/api.json"
 """``{"port", "pid"}`` of the running service, for the command line."""
 
 
 def default_home() -> Path:
-    """Return the default home: OOD_HOME, or depending on the user."""
+    """Return the default home: OOD_HOME if set, otherwise one that depends on the user."""
     named = os.environ.get("OOD_HOME")
     if named:
         return Path(named)
@@ -69,7 +69,7 @@ def default_home() -> Path:
 
 
 def backups_place(home: Path) -> Path:
-    """Return the default place of a service's backups."""
+    """Return the default backup location for a service."""
     return SYSTEM_BACKUPS if home == SYSTEM_HOME else home / BACKUPS_DIRECTORY / "repository"
 
 

@@ -16,7 +16,7 @@ from ood.common.atomic import replace_file
 FILE_BYTES_MAX = 64 << 10
 """Maximum size to read: usual records take several hundred bytes."""
 LIST_BYTES_MAX = 4 << 20
-"""The same for lists: twenty deaths with all their lines take less than 1 MB."""
+"""Maximum size to read for lists: twenty deaths with all their lines take less than 1 MB."""
 
 R = TypeVar("R", bound=msgspec.Struct)
 T = TypeVar("T")

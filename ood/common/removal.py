@@ -10,7 +10,7 @@ from threading import Event
 def remove_tree(directory: str | Path, ending: Event) -> None:
     """Remove a directory, as :func:`shutil.rmtree` does; blocks on the disk.
 
-    :param ending: set to interrupt it; then a part of the directory is left.
+    :param ending: set this to interrupt the removal, leaving part of the directory.
     """
     for _, directories, files, handle in os.fwalk(directory, topdown=False):
         for name in files:

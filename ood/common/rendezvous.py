@@ -1,6 +1,6 @@
 """Rendezvous hashing: maps a key to the same place everywhere.
 
-When a place is removed only its own keys move, and when it returns so do they.
+When a place is removed only its own keys move, and they move back when it returns.
 """
 
 from __future__ import annotations
@@ -41,9 +41,7 @@ def _score(one: Candidate, key: bytes) -> float:
 
 
 def address_key(address: str) -> bytes:
-    """Return the key for a client's address; for IPv6 its network, because the rest changes
-    daily.
-    """
+    """Return the key for a client's address; for IPv6 only the network, which is stable."""
     try:
         parsed = ip_address(address)
     except ValueError:

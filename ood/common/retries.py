@@ -11,7 +11,6 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from ood.common.background import Background
 
 RETRY_SECONDS = 5.0
-"""Interval of retries."""
 
 Attempt = Callable[[], Awaitable[bool]]
 """``attempt()`` returns whether it has succeeded."""

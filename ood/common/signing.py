@@ -12,7 +12,7 @@ from cryptography.x509.oid import NameOID
 COMMON_NAME_LENGTH_MAX = 64
 """RFC 5280's limit; the alternative names have the full name."""
 BACKDATED = timedelta(hours=1)
-"""Start of validity before now, because clocks differ."""
+"""How far to backdate certificates, to allow for clock skew."""
 SIGNS = x509.KeyUsage(
     digital_signature=False,
     content_commitment=False,
@@ -28,7 +28,6 @@ SIGNS = x509.KeyUsage(
 
 
 def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """Encode a private key as PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,

@@ -43,7 +43,7 @@ _SETGROUPS = (
     if sys.maxsize > 1 << 32
     else 206
 )
-"""Numbers of the system call, which affects one thread; the C library's function affects the whole
+"""System call numbers. The raw call affects one thread; the C library's wrapper affects the whole
 process.
 """
 
@@ -78,7 +78,7 @@ class _Rights:
     """
 
     def __init__(self) -> None:
-        # an invalid id only returns the present one
+        # an invalid id just returns the current one
         self.are_roots = _libc.setfsuid(-1) == 0 and _can_become_others()
         self._before: Identity | None = None
 
@@ -100,9 +100,7 @@ class _Rights:
 
 @cache
 def _can_become_others() -> bool:
-    """Whether this process can act as other users; if not, it doesn't run sites as others
-    either.
-    """
+    """Whether this process can act as other users, as it must to run sites as them."""
     with open("/proc/self/status", encoding="ascii", errors="replace") as file:
         lines = dict(line.split(":", 1) for line in file)
     return bool(int(lines["CapEff"], 16) >> _CAP_SETUID & 1)
@@ -398,9 +396,7 @@ def user_exists(name: str) -> bool:
 
 
 def directory_owner(path: str) -> str | None:
-    """Return the user who can change a directory's files; None if only root can, or it is
-    missing.
-    """
+    """Return the user who can change a directory's files; None if root only, or it is missing."""
     try:
         owner = owner_of(path)
     except (OSError, ValueError):

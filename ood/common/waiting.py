@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from ood.errors import UnavailableError
 
 AVAILABLE_SECONDS = 10.0
-"""Maximum time that a request waits for a worker: clients' patience, and the start of most apps."""
+"""Maximum time a request waits for a worker: within clients' patience, and most apps' startup."""
 WAITING_MAX = 1024
 """Maximum number of waiting requests for an app: each has a connection."""
 
