@@ -1,6 +1,6 @@
 """The composition root: creates the parts of an ood and connects them.
 
-Each part gets the others that it needs as arguments.
+Each part receives its dependencies as arguments.
 """
 
 from __future__ import annotations

@@ -77,9 +77,7 @@ def make_api(parts: Parts) -> Api:
 
 
 def api_services(base: Foundation, api: Api) -> list[ApiService]:
-    """Return the services for the API's ports: on loopback, and for other machines if
-    configured.
-    """
+    """Return the API's services: on loopback, and for other machines if configured."""
     tls = base.listening.api_tls
     apis = [ApiService(ApiSite(api, base.clock), base.listening.api, base.reactor, base.clock)]
     if tls:

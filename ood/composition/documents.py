@@ -27,22 +27,20 @@ class DocumentInForce:
         self._known: dict[str, tuple[App, App]] = {}
 
     def of(self, document: Document) -> Document:
-        """Return the document with the options' ports, and with each app's real working
-        directory.
-        """
+        """Return the document with the options' ports and each app's real working directory."""
         settings = changed_settings(document.settings, self._overrides)
         before, self._known = self._known, {}
         for name, app in document.apps.items():
             known = before.get(name)
             if known is None or known[0] is not app:
                 known = (app, self._placed(name, app))
-            self._known[name] = known  # the same object, which shows that nothing has changed
+            self._known[name] = known  # same identity, so consumers see that nothing has changed
         apps = {name: placed for name, (_, placed) in self._known.items()}
         return msgspec.structs.replace(document, settings=settings, apps=apps)
 
 
 def keep_saved(home: Path, store: IStore, retries: Retries) -> None:
-    """Keep a working copy of each new document; write the document again if that has failed."""
+    """Keep a known-good copy of each new document, and retry saving it if that failed."""
     working, started_with = WorkingDocument(home), store.document.settings
 
     async def save() -> bool:

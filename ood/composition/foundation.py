@@ -64,7 +64,7 @@ class Foundation:
         self.retries = Retries(self.clock)
 
     def secret(self, purpose: str) -> bytes:
-        """Return a secret for a purpose, which survives restarts."""
+        """Return a secret for ``purpose`` that survives restarts."""
         return hashlib.sha256(f"ood-{purpose} {self.token}".encode()).digest()
 
     @property

@@ -44,7 +44,7 @@ def make_founder(
 
 
 class UnverifiedHandshakes:
-    """TLS handshakes that don't verify certificates. The first one imports the TLS library."""
+    """TLS handshakes without certificate verification; imports the TLS library on first use."""
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""Creates the parts of an ood, and gives each the others that it needs."""
+"""Creates the parts of an ood and injects their dependencies."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ from ood.traffic.traffic import Traffic
 
 
 class Parts:
-    """The parts of an ood. Those that need a later one get a function that finds it.
+    """The parts of an ood. A part that depends on a later one gets a function that looks it up.
 
     :param home: its home, opened.
     :param overrides: command line options that replace settings, by their key.
@@ -322,5 +322,5 @@ class Parts:
         return ()
 
     def renew(self) -> Deferred[None]:
-        """Replace the service by the installed version of ood."""
+        """Replace the service with the installed version of ood."""
         return self.renewal.renew()

@@ -148,7 +148,7 @@ def make_service(parts: Parts) -> OodService:
     )
 
     async def replace_helper() -> bool:
-        """Start another helper, which must be a child of the present process image."""
+        """Start a new helper, which must be a child of the current process image."""
         with suppress(OodError):
             await parts.renew()
             return True
@@ -174,7 +174,7 @@ def make_service(parts: Parts) -> OodService:
 
 
 def _services(parts: Parts) -> Iterable[IService]:
-    """Return the parts that run, in the order of their start."""
+    """Return the parts that are services, in start order."""
     return (
         parts.base.retries,
         parts.logs,
@@ -214,7 +214,7 @@ def _connect(
     service: OodService,
     first: list[Callable[[], Awaitable[None]]],
 ) -> None:
-    """Connect the parts with those of the other machines."""
+    """Connect the parts to their counterparts on other machines."""
     from ood.cluster.features import parts as cluster_parts  # noqa: PLC0415 - only members load it
 
     shared = cluster_parts.Parts(
