@@ -28,7 +28,7 @@ from ood.model.schema.checks import read_document
 from ood.store.files import RealFiles
 
 VERSIONS_KEPT = 20
-"""Number of previous documents to keep: some weeks of changes by hand."""
+"""Number of previous documents to keep: a few weeks of manual changes."""
 VERSIONS_KEPT_FULL = 2
 """The number to keep if the disk is full and a change needs their space."""
 
@@ -45,14 +45,14 @@ def encode(document: Document) -> bytes:
 class FileStore:
     """Keeps the document in ``directory``.
 
-    :ivar document: the present document.
+    :ivar document: the current document.
     :ivar unsaved: whether it couldn't be written yet, because the disk is full.
     :param in_thread: runs a blocking function elsewhere, such as
         :func:`~twisted.internet.threads.deferToThread`.
     :param instead: used while the file is invalid.
     :param before: the previous document, at a start; None: the same as the file's.
-    :param complete: called with the previous and the new document; returns the new one with what
-        only the service can choose. The additions are written with the next change.
+    :param complete: called with the previous and the new document; returns the new one with the
+        values that only the service can choose. The additions are written with the next change.
     :raises StoreError: the file can't be read; it is left unchanged.
     """
 
@@ -93,7 +93,7 @@ class FileStore:
             self._known = known
 
     def _look(self) -> Document | None:
-        """Like :meth:`edited`, but consider the result known afterwards."""
+        """Like :meth:`edited`, but mark the file's content as seen."""
         try:
             content = self._files.read(self.path)
             if content is None or content == self._known:
@@ -111,7 +111,7 @@ class FileStore:
     async def update(
         self, change: Callable[[Document], Document], *, must_last: bool = True
     ) -> Document:
-        """Replace the document by ``change(document)``; see :class:`IStore`.
+        """Replace the document with ``change(document)``; see :class:`IStore`.
 
         Edits of the file are applied first, and never overwritten: while the file has an error,
         nothing else can be changed.
@@ -138,7 +138,7 @@ class FileStore:
 
     @deferred
     async def accept(self, document: Document, edited: Document | None, *, save: bool) -> None:
-        """Replace the document by one that the cluster has decided on.
+        """Replace the document with one that the cluster has agreed on.
 
         It takes effect even if it can't be written; then it is :attr:`unsaved`.
 
@@ -179,7 +179,7 @@ class FileStore:
             self._known, self.unsaved = content, False
 
     def subscribe(self, callback: Callable[[Document], None]) -> Callable[[], None]:
-        """Call ``callback`` with every new document; return a function that ends that."""
+        """Call ``callback`` with every new document; return a function that unsubscribes."""
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
@@ -242,7 +242,7 @@ class FileStore:
         return self._versions / f"config.{number:08}.json"
 
     def _keep_version(self) -> Path | None:
-        """Add a link to the present document among the versions."""
+        """Link the current document into the versions directory."""
         if self._files.read(self.path) is None:
             return None
         kept = self._version((self._numbers() or [0])[-1] + 1)
@@ -272,11 +272,11 @@ class FileStore:
 
 
 AT_START_FIELDS = tuple(name for key, name in names_by_key(Settings).items() if key in AT_START)
-"""Settings that only prove to work when the service starts."""
+"""Settings that can only be verified by starting the service."""
 
 
 class WorkingDocument:
-    """A copy of the present document, beside the previous ones.
+    """A known-good copy of the current document, stored beside the previous versions.
 
     :param home: the directory of the document.
     """

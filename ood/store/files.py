@@ -16,7 +16,7 @@ DIRECTORY_MODE = 0o700
 
 
 class RealFiles:
-    """Every failure is an OSError; missing files are none for reading and removing."""
+    """Every failure is an OSError; reading or removing a missing file is not a failure."""
 
     def read(self, path: Path) -> bytes | None:
         try:
