@@ -27,10 +27,11 @@ def _masked(login: re.Match[str]) -> str:
 
 
 class OodError(Exception):
-    """:ivar message: one sentence: what is wrong, and where; without logins, as the hint.
+    """:ivar message: one sentence on what is wrong, and where. Credentials are masked, here and in
+        ``hint``.
     :ivar hint: what to do about it; may be empty.
-    :ivar packages: Debian's packages, of which the first that exists would help.
-    :cvar code: a stable word for programs.
+    :ivar packages: Debian packages that would help; the first available one is enough.
+    :cvar code: a stable, machine-readable identifier.
     :cvar http_status: the status of the API's response.
     """
 
@@ -60,7 +61,7 @@ class NotFoundError(OodError):
 
 
 class ConflictError(OodError):
-    """The request conflicts with the present state, for example with a name in use."""
+    """The request conflicts with the current state, such as a name already in use."""
 
     code = "conflict"
     http_status = 409
@@ -129,7 +130,7 @@ class Choice:
     """A suggested answer.
 
     :ivar value: the answer as the option accepts it.
-    :ivar text: its meaning, for somebody who knows no Node.
+    :ivar text: its meaning, for somebody unfamiliar with Node.
     """
 
     value: str
@@ -138,12 +139,12 @@ class Choice:
 
 @dataclass(frozen=True)
 class SiteWithApi:
-    """Two programs of one repository that are one site.
+    """Two programs in one repository that form one site.
 
     :ivar frontend: the directory of the server with the pages.
     :ivar api: the directory of its API.
-    :ivar paths: beginnings of the paths that the API answers.
-    :ivar strip: whether the API doesn't know that beginning.
+    :ivar paths: path prefixes that the API handles.
+    :ivar strip: whether to strip the prefix, because the API doesn't expect it.
     :ivar port: where it listens on the developer's machine; 0: unknown.
     """
 
@@ -159,7 +160,7 @@ class QuestionError(OodError):
 
     :ivar option: the command line's option for the answer, without its dashes.
     :ivar choices: suggested answers, the best one first; empty for free text.
-    :ivar site: what a new app can be made of without an answer.
+    :ivar site: a site that can be created without an answer.
     """
 
     code = "question"
@@ -184,7 +185,7 @@ RETRY_SECONDS = 5
 
 
 class UnavailableError(OodError):
-    """It can't be done now, but perhaps later.
+    """The operation can't be done now, but may succeed later.
 
     :ivar retry_seconds: time after which to try again; 0 if ood won't solve the problem by itself.
     """

@@ -20,11 +20,11 @@ from ood.model.notify import KINDS, Event
 __all__ = ["EVENTS_KEPT", "KINDS", "Event", "EventBus"]
 
 EVENTS_KEPT = 1024
-"""Events that a reader can catch up on: minutes of a busy machine, some hundred KB."""
+"""Events that a reader can catch up on: minutes' worth on a busy machine, a few hundred KB."""
 
 
 class EventBus:
-    """Distributes events and keeps the last of them.
+    """Distributes events and keeps the most recent ones.
 
     :param now: returns the wall-clock time.
     """
@@ -62,7 +62,7 @@ class EventBus:
         return event
 
     def subscribe(self, callback: Callable[[Event], None]) -> Callable[[], None]:
-        """Call ``callback`` with every event; return a function that ends that."""
+        """Call ``callback`` with every event; return a function that unsubscribes."""
         key = object()
         self._subscribers[key] = callback
 
@@ -74,7 +74,7 @@ class EventBus:
     def after(self, last_id: int) -> list[Event] | None:
         """Return the events after ``last_id``; None if some of them were dropped.
 
-        An id that this run hasn't assigned yet comes from an earlier run: None, too.
+        An id that this run hasn't assigned yet comes from an earlier run, and also gives None.
         """
         if last_id > self._last or (self._kept and last_id < self._kept[0].id - 1):
             return None

@@ -23,9 +23,9 @@ KEPT_FILES = 10
 FILE_MODE = 0o640
 """Only ood's user and group may read logs: they may contain visitors' data."""
 TAIL_BYTES_MAX = 32 << 20
-"""Size to search for the last lines: a rare stream must not delay everything else."""
+"""Maximum bytes to search when tailing: a rarely used stream must not delay everything else."""
 TAIL_LINES_MAX = 10_000
-"""Maximum number of lines to return: more is for a pager and the file itself."""
+"""Maximum number of lines to return; for more, use a pager on the file itself."""
 STEP_BYTES = 1 << 16
 """Read size."""
 CURRENT = "current.log"
@@ -168,7 +168,7 @@ class LogFile:
         return sorted(found, key=lambda path: path.name, reverse=True)
 
     def backwards(self, mark: bytes = b"") -> Iterator[bytes]:
-        """Return the present lines, the last one first, up to a limited size.
+        """Return the current lines in reverse order, up to a size limit.
 
         The files are opened at once; the lines can be read later, and in a thread.
 
@@ -205,7 +205,7 @@ def _all_backwards(
 
 
 def lines_backwards(path: Path, mark: bytes = b"") -> Iterator[bytes]:
-    """Return the lines of ``path``, the last one first.
+    """Return the lines of ``path`` in reverse order.
 
     :param mark: lines without it may be omitted.
     """

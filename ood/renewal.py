@@ -1,4 +1,4 @@
-"""Replaces the running service by the installed version of ood."""
+"""Replaces the running service with the installed version of ood."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from ood.procmon.system.heritage import Inheritance
 from ood.succession import become_next, check_can, check_next
 
 ANSWER_SECONDS = 0.2
-"""Time for sending the response to the client that requested it."""
+"""Time allowed for responding to the client that requested the replacement."""
 
 
 class Renewal:
-    """:param others: the parts that the next version starts anew.
+    """:param others: the parts that the next version restarts.
     :param last: called when they have stopped.
     """
 
@@ -58,7 +58,7 @@ class Renewal:
 
     @deferred
     async def renew(self) -> None:
-        """Return when it is about to happen.
+        """Check the installed version and schedule the replacement; return just before it.
 
         :raises UnavailableError: the new version doesn't start, or this one can't be replaced now.
         """

@@ -1,8 +1,7 @@
 """``twistd ood``: its options, and the service.
 
-Everything that can be wrong with a start (home, document, ports) is found in :func:`makeService`,
-before twistd becomes a daemon and before anything is changed; it ends with one line on stderr and
-exit status 1.
+Every startup problem (home, document, ports) is detected in :func:`makeService`, before twistd
+daemonizes and before anything is changed. It is reported with one line on stderr and exit status 1.
 """
 
 from __future__ import annotations

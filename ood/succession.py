@@ -65,7 +65,7 @@ def taken_over(fdstore: FdStore, left: Inheritance | None, run: Path) -> Inherit
 
 
 def become_next(left: Inheritance, environ: dict[str, str]) -> None:
-    """Execute the installed version; return only by an error.
+    """Execute the installed version; never returns unless it raises.
 
     :param environ: the environment with which this process was started.
     :raises OSError: it can't be executed.
@@ -80,7 +80,7 @@ def become_next(left: Inheritance, environ: dict[str, str]) -> None:
 def check_can() -> None:
     """Check whether this process can be replaced.
 
-    :raises UnavailableError: it isn't the process that its command line starts.
+    :raises UnavailableError: ood runs as a twistd daemon, without ``--nodaemon``.
     """
     if not {"-n", "--nodaemon"} & {*sys.orig_argv}:
         reason = "ood runs as a daemon of twistd, and can't be renewed in place"
