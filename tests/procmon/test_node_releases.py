@@ -141,3 +141,7 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual(await installer.offered(), {(10, 1, 0): False})
         await installer.fetch((10, 1, 0), lambda _: None)
         self.assertEqual((self.home / "nodes/10.1.0/bin/npm").read_text(), "6")
+        self.write("npm", {"versions": {"5.9.0": kept["npm5"], "6.2.0": too_new}})
+        await installer.prune(())
+        await installer.fetch((10, 1, 0), lambda _: None)
+        self.assertEqual((self.home / "nodes/10.1.0/bin/npm").read_text(), "5")

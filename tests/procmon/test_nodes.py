@@ -358,6 +358,13 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual(choice, NodeChoice(version="24.2.0", because=choice.because))
 
     @run
+    async def test_failed_download(self) -> None:
+        """The closest version takes the place of one that is listed, but can't be had."""
+        wheel = tiny_wheel(self.index, "22.1.0")
+        wheel.write_bytes(wheel.read_bytes().replace(b"echo v22", b"echo v23"))
+        self.assertEqual(await self.choose(self.app("22.1.0")), "22.3.0")
+
+    @run
     async def test_missing_library(self) -> None:
         """A version that doesn't run here is replaced by an older one, or refused by its cause."""
         said = "error while loading shared libraries: libatomic.so.1: cannot open shared object"

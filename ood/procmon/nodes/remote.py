@@ -103,12 +103,12 @@ class Registry:
         return versions
 
     def _npm(self, node: Version) -> Mapping[str, Any]:
-        """Return the newest npm of the major that came with a version of Node."""
+        """Return the newest npm that runs on a version of Node, up to the major of its line."""
         major = next(npm for first, npm in reversed(NPM_MAJORS) if node[0] >= first)
         found = {}
         for text, about in self._package("npm").items():
             version = parse_version(text)
-            if version is not None and spelled(version) == text and version[0] == major:
+            if version is not None and spelled(version) == text and version[0] <= major:
                 wanted = about.get("engines", {}).get("node", "*")
                 if node in parse_range(wanted if isinstance(wanted, str) else "*", FUTURE):
                     found[version] = about

@@ -40,8 +40,8 @@ from ood.procmon.system.runner import Runner
 
 RETRY_PAUSES_SECONDS = (5.0, 15.0, 60.0, 300.0, 900.0)
 """Pauses between attempts to get the Node of an app: the network may be down at boot."""
-
-
+FAILURES_MAX = 3
+"""Failed downloads for one choice: a mirror may lack a version or two, but not all."""
 LOOK_SECONDS = 86_400.0
 """Interval between checks for vulnerable versions; new ones are announced every few weeks."""
 
@@ -58,12 +58,18 @@ class _Offer:
     machine: Version | None
     versions: Collection[Version]
     fault: UnavailableError | None = None
+    failures: int = 0
 
     def give_up(self, version: Version, error: UnavailableError) -> None:
         """Stop offering versions that would fail the way ``version`` did."""
         self.fault = error
-        is_too_new = isinstance(error, UnusableNodeError)
-        self.versions = [one for one in self.versions if is_too_new and one[0] < version[0]]
+        self.failures += 1
+        if self.failures >= FAILURES_MAX:
+            self.versions = ()
+        elif isinstance(error, UnusableNodeError):
+            self.versions = [one for one in self.versions if one[0] < version[0]]
+        else:
+            self.versions = [one for one in self.versions if one != version]
 
     def refusal(self, wanted: Wanted) -> OodError:
         """Return an error that names the unavailable version and the available ones."""
@@ -353,7 +359,7 @@ class NodeVersions(TaskService):
             raise offer.refusal(wanted)
         if wanted.guessed:
             return NodeChoice(version=found, because=wanted.because)
-        why = f": {offer.fault}" if offer.fault else ""
+        why = f": {offer.fault.message}" if offer.fault else ""
         lacking = f"{wanted.because} is not available{why}"
         return NodeChoice(version=found, because=wanted.because, lacking=lacking)
 
