@@ -36,7 +36,7 @@ RETRY_SECONDS = 5.0
 
 
 class NoKeepalivedError(StartupError):
-    """This machine doesn't have keepalived."""
+    """keepalived is not installed."""
 
     code = NO_KEEPALIVED
 

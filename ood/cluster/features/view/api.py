@@ -38,7 +38,9 @@ Runs = Callable[[str, str], bool]
 EVERYWHERE = ("list_apps", "get_app", "list_deaths", "get_history", "read_log")
 """Operations of the API that cover all machines."""
 EVENTS = "watch_events"
-"""Also covers all machines, but applies to a single one too: the web page invites others there."""
+"""Also covers all machines, and lists them even in a cluster of one, for the web page to offer
+invitations.
+"""
 
 
 class ClusterHandlers(MonitoringHandlers):
