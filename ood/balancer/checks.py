@@ -31,13 +31,13 @@ ServerId = tuple[str, str]
 OnHealth = Callable[[str, str, bool, str], None]
 """``on_health(service, server, up, reason)`` is called when a server comes up or goes down."""
 ANSWER_BYTES_MAX = 65_536
-"""Expected text comes early; reading from a server that goes on sending must end."""
+"""Read limit for a probe: the expected text comes early, and a server may send forever."""
 SILENCE_SECONDS = 1.0
-"""A closed UDP port is reported by the server's machine sooner than this."""
+"""Time to wait for a "port unreachable" error from a closed UDP port."""
 
 Handshakes = Callable[[str], Handshake]
-"""Returns the handshake for a server's name: TLS without verifying the certificate, as with other
-balancers.
+"""Returns the TLS handshake for a server name. As in other balancers, the certificate is not
+verified.
 """
 
 
@@ -104,7 +104,7 @@ class HealthChecker:
         except CancelledError:
             raise
         except Exception as error:
-            # any error: a server that is no longer probed would be worse
+            # Catch everything: an error must not stop the probing.
             self.log.failure("A probe of {server} failed", server=watch.server.id)
             return f"the probe failed: {error}"
 
@@ -180,7 +180,7 @@ def _reason(error: OSError) -> str:
 
 
 def _ask(reactor: Any, check: Check, server: Server, handshakes: Handshakes) -> Deferred[str]:
-    """Send the check's request; fire with what is wrong with the answer, or an empty string."""
+    """Send the check's request; fire with the reason for a failure, or an empty string."""
     port = check.port or server.port
     family = socket.AF_INET6 if ":" in server.host else socket.AF_INET
     if check.type not in {"http", "https"}:

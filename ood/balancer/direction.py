@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 PIPE_BYTES = 1 << 20
-"""Capacity to ask for: the largest that users may have by default."""
+"""Requested pipe capacity: the default maximum for unprivileged users."""
 
 KEPT_PIPES = 64
 """Idle pipes to keep; each may pin its size in memory."""
@@ -39,7 +39,7 @@ class PipeStock:
             pipe = Pipe(*os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC))
         except OSError:
             return None
-        with suppress(OSError):  # users may have used up their share; 64 KiB do as well
+        with suppress(OSError):  # over the user's quota, 64 KiB will do
             fcntl.fcntl(pipe.write_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         return pipe
 
@@ -104,11 +104,11 @@ class Direction:
 
     @property
     def blocked(self) -> bool:
-        """Whether data waits for the sink."""
+        """Whether data is waiting to be written to the sink."""
         return bool(self._pending) or self._held > 0
 
     def pump(self, *, ended: bool) -> bool:
-        """Pass on available data; return False when there may be more at once.
+        """Relay available data; return False if more may be ready immediately.
 
         :param ended: whether the source has ended, so that it has to be read completely.
         """
@@ -123,13 +123,13 @@ class Direction:
                 return True
             self.moved += size
             self.pieces += 1
-            # less than asked for: the source is drained, unless its end waits behind
+            # A short read means that the source is drained, unless an EOF is pending.
             if size < BUFFER_BYTES and not ended and not self.blocked and self._pipe is None:
                 return True
         return False
 
     def _copy(self) -> int:
-        """Read once and write; return the size, 0 at the end, -1 if nothing is there."""
+        """Read once and write; return the size, 0 at EOF, or -1 if the read would block."""
         try:
             size = self._source.recv_into(_buffer)
         except BlockingIOError:

@@ -1,4 +1,4 @@
-"""Choice of engines, and several of them side by side, each with the services that it can carry.
+"""Selects engines, and runs several side by side, each with the services that it supports.
 
 The kernel forwards no outside traffic to loopback, where apps listen, and can't send the PROXY
 protocol. So a relay runs beside the kernel's engine for services that need one.
@@ -34,7 +34,7 @@ AUTO = ("ipvs", "userspace")
 class SplitBalancer(MultiService):
     """Distributes services to the engines that can carry them.
 
-    :param relay: carries the services that the ``first`` refuses; None if there is no other.
+    :param relay: carries the services that ``first`` refuses; None if there is only one engine.
     :ivar serves: whether this machine serves a service; see :meth:`refilter`.
     """
 
@@ -66,7 +66,7 @@ class SplitBalancer(MultiService):
         return tuple(failure for part in self._parts for failure in part.failures)
 
     def check(self, services: Sequence[Service]) -> None:
-        """Raise :class:`InvalidError` with everything that the engines can't do."""
+        """Raise :class:`InvalidError` listing every feature that no engine supports."""
         faults: list[Fault] = []
         for part, share in self._shares(services):
             faults += part.engine.refusals(share)
@@ -133,7 +133,7 @@ def make_balancer(
 ) -> SplitBalancer:
     """Return the balancer that the setting asks for.
 
-    With ``auto``, and a kernel that balances, the relay runs beside it.
+    With ``auto`` and a working IPVS, the relay runs beside the kernel engine.
 
     :param record: the file that records which of the kernel's services are ood's.
     :param port_of: returns the loopback port of a running app.

@@ -30,7 +30,7 @@ class IEngine(Interface):
         """Return errors for the features of ``services`` that this engine lacks."""
 
     def read() -> Deferred[Actual]:
-        """Return the engine's present state, with counts and statistics.
+        """Return the engine's actual state, with counts and statistics.
 
         It includes services that others configured.
         """
@@ -43,7 +43,7 @@ class IEngine(Interface):
 
 
 class IBalancer(Protocol):
-    """Keeps engines at the configured services."""
+    """Keeps the engines in sync with the configured services."""
 
     @property
     def failures(self) -> tuple[StepFailure, ...]:
@@ -56,7 +56,7 @@ class IBalancer(Protocol):
         """Set the services; fire with the failures once they are applied."""
 
     def statistics(self) -> Deferred[dict[str, dict[str, object]]]:
-        """Return statistics by service id, with those of servers by theirs."""
+        """Return statistics by service id, each with its servers' statistics by server id."""
 
     def draining(self) -> Deferred[list[DrainingServer]]:
         """Return the servers that are being drained, with their remaining connections."""
@@ -82,7 +82,7 @@ class ILayer4(Interface):
         """Return the services in order."""
 
     def replace(services: tuple[Service, ...]) -> Deferred[None]:
-        """Set the services: all of them or, with an error, none.
+        """Replace the services atomically.
 
         Fires when the change is stored, which is before it is applied to every connection.
         """

@@ -33,13 +33,13 @@ from ood.errors import Fault
 from ood.model.services import Service
 
 STEPS_PER_TURN = 1000
-"""Steps before the reactor gets a turn: some ten milliseconds of work."""
+"""Steps to execute before yielding to the reactor: about 10 ms of work."""
 
 SERVICES_PER_TURN = 200
-"""Services read before the reactor gets a turn: also some ten milliseconds."""
+"""Services to read before yielding to the reactor: about 10 ms of work."""
 
 QUIESCENT_TEMPLATES = Path("/proc/sys/net/ipv4/vs/expire_quiescent_template")
-"""Unless this is 1, a server of weight 0 gets new connections of clients that persistence binds."""
+"""Unless this sysctl is 1, persistent clients keep connecting to a server of weight 0."""
 
 _REASONS = {
     errno.EEXIST: "it exists already",
@@ -131,7 +131,7 @@ class KernelEngine:
 
     @deferred
     async def execute(self, steps: Sequence[Step]) -> tuple[StepFailure, ...]:
-        """Execute the steps, many in a datagram."""
+        """Execute the steps, batched into datagrams."""
         if any(
             isinstance(step, EditServer)
             and not step.settings.weight
@@ -153,7 +153,7 @@ class KernelEngine:
         return tuple(failures)
 
     def _free_persistent_clients(self) -> None:
-        """Make the kernel take clients from servers of weight 0, also for services of others."""
+        """Make persistent clients leave servers of weight 0; affects all IPVS services."""
         try:
             self._quiescent_templates.write_text("1", "ascii")
         except OSError as error:
@@ -206,7 +206,7 @@ def _obstacles(service: Service) -> Iterator[tuple[str, str]]:
 
 
 def _done_anyway(step: Step, error: int) -> bool:
-    """Whether a removal found that there is nothing left to remove."""
+    """Whether a removal failed only because its target was already gone."""
     if isinstance(step, RemoveService):
         return error == errno.ESRCH
     return isinstance(step, RemoveServer) and error in {errno.ESRCH, errno.ENOENT}

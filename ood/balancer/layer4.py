@@ -15,14 +15,14 @@ from ood.errors import ConflictError, InvalidError
 from ood.model.services import ANY_FORWARDER, FORWARDERS, Service
 
 SHOWN_FAILURES = 5
-"""Reasons that an error message includes; the log has all."""
+"""Number of reasons to include in an error message; the log has all of them."""
 
 
 @implementer(ILayer4Admin)
 class Layer4:
     """Stores and applies changes, or does neither.
 
-    :param balancer: applies them.
+    :param balancer: applies the changes.
     :param stored: returns the stored services.
     :param commit: stores services.
     """
@@ -41,10 +41,10 @@ class Layer4:
         return self._stored()
 
     def completed(self, service: Service) -> Service:
-        """Return ``service`` with a forwarding method for each server that takes any.
+        """Return ``service`` with a forwarding method for each server that has none.
 
-        It is the method of the other servers, otherwise a relay, which needs nothing of the server;
-        the first of them that an engine can carry.
+        The other servers' method is preferred, then a relay, which needs no setup on the server.
+        The first one that an engine supports is used.
         """
         completed = service
         given = dict.fromkeys(server.forwarder for server in service.servers)

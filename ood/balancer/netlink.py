@@ -1,7 +1,7 @@
 """A generic netlink socket.
 
-The kernel handles a request within ``send``, so answers are there when it returns, and nothing
-here waits for a reactor.
+The kernel handles a request within ``send``, so replies are ready when it returns and nothing here
+needs a reactor.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ and larger batches are hardly faster.
 """
 
 ANSWER_SECONDS = 5
-"""The kernel answers at once unless it is broken; then the reactor must not hang."""
+"""Reply timeout, so that a broken kernel can't hang the reactor."""
 
 DUMP_ATTEMPTS = 5
 """Attempts to read a table that changes during the dump."""
@@ -99,7 +99,7 @@ class NetlinkChannel:
         raise AssertionError("unreachable: _answers yields or raises")  # pragma: no cover
 
     def change(self, commands: Sequence[tuple[int, bytes]]) -> list[int]:
-        """Send changes, many in a datagram; return their errnos (0 is success)."""
+        """Send changes, batched into datagrams; return their errnos (0 is success)."""
         outcomes: list[int] = []
         for begin in range(0, len(commands), BATCH_REQUESTS):
             outcomes += self._batch(commands[begin : begin + BATCH_REQUESTS])

@@ -117,14 +117,14 @@ class BalancerPart(MultiService):
             _ = balancer.configure(document.services).addErrback(self._failed)
 
     def serve(self, serves: Serves) -> None:
-        """Serve only services for which this is true."""
+        """Serve only the services that the predicate ``serves`` accepts."""
         self._serves = serves
         if self._balancer is not None:
             self._balancer.serves = serves
             _ = self._balancer.refilter().addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
-        # the balancer has logged it and tries again; being stopped is no failure at all
+        # The balancer logs errors and retries by itself; being stopped is not a failure.
         if not isinstance(failure.value, CancelledError):
             self.log.warn("L4 services are not applied yet: {why}", why=failure.value)
 
@@ -185,7 +185,7 @@ class BalancerPart(MultiService):
 
     async def _commit(self, services: tuple[Service, ...]) -> None:
         def change(document: Document) -> Document:
-            # runs when it is this change's turn: the next thing subscribers hear of is ours
+            # This runs under the store's lock, so the next notification is for this change.
             self._committing = True
             return msgspec.structs.replace(document, services=services)
 

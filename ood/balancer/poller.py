@@ -19,7 +19,7 @@ from zope.interface import implementer
 Handler = Callable[[int], None]
 
 EVENTS_PER_TURN = 512
-"""Events handled before the reactor gets a turn: a few milliseconds."""
+"""Events to handle before yielding to the reactor: a few milliseconds of work."""
 
 EDGES = select.EPOLLIN | select.EPOLLOUT | select.EPOLLRDHUP | select.EPOLLET
 ENDED = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
@@ -87,7 +87,7 @@ class EdgePoller:
             sock.close()
 
     def again(self, work: Callable[[], None]) -> None:
-        """Call ``work`` after the reactor had a turn, for events that epoll won't report again."""
+        """Call ``work`` in the next reactor turn, for events that epoll won't report again."""
         if not self._unfinished:
             self._call = self._clock.callLater(0, self._finish)
         self._unfinished.append(work)
@@ -101,14 +101,14 @@ class EdgePoller:
         self._end_round()
 
     def _guard(self, work: Callable[..., None], *arguments: int) -> None:
-        """Log an exception of a handler, so that others still run."""
+        """Call a handler and log any exception, so that the other handlers still run."""
         try:
             work(*arguments)
         except Exception:
             self.log.failure("A connection's handler failed")
 
     def doRead(self) -> None:
-        """Handle the events."""
+        """Dispatch pending events to their handlers."""
         handlers = self._handlers
         self._working = True
         for number, events in self._epoll.poll(0, EVENTS_PER_TURN):

@@ -48,8 +48,8 @@ class RelayTimeouts:
 class RelayContext:
     """Context shared by all relays.
 
-    :ivar outgoing: local addresses of sockets that lead to servers.  A client with such an address
-        is a relay: its connection would go round until no descriptor is left.
+    :ivar outgoing: local addresses of sockets connected to servers. A client with such an address
+        is the relay itself, and its connection would loop until descriptors run out.
     """
 
     poller: EdgePoller
@@ -153,7 +153,7 @@ class Relay:
         self.pool.expire(now)
 
     def end(self, chosen: Callable[[Target], bool]) -> None:
-        """End the connections whose target is chosen."""
+        """Close the connections whose target matches ``chosen``."""
         raise AssertionError(f"{type(self).__name__} carries nothing to end for {chosen}")
 
     def close(self) -> None:

@@ -33,7 +33,7 @@ BACKLOG_CONNECTIONS = 4096
 """Length of the accept queue; net.core.somaxconn caps it."""
 
 ACCEPTS_PER_TURN = 64
-"""Connections accepted before others get a turn."""
+"""Connections to accept before yielding to other sockets."""
 
 PAUSE_SECONDS = 0.5
 """Pause in accepting when the machine is out of descriptors."""
@@ -179,7 +179,7 @@ class RelayedConnection:
         self._event(REREAD, self._back, self._forth)
 
     def abort(self) -> None:
-        """Reset both connections, as the other side would see it without a relay."""
+        """Reset both connections, so that each peer sees a reset as it would without a relay."""
         if not self._closed:
             for sock in (self._client, self._server):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER)
@@ -227,7 +227,7 @@ class TcpRelay(Relay):
         self._addresses: dict[Target, Endpoint] = {}
         self._paused: IDelayedCall | None = None
         self._waiting: tuple[socket.socket, Endpoint] | None = None
-        """A client who got the last descriptor, so that none was left for its server."""
+        """A client that took the last descriptor, leaving none for the connection to its server."""
         self._reports = Throttle(context.clock, REPORT_SECONDS)
         self._listener = bound_socket(key, socket.SOCK_STREAM)
         self._listener.listen(BACKLOG_CONNECTIONS)

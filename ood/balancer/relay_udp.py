@@ -1,4 +1,4 @@
-"""The UDP relay: one socket for each flow, so that answers find their way back.
+"""The UDP relay: one socket per flow, so that replies reach the right client.
 
 A flow is a client's address and port; it ends after an idle timeout. With the flag
 ``one-packet`` each datagram is scheduled by itself, and a flow is a client and a server.
@@ -18,13 +18,13 @@ from ood.balancer.poller import READABLE
 from ood.balancer.relay import Meter, Relay, RelayContext, bound_socket, host_of, local_address
 
 DATAGRAM_BYTES = 65535
-"""The largest datagram of UDP."""
+"""Maximum size of a UDP datagram."""
 
 DATAGRAMS_PER_TURN = 64
 """Datagrams relayed for one socket before others get a turn."""
 
 MOST_FLOWS = 10_000
-"""Flows of a service; each holds a descriptor, and clients can forge addresses."""
+"""Maximum flows per service: each holds a descriptor, and clients can spoof addresses."""
 
 FlowKey = tuple[object, ...]
 
@@ -64,7 +64,7 @@ class UdpFlow:
         try:
             self.sock.send(data)
         except OSError:
-            return  # as anywhere on the way, a datagram that can't be sent is lost
+            return  # as on any hop, an unsendable datagram is dropped
         for meter in (self.meter, self._relay.meter):
             meter.packets_in += 1
             meter.bytes_in += len(data)

@@ -1,4 +1,4 @@
-"""Reading requests to the L4 routes and writing their answers, also for entries that exist."""
+"""Parses requests to the L4 routes, writes responses, and checks for conflicting entries."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TOKEN_NAMES = ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN")
 """Headers, or query keys, that carry the token."""
 
 BODY_BYTES = 16 * 1024 * 1024
-"""The largest body: some hundred thousand servers."""
+"""Maximum body size: enough for a few hundred thousand servers."""
 
 BAD_JSON = "Bad JSON syntax received in body"
 NO_SERVICE = "No Service Found"
@@ -28,7 +28,7 @@ NO_SERVICE = "No Service Found"
 class BadJsonError(InvalidError):
     """The body is not JSON.
 
-    :ivar detail: where, and why; clients compare the message itself.
+    :ivar detail: the position and cause, kept separate because clients match on the message.
     """
 
     def __init__(self, detail: str) -> None:
@@ -37,7 +37,7 @@ class BadJsonError(InvalidError):
 
 
 def json_answer(request: Request, status: int, answer: object) -> bytes:
-    """Set the status and headers of an answer; return its body."""
+    """Set the status and headers of a JSON response; return its body."""
     content = json.dumps(answer, separators=(",", ":")).encode() + b"\n"
     request.setResponseCode(status)
     request.responseHeaders.setRawHeaders("Content-Type", ["application/json"])
@@ -76,9 +76,9 @@ def body(request: Request) -> object:
 
 
 def error_text(error: OodError) -> str:
-    """Return an error in the words that clients of the original API compare.
+    """Return the error text that clients of the original API match on.
 
-    A single fault that they know stands alone, without its place.
+    A single fault that they recognize is returned without its location.
     """
     if isinstance(error, InvalidError) and len(error.faults) == 1:
         problem = error.faults[0].problem
@@ -90,7 +90,7 @@ def error_text(error: OodError) -> str:
 def refuse_changes(
     existing: Service | Server, wanted: Service | Server, sent: object, instead: str
 ) -> None:
-    """Check that ``wanted`` doesn't differ from what exists.
+    """Check that ``wanted`` doesn't differ from the existing entry.
 
     Fields that the client left out don't differ, and neither does an empty list of servers: clients
     add them one by one.

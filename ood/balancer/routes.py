@@ -42,7 +42,7 @@ from ood.net.interfaces import interface_address
 NO_SERVER = "No Server Found"
 NO_ROUTE = "No Such Route"
 DRAINING = "draining"
-"""A path segment in the place of an id that can't be one."""
+"""A reserved path segment that can't be mistaken for an id."""
 SUCCESS = {"msg": "Success"}
 
 Answer = tuple[int, object]
@@ -53,8 +53,8 @@ class Layer4Routes(LeafResource):
     """:param token: the token that clients need.
     :param listeners: the addresses and ports on which ood itself listens for TCP; a service can't
         have one of them.
-    :param may_see_all: tells whether a request's answer may contain what health checks send, and
-        their scripts' arguments: these may be passwords.
+    :param may_see_all: returns whether a response may include health checks' payloads and script
+        arguments, which can contain passwords.
     """
 
     log = Logger()

@@ -26,10 +26,10 @@ from ood.model.services import Service
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 DRIFT_SECONDS = 5.0
-"""Interval between comparisons of the engine with its desired state."""
+"""Interval between checks of the engine for drift from the desired state."""
 
 IDLE_FACTOR = 50.0
-"""Comparing takes at most a fiftieth of the time, however large the table is."""
+"""Limits drift checks to a fiftieth of the time, however large the table is."""
 
 DRAIN_SECONDS = 1.0
 """Interval between checks of servers that are being drained."""
@@ -83,7 +83,7 @@ class BalancerService(TwistedService):
     :param port_of: returns the loopback port of an app, or None when it doesn't run; call
         :meth:`wake` when an app starts or stops.
     :ivar failures: steps that failed in the latest pass.
-    :ivar drift: number of steps so far that reverted changes of others.
+    :ivar drift: number of steps so far that reverted external changes.
     """
 
     log = Logger()
@@ -129,7 +129,7 @@ class BalancerService(TwistedService):
         return waiter
 
     def wake(self) -> None:
-        """Compare and apply now, or right after the present pass."""
+        """Reconcile now, or right after the current pass."""
         if not self.running or self._services is None:
             return
         if self._passing:
@@ -159,7 +159,7 @@ class BalancerService(TwistedService):
         except CancelledError:
             raise
         except Exception as error:
-            # Any error: a balancer that stops would be worse.
+            # Catch everything: an error must not stop the balancer.
             self.log.failure("The {engine} engine failed", engine=self.engine.name)
             problem = error
         served, self._waiters = self._waiters[:waiting], self._waiters[waiting:]
@@ -187,7 +187,7 @@ class BalancerService(TwistedService):
         return tuple(service.resolved(self._port_of) for service in self._services or ())
 
     async def _pass(self) -> None:
-        """Read, compare, apply."""
+        """Read the engine's state, compare it with the desired state, and apply the difference."""
         services = self._resolved()
         self._checker.watch(services)
         desired = desired_state(services, self._checker.down())

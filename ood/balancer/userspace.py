@@ -59,7 +59,7 @@ class UserspaceEngine:
         )
 
     def _running(self) -> RelayContext:
-        """Return the relays' context, which is made for the first of them."""
+        """Return the relays' shared context, creating it on first use."""
         if self._context is None:
             poller = EdgePoller(self._reactor, self._clock)
             self._context = RelayContext(poller, self._clock, self._timeouts)

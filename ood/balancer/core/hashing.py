@@ -74,13 +74,11 @@ class SourceHashing(HashingScheduler):
     """sh: by client address; a server gets as many consecutive buckets as its weight."""
 
     def fill(self) -> list[Target]:
-        # more than all buckets can't be filled, however heavy a target is
+        # Cap the weight: a target can't fill more than all buckets.
         return in_turns([t for t in self.targets for _ in range(min(max(t.weight, 1), BUCKETS))])
 
     def pick(self, flow: Flow) -> Target | None:
-        """Return the server in the client's bucket; with sh-fallback another one if it is
-        unusable.
-        """
+        """Return the server in the client's bucket; sh-fallback skips an unusable server."""
         buckets = self.table
         if not buckets:
             return None

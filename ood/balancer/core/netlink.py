@@ -39,7 +39,7 @@ GENERIC_BYTES = 4
 
 
 class NetlinkError(Exception):
-    """Data that isn't a netlink message."""
+    """The data is not a valid netlink message."""
 
 
 class Message(NamedTuple):

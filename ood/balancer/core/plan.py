@@ -1,4 +1,4 @@
-"""Steps from an engine's present state to the desired one, without dropping live connections.
+"""Plans the steps from an engine's actual to its desired state, keeping live connections.
 
 :func:`make_plan` compares the two and returns steps in this order:
 
@@ -43,7 +43,7 @@ class EditService(NamedTuple):
 
 
 class RemoveService(NamedTuple):
-    """Remove a service with whatever is left in it."""
+    """Remove a service along with any remaining servers."""
 
     service: VirtualKey
 
@@ -73,8 +73,8 @@ ServerRef: TypeAlias = tuple[VirtualKey, ServerKey]
 
 @dataclass(frozen=True)
 class Plan:
-    """:ivar steps: in order.
-    :ivar draining: servers to remove, with the time until which they may keep their connections.
+    """:ivar steps: the steps, in order of execution.
+    :ivar draining: servers to remove, with their drain deadlines.
     """
 
     steps: tuple[Step, ...]
@@ -161,7 +161,7 @@ class Planner:
             return True
         if not quiet:
             self.leaving.append(EditServer(*place, present.settings._replace(weight=0)))
-        # a change of mind about the time counts from when it left, not from now
+        # A server that is already draining keeps its deadline.
         self.draining[place] = self.now + seconds if deadline is None else deadline
         return False
 

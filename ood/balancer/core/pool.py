@@ -173,7 +173,8 @@ class Pool:
         return template
 
     def _is_valid(self, template: Template, now: float) -> bool:
-        # an overloaded server keeps its persistent clients; one of weight 0 or that refuses doesn't
+        # Persistent clients stay with an overloaded server, but leave one that has weight 0 or
+        # refuses.
         target = template.target
         lasting = template.connections > 0 or now < template.expires
         return lasting and target.available and target.weight > 0 and not target.excluded

@@ -68,7 +68,7 @@ class Target:
 
     @property
     def connections(self) -> int:
-        """The number that is compared with the thresholds."""
+        """The connection count that is compared with the thresholds."""
         return self.active + self.inactive
 
     def edit(self, weight: int, upper: int, lower: int) -> None:
@@ -123,7 +123,7 @@ class Scheduler:
         """Called after a target was added or edited."""
 
     def removed(self, _target: Target, _index: int) -> None:
-        """Called after a target was removed from the index."""
+        """Called after a target was removed from position ``_index``."""
         self.changed()
 
     def pick(self, flow: Flow) -> Target | None:
@@ -249,7 +249,7 @@ class ShortestExpectedDelay(Scheduler):
 
 
 class NeverQueue(Scheduler):
-    """nq: the first idle target; if there is none, as sed."""
+    """nq: the first idle target, falling back to sed."""
 
     def pick(self, _flow: Flow) -> Target | None:
         idle = (target for target in self.targets if target.usable and not target.active)
@@ -262,7 +262,7 @@ def heaviest(targets: Iterable[Target]) -> Target | None:
 
 
 class Failover(Scheduler):
-    """fo: the heaviest usable target gets everything."""
+    """fo: the usable target with the highest weight gets all connections."""
 
     def pick(self, _flow: Flow) -> Target | None:
         return heaviest(target for target in self.targets if target.usable)
@@ -326,7 +326,7 @@ class LocalityReplication(LocalityScheduler):
         return chosen
 
     def _shrink(self, now: float) -> None:
-        """Remove the most loaded server if nothing has changed for long."""
+        """Remove the most loaded server if the set has been unchanged for a day."""
         if len(self._replicas) < 2 or now <= self._modified + UNCHANGED_SECONDS:
             return
         most: Target | None = None

@@ -1,4 +1,4 @@
-"""Present and desired state of an engine, as comparable values.
+"""Actual and desired state of an engine, as comparable values.
 
 They are named tuples because tens of thousands are created and compared at once.
 """
@@ -13,7 +13,7 @@ from ood.model.services import FORWARDERS, Server, Service, packed
 PROTOCOLS = {"tcp": 6, "udp": 17, "fwmark": 0}
 
 PERSISTENT = 0x01
-"""The kernel's flag for persistence, which the timeout sets."""
+"""The kernel's persistence flag, set when a service has a timeout."""
 
 FLAG_BITS = {
     "one-packet": 0x04,
@@ -77,7 +77,7 @@ class ServerSettings(NamedTuple):
 
 
 class Counts(NamedTuple):
-    """Present connections of a server."""
+    """Current connection counts of a server."""
 
     active: int = 0
     inactive: int = 0
@@ -193,7 +193,7 @@ def _desired(service: Service, down: frozenset[tuple[str, str]]) -> DesiredServi
 class Health:
     """State of a server's health check.
 
-    A server counts as alive until its probes say otherwise, so that a restart interrupts nothing.
+    A server counts as alive until its probes fail, so that a restart interrupts nothing.
 
     :ivar streak: consecutive results that contradict ``up``.
     :ivar reason: why the latest probe failed; empty after a success.
