@@ -1,4 +1,4 @@
-"""Runs the clients of database servers: unprivileged, with secrets in an unnamed file."""
+"""Runs database client programs, unprivileged and with secrets in an unnamed file."""
 
 from __future__ import annotations
 
@@ -20,21 +20,19 @@ from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import ClientProgram
 
 ERROR_BYTES_MAX = 4096
-"""Size of stderr to keep: the first error matters."""
+"""Bytes of stderr to keep: the first error is the one that matters."""
 UNPRIVILEGED = "nobody"
-"""User of clients that access a server like a site does: dumps may contain anything."""
+"""User for clients that access a server on a site's behalf: dumps may contain anything."""
 
 
 def unprivileged() -> struct_passwd | None:
-    """Return the user for programs that need no rights; None if this process is unprivileged
-    itself.
-    """
+    """Return the user for unprivileged programs; None if this process isn't privileged."""
     return getpwnam(UNPRIVILEGED) if os.geteuid() == 0 else None
 
 
 @asynccontextmanager
 async def undoing(undo: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
-    """Call ``undo`` if the block fails; its own errors matter less than the first one."""
+    """Call ``undo`` if the block fails; the block's error takes precedence over ``undo``'s."""
     try:
         yield
     except BaseException:
@@ -135,8 +133,8 @@ class Clients:
     async def pipe(self, reader: ClientProgram, writer: ClientProgram, *, stdin: BinaryIO) -> None:
         """Run ``reader | writer``.
 
-        :raises DatabaseError: one of them failed; if both did, it is the writer's error, which came
-            first.
+        :raises DatabaseError: a program failed; if both did, the writer's error is raised, because
+            it came first.
         """
         reading, writing = os.pipe2(os.O_CLOEXEC)
         try:
@@ -156,8 +154,8 @@ class Clients:
 
 
 def _ending_with_ood() -> tuple[str, ...]:
-    """Return a command prefix that ends the program if ood is killed, because the next ood may undo
-    its work.
+    """Return a command prefix that terminates the program if ood is killed, because the next run
+    may undo its work.
     """
     setpriv = shutil.which("setpriv", path=SYSTEM_PATH)
     return () if setpriv is None else (setpriv, "--pdeathsig=KILL", "--")
@@ -187,7 +185,7 @@ def _secret_file(secret: str, user: struct_passwd | None) -> Iterator[int]:
 
 
 class DatabaseError(OodError):
-    """A database's program failed."""
+    """A database program failed."""
 
     code = "database"
     http_status = 502
@@ -198,7 +196,7 @@ class TakenError(ConflictError):
 
 
 def open_dump(path: Path) -> BinaryIO:
-    """:raises NotFoundError: it can't be read."""
+    """:raises NotFoundError: the dump can't be read."""
     try:
         return path.open("rb")
     except OSError as error:

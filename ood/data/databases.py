@@ -57,7 +57,7 @@ class RemoteDatabases(Protocol):
         """Return the sites that have databases on other machines."""
 
     def check_free(self, app: str, engine: str) -> None:
-        """:raises OodError: another machine has such a database for the site, or may have."""
+        """:raises OodError: another machine has, or may have, such a database for the site."""
 
     async def announce(self, app: str, engine: str) -> None:
         """Announce that a site's database is on this machine, or no longer is.
@@ -106,10 +106,10 @@ class Databases(Service):
     # -- the service
 
     def startService(self) -> None:
-        """Start servers that ood runs itself, and remove remains of an earlier ood."""
+        """Start the servers that ood runs itself, and clean up after an earlier run."""
         super().startService()  # type: ignore[no-untyped-call]
         if self._known == _Record() and not self._servers.exists():
-            return  # there are no databases, and never was a server
+            return  # no databases, and no server was ever started
         logins = [login for by_engine in self._known.apps.values() for login in by_engine.values()]
         # All engines, because an earlier ood may have left a server running.
         for name in self._makers:

@@ -28,9 +28,7 @@ def new_login(engine: str, port: int, database: str, user: str) -> Login:
 
 
 def database_name(wanted: str, taken: Container[str], longest: int) -> str:
-    """Return an unused name similar to ``wanted`` that never needs quotes, such as
-    ``wiki_example``.
-    """
+    """Return an unused name like ``wanted`` that needs no quoting, such as ``wiki_example``."""
     plain = re.sub(r"[^a-z0-9]+", "_", wanted.lower()).strip("_") or "site"
     if plain[0].isdigit():
         plain = f"db_{plain}"

@@ -27,14 +27,14 @@ LOG = "log"
 LOG_BYTES_MAX = 10 << 20
 """Size after which the log is truncated."""
 LAST_BYTES = 4096
-"""Size of the log's end in which the reason of an exit is searched."""
+"""Bytes at the end of the log to search for the cause of an exit."""
 LOG_SECONDS = 600.0
-"""Interval of checking the log's size."""
+"""Interval between checks of the log's size."""
 FIRST_PAUSE_SECONDS = 0.5
 """Pause before a server is restarted; doubled after each early exit."""
 LONGEST_PAUSE_SECONDS = 30.0
 STEADY_SECONDS = 60.0
-"""Uptime after which an exit isn't early."""
+"""Uptime after which an exit no longer counts as early."""
 STOP_SECONDS = 60.0
 """Time for a server to write its data to disk."""
 READY_SECONDS_MAX = 60.0
@@ -48,7 +48,7 @@ DATA = "data"
 class ServerProcess:
     """Keeps a server running.
 
-    The server continues while ood is replaced or after it was killed; the next ood adopts it.
+    The server survives an upgrade or a crash of ood; the next run adopts it.
 
     :param directory: existing working directory.
     :param command: returns the program and its arguments.
@@ -97,7 +97,7 @@ class ServerProcess:
             await deferLater(self._clock, LOOK_SECONDS)
 
     def leave(self) -> Deferred[None]:
-        """Leave the server running after this ood."""
+        """Stop supervising the server, and leave it running."""
         return self._background.stop()
 
     async def end(self) -> None:
@@ -137,7 +137,7 @@ class ServerProcess:
             os.truncate(log, 0)  # the server opens it in append mode
 
     def _last_words(self) -> str:
-        """Return the reason of an exit, if the log contains it."""
+        """Return the cause of the server's exit, if the log contains it."""
         log = self._directory / LOG
         lines: list[str] = []
         if log.exists():
@@ -179,7 +179,8 @@ def account(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_pass
 def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
     """Create a server's directory, with an empty one for its data.
 
-    Its user can only write to the latter, because ood trusts other files, such as the pid.
+    The server's user can write only to the data directory, because ood trusts the other files, such
+    as the PID file.
     """
     directory.mkdir(mode=0o711, parents=True, exist_ok=True)
     data = directory / DATA

@@ -1,1 +1,1 @@
-"""Copies of complete sites as files: saved, restored and checked."""
+"""Saves, restores and checks file-based copies of whole sites."""

@@ -1,4 +1,4 @@
-"""Copies the content of files, also while programs write to them."""
+"""Copies file contents, even while programs write to them."""
 
 from __future__ import annotations
 
@@ -13,29 +13,27 @@ from ood.common.clock import wall_time
 from ood.data.contents.interruption import check_interrupted
 
 PIECE_BYTES_MAX = 64 << 20
-"""Size to copy with one call, which takes some 0.1 s; then the end of the service can interrupt
-it.
-"""
+"""Bytes to copy per call: about 0.1 s of work, after which a shutdown can interrupt the copy."""
 REFLINK = 0x40049409
 """The ioctl FICLONE, which shares a file's blocks until one of the files is changed."""
 BLOCK_BYTES = 512
 """Unit of a file's ``st_blocks``."""
 CHANGING_SECONDS = 0.05
-"""Pause before copying a file again that is being written: many programs first truncate it."""
+"""Delay before recopying a file that is being written: many programs truncate it first."""
 CHANGING_TRIES_MAX = 5
-"""Attempts for a file that is written permanently, such as a log."""
+"""Attempts for a file that is written continuously, such as a log."""
 CHANGING_MAX = 200
-"""Attempts for all files together, which take 10 s."""
+"""Total attempts across all files, which take 10 s."""
 ROOM_LOOK_BYTES = 64 << 20
-"""Size written between two checks of the free space."""
+"""Bytes to write between checks of free space."""
 
 
 class FileCopier:
     """Copies files one after the other, and leaves enough space on the disk for sites.
 
-    :param interrupt: set to interrupt it.
+    :param interrupt: set to interrupt copying.
     :param changing: whether programs may write to the originals.
-    :ivar retries: how often a file may still be copied again because it has changed.
+    :ivar retries: remaining attempts to recopy files that changed.
     """
 
     def __init__(self, interrupt: Event, *, changing: bool) -> None:
@@ -44,9 +42,9 @@ class FileCopier:
         self.retries = CHANGING_MAX if changing else 0
 
     def copy(self, source: int, target: str) -> os.stat_result:
-        """Copy the content of an open file to a new one; return the original's status then.
+        """Copy an open file to a new one; return the original's status at the time of the copy.
 
-        :raises OSError: there isn't enough space, or another reason.
+        :raises OSError: the copy failed, for example for lack of space.
         """
         copy = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
@@ -82,7 +80,7 @@ class FileCopier:
 
 
 def is_recent(seconds: float) -> bool:
-    """Whether a time is so recent that another change may not alter it."""
+    """Whether a timestamp is so recent that another write might not change it."""
     return 0 <= wall_time().timestamp() - seconds < CHANGING_SECONDS
 
 

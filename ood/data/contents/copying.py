@@ -1,6 +1,6 @@
 """Copies directories while a site writes to them.
 
-Only ood's user can access a copy, which has the owners, modes and times of the original. Whatever
+A copy has the owners, modes and times of the original, and only ood's user can access it. Whatever
 links a site creates, root copies only files that the site itself could read.
 """
 
@@ -30,7 +30,7 @@ from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseErr
 from ood.errors import OodError, UnavailableError
 
 DEPTH_MAX = 200
-"""Maximum depth of nested directories, which take descriptors; node_modules has some 30 levels."""
+"""Maximum directory depth: each level holds descriptors; node_modules has about 30 levels."""
 PROBLEMS_SHOWN_MAX = 10
 """Files to name in an error: enough to see what they have in common."""
 
@@ -44,7 +44,7 @@ PACKAGES = "/node_modules/"
 copy can share files with the site.
 """
 _RESUME = 'read -r _; kill -CONT "$@"'
-"""A script for sh that resumes the processes: ``read`` ends when ood does, even by SIGKILL."""
+"""Shell script that resumes the processes: ``read`` returns when ood exits, even on SIGKILL."""
 
 
 class UnreadableError(OodError):
@@ -60,7 +60,7 @@ class NoRoomError(UnavailableError):
 
 @dataclass(frozen=True)
 class Reader:
-    """Whose files may be copied.
+    """The identity that determines which files may be copied.
 
     :ivar user: the site's user.
     :ivar owners: users all of whose files belong to the site.
@@ -79,8 +79,8 @@ class Copied(msgspec.Struct):
 
     :ivar size: in bytes.
     :ivar databases: number of rows by table of SQLite databases, by path.
-    :ivar versions: inode and time of the last change of each original file, by path. The
-        modification time isn't sufficient: all files that npm unpacks have the same.
+    :ivar versions: inode and ctime of each original file, by path. The mtime isn't sufficient,
+        because npm gives all unpacked files the same one.
     :ivar users: ids of all owners; ``groups`` are those of their groups.
     :ivar outside: targets of links to other files of the site, which aren't copied.
     """
@@ -103,7 +103,7 @@ class EarlierCopy(NamedTuple):
 class _Entry:
     """An entry of a directory, with its status when it was found.
 
-    :ivar place: descriptor of it, opened with O_PATH.
+    :ivar place: an O_PATH descriptor for the entry.
     :ivar directory: the open directory.
     :ivar path: path relative to the top of the copy.
     :ivar present: all names in the directory.
@@ -122,12 +122,12 @@ class TreeCopy:
 
     :param reader: None if only ood's user can have changed the files, and nobody writes to them.
     :param earlier: a previous copy of the same directory, whose unchanged files are reused.
-    :param interrupt: set to interrupt it.
+    :param interrupt: set to interrupt copying.
     :param owner: returns the new owner and group of a file.
     :param spent: whether the original files may be moved into the copy, because they aren't needed
         afterwards.
     :param left_out: names to skip: at the top, or with ``everywhere`` in any directory.
-    :raises OodError: it is incomplete.
+    :raises OodError: the copy is incomplete.
     """
 
     def __init__(
@@ -204,7 +204,7 @@ class TreeCopy:
                     os.close(place)
 
     def _refresh(self, source: int, target: str, path: str) -> None:
-        """Copy a directory's files again that have changed meanwhile, while the site is paused."""
+        """Recopy a directory's files that have changed since, while the site is paused."""
         retries, self._files.retries = self._files.retries, 0
         for name in os.listdir(target):
             key = quoted(f"{path}/{name}" if path else name)
@@ -225,7 +225,7 @@ class TreeCopy:
         self._files.retries = retries
 
     def _entry(self, entry: _Entry, target: str) -> Collection[str]:
-        """Copy any entry; return other names that needn't be copied afterwards."""
+        """Copy an entry of any type; return the names of other entries that this covers."""
         kind = stat.S_IFMT(entry.status.st_mode)
         if kind == stat.S_IFREG:
             return self._file(entry, target)
@@ -313,7 +313,7 @@ class TreeCopy:
     def _reuse(self, entry: _Entry, target: str) -> bool:
         """Hard-link an unchanged file from the earlier copy; return whether that was possible."""
         key, status = quoted(entry.path), entry.status
-        if not is_recent(status.st_ctime):  # else it could have changed again without a new time
+        if not is_recent(status.st_ctime):  # otherwise a later change might have the same ctime
             self.copied.versions[key] = status.st_ino, status.st_ctime_ns
         version = self.copied.versions.get(key)
         if version is None or self._earlier is None:
@@ -362,7 +362,7 @@ class TreeCopy:
             os.close(opened)
 
     def _describe(self, target: str, status: os.stat_result) -> None:
-        """Set the owner, mode and times of the original."""
+        """Give ``target`` the owner, mode and times of the original."""
         self._note_owner(status)
         if self._root:
             uid, gid = self._owner(status.st_uid, status.st_gid)
@@ -394,7 +394,7 @@ class TreeCopy:
 
 
 def quoted(path: str) -> str:
-    """Encode a path, whose names may be any bytes, for JSON."""
+    """Quote a path, which may contain arbitrary bytes, for JSON."""
     return quote_from_bytes(os.fsencode(path))
 
 

@@ -23,11 +23,11 @@ RELEASE, CWD, DATA = "release", "cwd", "data"
 order.
 """
 STAGING = ".ood-restore"
-"""Subdirectory of a place for its next content, and for the previous one."""
+"""Subdirectory of a place that stages its new and its previous content."""
 
 COPYING, NEW, MOVING, OLD = "copying", "new", "moving", "old"
-"""Subdirectories of it: the next content while it is incomplete, when it is complete, and while it
-is moved into place; and the previous content.
+"""Staging subdirectories: the new content while incomplete, once complete, and while being moved
+into place; and the previous content.
 """
 LATE = ".late"
 """Suffix of files that were written during the exchange."""
@@ -125,7 +125,7 @@ class ReplaceableDirectory:
             os.close(staging)
 
     def replace(self) -> None:
-        """Exchange the content, unless that has been done."""
+        """Swap in the new content, unless that is already done."""
         with suppress(FileNotFoundError), self._staging() as staging:
             with _inner(staging, OLD) as old:
                 if NEW in os.listdir(staging):
@@ -141,7 +141,7 @@ class ReplaceableDirectory:
             _sync(staging)
 
     def _put(self, name: str, moving: int, old: int) -> None:
-        """Move an entry to its place, even if a program has just created another one there."""
+        """Move an entry into place, even if a program has just created another with its name."""
         with suppress(FileNotFoundError):
             os.rename(name, f"{name}{LATE}", src_dir_fd=self._place, dst_dir_fd=old)
         os.rename(name, name, src_dir_fd=moving, dst_dir_fd=self._place)

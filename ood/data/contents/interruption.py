@@ -36,7 +36,7 @@ class Interruption(Event):
             one.cancel()
 
     async def run(self, work: Callable[..., Awaitable[T]], *arguments: object) -> T:
-        """Return the result of ``work``, which is cancelled when this is set.
+        """Return the result of ``work``, which is cancelled when this event is set.
 
         :raises UnavailableError: it was cancelled.
         """

@@ -1,7 +1,7 @@
 """Replaces a site's data while its visitors wait.
 
-The site is stopped in its settings, which the journal restores. So if this service is killed, the
-next one doesn't start it with incomplete data.
+The site is marked as stopped in its settings, which the journal later restores. If this service is
+killed, the next one therefore doesn't start the site with incomplete data.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ PREPARING, REPLACING, COMMITTED, CLEANING = "preparing", "replacing", "committed
 files remain to be removed.
 """
 HELD = Maintenance(hold=HOLD_MS_MAX)
-"""Makes visitors wait."""
+"""Maintenance mode that holds visitors' requests."""
 
 
 class Replacement(msgspec.Struct, frozen=True, kw_only=True):
@@ -119,7 +119,7 @@ class Replacer:
         *,
         spent: bool,
     ) -> None:
-        """Replace the data of a site by that of a saved one.
+        """Replace a site's data with a saved copy.
 
         :param spent: whether the saved data isn't needed afterwards.
         :param keep: saves the present data with the given settings, and returns the path, if
@@ -140,7 +140,7 @@ class Replacer:
             self.journals.write(name, work)
             await self.in_thread(self._prepare, saved, site, plan, spent)
             if before is not None and keep is not None:
-                await keep(before)  # visitors then only wait for the copy of later changes
+                await keep(before)  # visitors then wait only for an incremental copy
                 await self._pause(name)
             copy = None if keep is None else await keep(before)
             work = msgspec.structs.replace(work, copy=str(copy or ""), state=REPLACING)
@@ -163,7 +163,7 @@ class Replacer:
                 place.prepare(saved.place(name), owners, self.interrupt, spent=spent)
 
     async def hold(self, name: str) -> None:
-        """Stop a site, and let its visitors wait until :meth:`release`."""
+        """Stop a site, and hold its requests until :meth:`release`."""
         before = to_plain(self.store.document.app(name))
         self.journals.write(name, Replacement(state=PREPARING, before=before, after=before))
         await self._pause(name)
@@ -180,7 +180,7 @@ class Replacer:
         await self.resume(name, work)
 
     async def _pause(self, name: str) -> None:
-        """Stop a site, and let its visitors wait."""
+        """Stop a site, and hold its requests."""
 
         def change(document: Document) -> Document:
             app = msgspec.structs.replace(document.app(name), running=False, maintenance=HELD)
@@ -206,7 +206,7 @@ class Replacer:
     ) -> None:
         """Load the dumps into the site's databases, which are created if necessary.
 
-        :param replaced: gets the name of each loaded database.
+        :param replaced: collects the name of each loaded database.
         """
         free = list(self.databases.of(name))
         for number, database in enumerate(site.databases):
@@ -224,7 +224,7 @@ class Replacer:
             await engine.load(login, saved.dump(number))
             replaced.append(login.database)
 
-    # -- after an interruption, too
+    # -- steps that also run after an interruption
 
     async def resume(self, name: str, work: Replacement) -> None:
         """Finish or undo an interrupted replacement."""
@@ -234,7 +234,7 @@ class Replacer:
             await self.undo(name, work)
 
     async def finish(self, name: str, work: Replacement) -> None:
-        """Put everything in its place, and restart the site."""
+        """Move the new content into place, and restart the site."""
         if work.state == COMMITTED:
             await self.in_thread(self._exchange, work)
             await self._resume_site(name, _settings(name, work.after))
@@ -251,7 +251,7 @@ class Replacer:
             replace_file(Path(path), content.encode())
 
     def _discard(self, work: Replacement) -> bool:
-        """Remove temporary files; return False if the next ood has to continue."""
+        """Remove temporary files; return False if the next run has to finish the job."""
         for path in work.places:
             try:
                 with ReplaceableDirectory(path) as place:

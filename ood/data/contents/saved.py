@@ -59,7 +59,7 @@ TEMPORARY = ".check-"
 
 
 class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar engine: name of its engine; ``name`` is its own.
+    """:ivar engine: the name of its engine; ``name`` is the database's name.
     :ivar external: login for an external database, which another machine can use, too.
     :ivar rows: number of rows by table, or of keys, before and after the dump.
     """
@@ -114,7 +114,7 @@ class SavedDirectory:
         replace_file(self.path / f"{place}.json", msgspec.json.encode(copied), durable=False)
 
     def copied(self, place: str) -> Copied:
-        """Return the parts of a copy of a place."""
+        """Return the record of what the copy of a place contains."""
         return self._read(f"{place}.json", Copied)
 
     def write_certificates(self, copied: Mapping[str, bytes]) -> None:
@@ -196,7 +196,7 @@ class SiteCopy:
     """Copies the files of one site; blocks on the disk.
 
     :param apps: directory with all apps' files.
-    :param interrupt: set to interrupt it.
+    :param interrupt: set to interrupt copying.
     :param earlier: a previous copy on this machine, whose unchanged files are reused.
     :param workers: the site's processes.
     """
@@ -335,7 +335,7 @@ def _check_place(saved: SavedDirectory, place: str, directory: str, interrupt: E
 def check_rows(
     database: str, noted: Mapping[str, tuple[int, int]], found: Mapping[str, int]
 ) -> None:
-    """Compare the numbers of rows when a database was saved with those after it was loaded.
+    """Compare a database's row counts at the time of saving with those after loading.
 
     :param noted: numbers by table before and after saving, because visitors may have written
         meanwhile.

@@ -45,13 +45,13 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 JOURNALS = ".replacing"
-"""Directory beside the copies of sites, whose names never begin with a dot."""
+"""Directory for journals, beside the copies of sites; site names never begin with a dot."""
 RETRY_SECONDS = 5.0
-"""Interval of attempts to finish an interrupted replacement: a database may start after ood."""
+"""Retry interval for finishing an interrupted replacement: a database may start after ood."""
 COPIES_KEPT = 5
 """Copies of a site to keep: as many as releases. Unchanged files take no additional space."""
 COPIES_KEPT_FULL = 1
-"""Copies to keep if another one needs the space."""
+"""Copies to keep when a new copy needs the disk space."""
 
 
 class Copies:
@@ -127,7 +127,7 @@ def has_files(app: App) -> bool:
 def _operation(
     method: Callable[Concatenate[SiteData, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[SiteData, P], Coroutine[Any, Any, T]]:
-    """Run a method to its end, even if cancelled or if the service stops; explain disk errors."""
+    """Shield a method from cancellation and service shutdown, and translate its disk errors."""
 
     @wraps(method)
     async def run(self: SiteData, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -223,7 +223,7 @@ class SiteData(TaskService):
                 await deferLater(self._clock, RETRY_SECONDS)
 
     def stopService(self) -> Deferred[None]:
-        """Stop copying; fire when that has ended."""
+        """Stop copying; return a Deferred that fires when it has stopped."""
         for event in (self._interrupt, *self._saving.values()):
             event.set()
         stopped = super().stopService()
@@ -374,7 +374,7 @@ class SiteData(TaskService):
             self._locks[name].release()
 
     def _interrupt_backup(self, name: str) -> None:
-        """Abort a backup of a site while visitors wait; it can be repeated."""
+        """Abort a site's running backup while visitors wait; the backup can be redone."""
         if name in self._saving:
             self._saving[name].set()
 
@@ -387,7 +387,7 @@ class SiteData(TaskService):
     # -- copying
 
     async def _keep(self, name: str, planned: App, app: App | None) -> Path | None:
-        """Save the present data, if there is any.
+        """Save the site's current data, if there is any.
 
         :param planned: its new settings.
         :param app: its settings; None if it was deleted.

@@ -1,6 +1,6 @@
 """Copies SQLite databases while a site writes to them.
 
-A separate program reads them as the site's user. Each call blocks until it has ended.
+A separate program reads them as the site's user. Each call blocks until that program exits.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from ood.procmon.system.accounts import SystemUser
 HEADER = b"SQLite format 3\0"
 """First bytes of every database."""
 BESIDE = ("-wal", "-shm", "-journal")
-"""Suffixes of files beside a database, which belong to it."""
+"""Suffixes of a database's sidecar files."""
 LOCKED_TRIES_MAX = 100
-"""Attempts while a site locks its database, for 10 s in all: then it is permanently locked."""
+"""Attempts at a locked database, 10 s in total, before the lock counts as permanent."""
 SECONDS_MAX = 3600.0
 """Timeout of a copy: 100 GB on a slow disk."""
 
@@ -36,7 +36,7 @@ class DamagedDatabaseError(OodError):
 
 
 def copy(source: str, target: str, user: Identity) -> Mapping[str, int]:
-    """Write the present state of a database to a new file; return the number of rows by table.
+    """Copy a snapshot of a database to a new file; return the number of rows by table.
 
     :param source: its path, which is only resolved as ``user``.
     :raises OodError: it can't be copied.

@@ -1,4 +1,4 @@
-"""The program that reads SQLite databases, which becomes the site's user before it reads any data.
+"""A program that reads SQLite databases, switching to the site's user before it reads any data.
 
 It starts as ood's user, to open files that only that user can access. Its output is a JSON object
 with the number of rows by table, or an error.
@@ -18,13 +18,13 @@ FAILED, LOCKED, DAMAGED = 1, 3, 4
 HAS_LOG = b"\2\2"
 """Bytes 18 and 19 of a database with a write-ahead log, in which readers don't block writers."""
 PAGES_AT_ONCE = 1000
-"""Pages to copy before writers of a database without a log get a turn: some ms."""
+"""Pages to copy before yielding to writers of a database without a WAL: a few milliseconds."""
 ROUNDS_MAX = 3
 """Number of times that a copy is restarted because of writes, before it blocks writers."""
 LOCKED_STATUS = frozenset({5, 6})
 """SQLITE_BUSY and SQLITE_LOCKED, which Python 3.10 doesn't name."""
 LOCKED_SECONDS = 0.1
-"""Interval of attempts while the site locks its database."""
+"""Retry interval while the site locks its database."""
 
 
 class LockedError(Exception):
@@ -97,7 +97,7 @@ def _opened(action: str, path: str) -> sqlite3.Connection:
 
 
 def _copy(copy: sqlite3.Connection, source: str, tries: str) -> dict[str, int]:
-    """Copy the present state of a database; return its numbers of rows."""
+    """Copy a snapshot of a database; return the number of rows by table."""
     with open(source, "rb") as file:
         has_log = file.read(20)[18:] == HAS_LOG
     with closing(sqlite3.connect(source, timeout=0, isolation_level=None)) as live:

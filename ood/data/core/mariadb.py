@@ -24,7 +24,7 @@ UNION ALL SELECT CONCAT('DROP ', routine_type, ' `', REPLACE(routine_name, '`', 
 UNION ALL SELECT CONCAT('DROP EVENT `', REPLACE(event_name, '`', '``'), '`;')
     FROM information_schema.events WHERE event_schema = DATABASE();
 """
-"""A query that prints the statements to empty a database, one a line."""
+"""A query that prints the statements to empty a database, one per line."""
 WITHOUT_KEYS = "SET foreign_key_checks = 0;\n"
 
 TABLES = """\

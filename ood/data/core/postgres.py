@@ -15,7 +15,7 @@ NAME_BYTES_MAX = 63
 PARAMETERS = frozenset({"sslmode", "sslrootcert", "sslnegotiation", "channel_binding"})
 """Parameters in URLs that PostgreSQL's own programs support; Prisma and others have more."""
 NO_VERIFY = "no-verify"
-"""Value of Node's driver for ``sslmode=require``."""
+"""The Node driver's equivalent of ``sslmode=require``."""
 
 TAKEN = """\
 SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles;
@@ -29,7 +29,7 @@ OWN_SCHEMA = """\
 ALTER SCHEMA public OWNER TO {name};
 REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 """
-"""Before PostgreSQL 15 it belongs to the administrator."""
+"""Gives the site's role its schema, which the administrator owns before PostgreSQL 15."""
 
 EMPTY = """\
 BEGIN;

@@ -45,14 +45,14 @@ DUMPING = (
 BEGINS, ENDS = b"-- M", b"-- Dump completed"
 """Parts of the first and last lines of a complete dump."""
 EDGE_BYTES = 200
-"""Size of the beginning and end in which these are searched."""
+"""Bytes at the start and end of a dump in which to look for these markers."""
 BEFORE = "before"
 """Directory for databases' previous content while a dump is loaded."""
 PRIVATE_DIRECTORY = 0o700
 RETRY_SECONDS = 2.0
-"""Interval of attempts to restore that content: the server may just be restarting."""
+"""Retry interval for restoring the previous content: the server may be restarting."""
 REPLACING = 'printf "%s" "$1"; shift; exec "$@"'
-"""A script for sh."""
+"""Shell script that prints its first argument, then runs the rest as a command."""
 
 
 def program(name: str) -> str:
@@ -141,7 +141,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         self._rollbacks: defaultdict[Path, Background] = defaultdict(Background)
 
     def start(self, logins: Sequence[Login]) -> None:
-        """Start the server if it is ood's own; undo loads that an earlier ood hasn't finished."""
+        """Start the server if ood manages it; roll back an earlier run's unfinished loads."""
         super().start(logins)
         for login in logins:
             before = self._before(login)
@@ -213,8 +213,8 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                 before.unlink()
 
     def _before(self, login: Login) -> Path:
-        """Return the file with a database's previous content; it exists as long as that must be
-        restored after a failure.
+        """Return the file with a database's previous content; it exists while a rollback may be
+        needed.
         """
         place = quote(f"{login.host}:{login.port}:{login.database}", safe="")
         return self._directory / BEFORE / f"{place}.sql"

@@ -32,12 +32,12 @@ USUAL_PORT = 5432
 ADMINISTRATION = "postgres"
 """Database for administrative connections."""
 OWN_FORMAT = b"PGDMP"
-"""Magic bytes of a dump in PostgreSQL's own format."""
+"""Magic bytes of a dump in PostgreSQL's custom format."""
 SALT_BYTES = 16
 QUERY = ("--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1")
 RESTORE = ("--no-owner", "--no-privileges", "--exit-on-error", "--file=-")
 REPLACING = 'echo "$1"; shift; "$@" && echo "COMMIT;"'
-"""A script for sh that completes the transaction only if the whole dump was read."""
+"""Shell script that commits the transaction only if the whole dump was read."""
 
 
 def program(name: str, version: str = "") -> str:
@@ -186,8 +186,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         return dict(rows)
 
     async def _query(self, login: Login, text: str) -> Sequence[str]:
-        """Return lines of a query that runs as the site's role, because a database may contain
-        malicious functions.
+        """Run a query and return its lines. It runs as the site's role, because a database may
+        contain malicious functions.
         """
         asked = _as_site(login, "psql", *QUERY)
         return await self._clients.query(asked, text, unprivileged())

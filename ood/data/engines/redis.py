@@ -90,9 +90,7 @@ class RedisEngine:
                 self._server(login).start()
 
     def _undo_load(self, place: Path) -> None:
-        """Restore the server's previous data, if ood was killed before the server had read a
-        dump.
-        """
+        """Restore the previous data if ood was killed before the server had loaded a dump."""
         before = place / BEFORE
         if before.exists() and running_in(self._reactor, place) is None:
             before.replace(place / DATA / SNAPSHOT)
@@ -176,7 +174,7 @@ class RedisEngine:
         return ClientProgram(arguments=(*shell.arguments, "--rdb", "-"), env=shell.env)
 
     async def _ask(self, login: Login, question: str) -> list[str]:
-        """Return lines of a query by the servers' user, so that no site sees the password."""
+        """Run a query as the servers' user, so that no site sees the password; return its lines."""
         asked = self.shell(login)
         return await self._clients.query(asked, question, self._user())
 
@@ -211,7 +209,7 @@ class RedisEngine:
         snapshot, before = place / DATA / SNAPSHOT, place / BEFORE
         before.unlink(missing_ok=True)
         with suppress(FileNotFoundError):
-            os.link(snapshot, before)  # one of the two exists, whenever ood is killed
+            os.link(snapshot, before)  # one always exists, even if ood is killed
         new.replace(snapshot)
         try:
             await self._ready(login)
