@@ -23,7 +23,7 @@ from ood.model.backups import OFF, RestoreOrder
 from ood.model.document import Settings, to_plain
 
 ALL_WITHIN = "1d"
-"""Keep all backups of the last day, such as one from before a risky change."""
+"""Keep all backups from the last day, such as one made before a risky change."""
 
 _DONE = re.compile(r'"percent_done":([0-9.]+)')
 
@@ -67,7 +67,7 @@ async def _open(context: BackupContext) -> Restic:
 
 
 class _Backup:
-    """Saves one site after the other, so that only one temporary copy exists at a time."""
+    """Saves sites one at a time, so that only one temporary copy exists."""
 
     def __init__(self, context: BackupContext, restic: Restic, time: datetime) -> None:
         self._context = context
@@ -114,7 +114,7 @@ class _Backup:
     async def _save_settings(self, sites: Sequence[str]) -> None:
         """Save data that belongs to no site, and the names of all sites.
 
-        Sites with routes come last, since the others have to exist by then.
+        Sites with routes are listed last, because their targets must be restored first.
         """
         document, users = self._context.store.document, self._context.home / USERS_FILE
         apps = document.apps
@@ -164,7 +164,7 @@ async def _forget(restic: Restic, machine: str, settings: Settings) -> None:
 async def check(context: BackupContext, progress: Progress) -> None:
     """Restore the newest backup of each site into a temporary directory, and test it there.
 
-    :raises OodError: one can't be restored.
+    :raises OodError: a site can't be restored.
     """
     try:
         restic = await context.repositories.open(context.place)

@@ -26,7 +26,7 @@ from ood.model.document import App
 from ood.model.release import Step
 
 Configure = Callable[[str | None, Mapping[str, Any]], Awaitable[object]]
-"""Changes settings."""
+"""Applies changes to the settings or to an app's configuration."""
 
 SETTINGS_FILE = "config.json"
 """The document without its apps, in the snapshot of the settings."""
@@ -73,7 +73,7 @@ class BackupContext:
 
     @property
     def place(self) -> str:
-        """Place of this machine's backups."""
+        """The location of this machine's backups."""
         return self.store.document.settings.backup_to or str(backups_place(self.home))
 
     @asynccontextmanager

@@ -33,7 +33,7 @@ class WrongKeyError(BackupError):
 
 
 class LockedError(BackupError):
-    """Another restic uses the place."""
+    """Another restic process has locked the repository."""
 
 
 class NoRoomError(BackupError):

@@ -27,7 +27,7 @@ KEY_BYTES = 20
 """Length of a recovery key: 160 random bits."""
 _OWN_KEY = re.compile(r"[A-Z2-7]{32}")
 CHECK_SECONDS = 0.5
-"""Interval of checks: a fast disk writes some GB a second, and the reserve has several."""
+"""Interval between free-space checks: a fast disk writes a few GB/s; the reserve is several GB."""
 
 SITES_SHARE, SITES_BYTES_MAX = 0.2, 5 << 30
 """Free space that backups leave on a disk with sites, which may grow."""
@@ -48,7 +48,7 @@ class DiskSpace:
         self._place = place
 
     def _available(self) -> Iterator[tuple[Path, float]]:
-        """Yield how much may still be written into each directory."""
+        """Yield each directory with the number of bytes that may still be written to it."""
         yield self._scratch, room_bytes(os.statvfs(self._scratch))
         if self._place is not None:
             disk = os.statvfs(self._place)
@@ -138,7 +138,7 @@ class Repositories:
     async def open(self, place: str, key: str = "") -> Restic:
         """Return the repository at a place.
 
-        :param key: their recovery key, which is stored if it is right; empty for the stored one.
+        :param key: the recovery key, which is stored if correct; empty to use the stored key.
         :raises OodError: there are no backups, or the key is missing or wrong.
         """
         if not is_elsewhere(place) and not (Path(place) / "config").exists():

@@ -37,9 +37,9 @@ from ood.procmon.system.preflight import ResolvedCommand
 from ood.procmon.system.runner import CommandResult, Runner
 
 QUESTION_SECONDS = 300.0
-"""Timeout of queries: a slow place has to send its index."""
+"""Timeout for queries: a slow repository has to send its index."""
 WORK_SECONDS = 12 * 3600.0
-"""Timeout of transfers: the next night's backup is due soon after."""
+"""Timeout for transfers: the next nightly backup is due soon after."""
 LOCKED_SECONDS = 60.0
 """Pause before a command on a locked repository is retried."""
 LOCKED_ATTEMPTS = 15
@@ -66,9 +66,9 @@ def is_installed() -> bool:
 
 
 class Restic:
-    """The backups at one place.
+    """A restic repository.
 
-    :param key: file with their recovery key.
+    :param key: the file with its recovery key.
     :param cache: directory for restic's cache of remote places.
     """
 
@@ -127,9 +127,7 @@ class Restic:
             raise
 
     async def restore(self, snapshot: str, directory: Path) -> None:
-        """Write a snapshot into a directory, without a lock, because a dead machine may hold
-        one.
-        """
+        """Restore a snapshot into a directory. Takes no lock: a dead machine may still hold one."""
         command = ["restore", "--no-lock", "--target", str(directory), snapshot]
         await self._run(command, OWN, seconds=WORK_SECONDS)
 
@@ -167,7 +165,7 @@ class Restic:
     async def _remove_stale_locks(self) -> bool:
         """Remove stale locks.
 
-        Restic's own check would send a signal to any process that has reused the killed one's id.
+        Restic's own check would signal whichever process has reused the dead one's PID.
         """
         lines: list[str] = []
         await self._run(
@@ -274,10 +272,10 @@ BY_HAND = (
     "see whether that server takes this machine's key: sudo ssh USER@HOST; to give it that: sudo "
     "ssh-copy-id USER@HOST"
 )
-"""Restic may end before it has shown what ssh says."""
+"""Advice for SSH failures: restic may exit before it shows ssh's message."""
 
 HELPERS = ("subprocess ssh: ", "rclone: ")
-"""Prefixes of lines from programs that restic runs, which have the actual reason."""
+"""Prefixes of output from restic's subprocesses, which gives the real cause of an error."""
 
 
 def _reason(result: CommandResult) -> str:
@@ -289,7 +287,7 @@ def _reason(result: CommandResult) -> str:
 
 
 def _unreadable(line: str) -> str:
-    """Return the file in restic's message that a file can't be read; empty for other lines."""
+    """Return the path in a restic message about an unreadable file; empty for other lines."""
     if '"during":"archival"' not in line:
         return ""
     try:
@@ -310,7 +308,7 @@ def _ssh(place: str) -> str:
 
 
 def _confined(rights: str) -> tuple[str, ...]:
-    """Return a command prefix that ends the command with ood, and limits its rights."""
+    """Return a command prefix that limits capabilities and ends the command when ood exits."""
     setpriv = shutil.which("setpriv")
     if setpriv is None:
         return ()
@@ -325,7 +323,7 @@ def _may_limit() -> bool:
 
 
 def _runs(pid: int) -> bool:
-    """Whether the process with this id is a restic."""
+    """Whether the process with this PID is restic."""
     try:
         return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8").strip() == "restic"
     except (OSError, UnicodeDecodeError):
@@ -333,7 +331,7 @@ def _runs(pid: int) -> bool:
 
 
 class Lock(msgspec.Struct, frozen=True):
-    """:ivar time: when it was last refreshed."""
+    """:ivar time: when the lock was last refreshed."""
 
     time: datetime
     hostname: str = ""

@@ -25,7 +25,7 @@ from ood.model.schema.checks import read_document
 async def restore(order: RestoreOrder, context: BackupContext, progress: Progress) -> Restored:
     """Restore the requested sites and settings.
 
-    :raises OodError: nothing, or none of the sites, could be restored.
+    :raises OodError: nothing could be restored, or every site failed.
     """
     progress("looking at the backups")
     place = order.place or context.place

@@ -23,8 +23,8 @@ from ood.procmon.jobs.timetable import JobRecord, Timetable
 class Schedule:
     """:param path: file with the state of the schedule.
     :param record: state of the backups.
-    :param seed: determines their time.
-    :param possible: returns whether the program for them is installed.
+    :param seed: determines the time of the nightly backup.
+    :param possible: returns whether restic is installed.
     :param make: creates a backup.
     :param check: tests the newest backup.
     """
@@ -68,7 +68,7 @@ class Schedule:
             self._file.change(since=self._wall())
 
     def resume(self) -> None:
-        """Schedule what the last service didn't complete."""
+        """Reschedule work that the previous run didn't complete."""
         if self._file.record.begun:
             self._retry_later()
 

@@ -100,13 +100,13 @@ class Backups(TaskService):
             self._background.run("removing temporary copies", self._tidy())
 
     async def _tidy(self) -> None:
-        """Remove what an interrupted operation has left."""
+        """Clean up after an interrupted operation."""
         async with self._lock:
             await self._context.remove(self._context.repositories.scratch)
 
     @deferred
     async def stopService(self) -> None:
-        """Cancel work in progress; fire when it has ended."""
+        """Cancel work in progress and wait for it to end."""
         self._context.stopping.set()
         await self._background.stop()
         await self._schedule.stop()
@@ -179,7 +179,7 @@ class Backups(TaskService):
     async def _exclusively(
         self, work: Callable[[BackupContext, Progress], Awaitable[T]], told: Told
     ) -> T:
-        """Run one operation after the other."""
+        """Run an operation once no other is in progress."""
         await self._lock.acquire()
         self._progress = Progress(self._clock, told)
         try:

@@ -25,16 +25,14 @@ from ood.model.backups import (
 FIRST_HOUR, HOURS = 1, 4
 """Hours of the night in which backups start, at a minute that depends on the machine."""
 LATE_AFTER = timedelta(hours=36)
-"""Age of the last good backup after which one is missing: a day, and the time it may take.
+"""Age at which the last good backup counts as overdue: a day, plus time for a backup to run.
 
-One from the future, since the clock was set back, counts as missing, too.
+A backup dated in the future, because the clock was set back, also counts as overdue.
 """
 CHECK_AFTER = timedelta(days=6, hours=12)
-"""Age of the last test after which the next night's backup is tested, which results in weekly
-tests.
-"""
+"""Age of the last test after which the next nightly backup is tested; yields weekly tests."""
 RETRY_SECONDS = (600.0, 3600.0, 10_800.0)
-"""Pauses before a failed backup is retried; after the last one, the next night is awaited."""
+"""Delays between retries of a failed backup; after the last, wait for the next night."""
 
 TAG = "ood"
 """Tag of all of ood's snapshots."""
@@ -49,11 +47,11 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar since: when backups were enabled.
     :ivar wanted: whether a user has enabled them.
     :ivar place: the place that was initialized for them.
-    :ivar tried: start of the last one; for ``good`` and ``checked`` see
+    :ivar tried: start of the last backup; for ``good`` and ``checked`` see
         :class:`~ood.model.backups.BackupStatus`.
-    :ivar begun: whether one was started and hasn't ended.
+    :ivar begun: whether a backup was started and hasn't ended.
     :ivar failures: failed attempts since the last good one.
-    :ivar error: why the last one failed; ``fault`` is why its test failed.
+    :ivar error: why the last backup failed; ``fault`` is why its test failed.
     :ivar told: whether the user was notified of the problem.
     :ivar sizes: size of each site in bytes.
     """
@@ -178,9 +176,9 @@ class Chosen:
 
 
 def chosen(snapshots: Iterable[Snapshot], order: RestoreOrder, here: str) -> Chosen:
-    """Select the newest snapshot of each site in an order.
+    """Select the newest snapshot of each site that ``order`` requests.
 
-    By default these are the sites in the newest settings, without deleted ones.
+    The default is the sites listed in the newest settings, which excludes deleted ones.
 
     :param here: this machine, whose own backups are preferred.
     :raises NotFoundError: there is no such backup.

@@ -1,4 +1,4 @@
-"""The machine to which a site moves."""
+"""The destination's side of a move."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ class Arrival(Side):
 
 
 def _has_left(present: App, record: MoveRecord) -> bool:
-    """Whether an app is only the forwarding that an earlier move of the site left behind."""
+    """Whether an app is just the forwarding stub left by an earlier move of the site."""
     upstreams = tuple(one.address for one in present.upstreams)
     return present.type == PROXY and record.state == LEAVE and upstreams == record.upstreams
 

@@ -1,4 +1,4 @@
-"""The machine from which a site moves."""
+"""The source's side of a move."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class Departure(Side):
             await self._forget(copy)
 
     async def _forget(self, copy: KeptCopy) -> None:
-        """Remove a copy; what can't be removed now is removed with the next one."""
+        """Remove a copy; any leftovers are removed along with the next copy."""
         with suppress(OodError, OSError):
             await self.context.copies.forget(self.name, copy.name)
 

@@ -52,7 +52,7 @@ class Moves(TaskService):
             file.forget()
 
     def stopService(self) -> Deferred[None]:
-        """Undo moves in progress; fire when that is done."""
+        """Undo moves in progress; return a Deferred that fires when they are undone."""
         stopped = super().stopService()
         return self._background.stop().addCallback(lambda _: stopped)
 
