@@ -1,7 +1,7 @@
-"""Plugins of ood: every module here, and in a directory ``ood/plugins`` of any installed package.
+"""ood's plugins: every module here or in any installed package's ``ood/plugins`` directory.
 
-A module holds objects that provide :class:`twisted.plugin.IPlugin` and the
-interface that they are a plugin for; see :mod:`ood.common.registry`.
+A module holds objects that provide :class:`twisted.plugin.IPlugin` and the interface that they
+implement; see :mod:`ood.common.registry`.
 """
 
 from twisted.plugin import pluginPackagePaths

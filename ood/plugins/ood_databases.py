@@ -1,4 +1,4 @@
-"""The kinds of databases that come with ood."""
+"""The built-in database engines."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 
 SYSTEMD = Path("/run/systemd/system")
-"""Exists where systemd runs the services of Debian's packages."""
+"""Exists if systemd is running, and therefore manages the services of Debian's packages."""
 
 
 @implementer(IPlugin, IDatabaseEngineMaker)
@@ -33,7 +33,7 @@ class Maker:
 
 
 def _postgres(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:
-    """Root uses Debian's service; in a container and for others, ood runs the same programs."""
+    """Use Debian's service as root; in a container or for other users, ood runs the server."""
     root = os.geteuid() == 0
     if root and SYSTEMD.is_dir():
         return PostgresEngine(Clients(reactor), SystemPostgres())

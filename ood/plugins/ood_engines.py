@@ -1,4 +1,4 @@
-"""The engines of the L4 balancer that come with ood."""
+"""The built-in engines of the L4 balancer."""
 
 from __future__ import annotations
 
