@@ -42,7 +42,7 @@ async def call_plain(function: Callable[..., Any], *arguments: Any) -> Any:
 
 
 WHOLE_ENTRIES_MAX = 200
-"""Entries after which a snapshot replaces them where each save writes all of them again."""
+"""Entries between snapshots for stores that rewrite the whole log on each save."""
 
 
 @implementer(ILogPersistence)

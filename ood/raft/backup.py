@@ -26,7 +26,7 @@ async def restore(
     Start the member as usual afterwards; it leads at once if it is alone, and others may join.
     Where several members start together, each gets the same backup and the same ``members``.
 
-    :param persistence: as :class:`~ood.raft.Node` takes it.
+    :param persistence: the same argument as for :class:`~ood.raft.Node`.
     :param backup: a result of :meth:`~ood.raft.Node.backup` or :func:`salvage`.
     :param members: ids of all first members; this one is always included.
     """
@@ -46,11 +46,11 @@ async def restore(
 async def salvage(persistence: Any, machine: StateMachine) -> bytes:
     """Return the state in one member's store as a backup, and close the store.
 
-    For a cluster that lost its majority for good. The backup lacks what only lost members had; it
-    includes commands at the end of the log that may never have been acknowledged. If several
-    members survive, salvage the one with the highest ``last_index``.
+    Use this when a cluster has lost its majority permanently. The backup lacks entries that only
+    lost members had, and includes commands at the end of the log that may never have been
+    acknowledged. If several members survive, salvage the one with the highest ``last_index``.
 
-    :param machine: an empty one; it gets the state, too.
+    :param machine: an empty state machine, which also receives the state.
     """
     store = adapt_persistence(persistence)
     try:

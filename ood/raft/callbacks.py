@@ -37,7 +37,7 @@ async def resolved(result: Any) -> Any:
 
 
 def waiter_for(deferred: Deferred[Any]) -> Deferred[None]:
-    """Return a Deferred that fires when the other one has, whatever its result."""
+    """Return a Deferred that fires after ``deferred`` has, whatever its result."""
     waiter: Deferred[None] = Deferred()
 
     def settle(result: Any) -> Any:
@@ -52,18 +52,18 @@ Thunk = Callable[[], object]
 
 
 class Closing:
-    """Functions to call once, when something has closed."""
+    """Callbacks to call once, on closing."""
 
     def __init__(self) -> None:
         self._waiting: list[Thunk] | None = []
 
     @property
     def done(self) -> bool:
-        """Whether it has closed."""
+        """Whether the callbacks have been fired."""
         return self._waiting is None
 
     def add(self, callback: Thunk) -> None:
-        """Call ``callback`` on closing, or now if that has happened."""
+        """Call ``callback`` on closing, or at once if already closed."""
         if self._waiting is None:
             callback()
         else:

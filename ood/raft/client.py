@@ -1,8 +1,8 @@
-"""A client of a cluster: finds the leader, and repeats lost commands safely.
+"""A cluster client that finds the leader and safely retries lost commands.
 
-A member can be used directly (:meth:`ood.raft.Node.command`); this is for processes that aren't
-members. Its session has each command applied at most once, so it may be sent again after a
-timeout or a lost connection.
+Members submit commands directly (:meth:`ood.raft.Node.command`); this client is for other
+processes. Its session ensures that each command is applied at most once, so a command can be resent
+after a timeout or a lost connection.
 """
 
 from __future__ import annotations
@@ -56,18 +56,18 @@ SILENCE_MOST_SECONDS = 8.0
 # Delay before the next member is asked for the leader, while the previous one is silent.
 STAGGER_SECONDS = 0.1
 
-# Refusals after which the same call may be sent again, the first ones to another leader.
+# Refusals after which a call may be resent; those in _ELSEWHERE require another leader.
 _ELSEWHERE = {error.code for error in (NotLeaderError, OutcomeUnknownError, StoppedError)}
 _AGAIN = _ELSEWHERE | {BusyError.code}
 
-# Errors after which another member may know more.
+# Errors after which to look for the leader through another member.
 _LOST = (ConnectionClosedError, OutcomeUnknownError, HandshakeError, ConnectError)
 
 
 class RaftClient:
     """Sends commands and queries to the leader.
 
-    :param transport: how to connect.
+    :param transport: makes the connections.
     :param addresses: addresses of some members, which are asked for the leader's.
     :param cluster: the cluster's name.
     :param clock: the reactor by default.
@@ -105,8 +105,8 @@ class RaftClient:
     ) -> Any:
         """Apply a command exactly once; return its result.
 
-        :param session: with ``sequence``, those of an earlier attempt, from its error; or a session
-            of your own, see :meth:`ood.raft.Node.command`.
+        :param session: with ``sequence``, the values from an earlier attempt's error, or your own
+            session; see :meth:`ood.raft.Node.command`.
         :raises OutcomeUnknownError: after ``timeout``; it may still be applied.
         """
         deadline = self._clock.seconds() + timeout
@@ -133,7 +133,7 @@ class RaftClient:
         self._session = self._session or session
 
     async def query(self, query: bytes, timeout: float = 30.0) -> Any:
-        """Return the result of the machine's ``query``, linearizable."""
+        """Run the state machine's ``query`` as a linearizable read; return its result."""
         return await self._call(QUERY, query, self._clock.seconds() + timeout)
 
     async def _call(self, type: str, arguments: bytes, deadline: float) -> Any:
@@ -167,7 +167,7 @@ class RaftClient:
         return max(deadline - self._clock.seconds(), 0.0)
 
     def _in_time(self, asked: Deferred[T], seconds: float) -> Deferred[T]:
-        """Limit the time for a member's answer; the next one gets longer if it is exceeded."""
+        """Apply a timeout to a member's response; if it expires, lengthen the next timeout."""
 
         def too_late(_: object, __: float) -> Any:
             self._silence = min(max(self._silence, 2 * seconds), SILENCE_MOST_SECONDS)
@@ -195,7 +195,7 @@ class RaftClient:
             waiter.callback(result)
 
     async def _find_leader(self) -> IConnection:
-        """Ask all members for the leader, each a little after the one before."""
+        """Ask all members for the leader, with staggered starts."""
         first = self._turn % len(self._addresses)
         self._turn += 1
         addresses = self._addresses[first:] + self._addresses[:first]
@@ -207,7 +207,7 @@ class RaftClient:
             return (await race(asked))[1]
         except FailureGroup as group:
             refusals = [one for one in group.failures if isinstance(one.value, RemoteError)]
-            # More helpful than the news that another member is down.
+            # A refusal is more informative than another member being down.
             (refusals or group.failures)[0].raiseException()
 
     async def _leader_through(self, address: Any, delay: float) -> IConnection:
@@ -223,7 +223,7 @@ class RaftClient:
         return leader
 
     async def _leader_by(self, member: IConnection) -> IConnection:
-        """Ask a member for the leader until that answers: a paused one is named for a while."""
+        """Ask a member for the leader until one responds; it may name a paused one at first."""
         end = self._clock.seconds() + 2 * self._silence
         while True:
             asked: Deferred[bytes] = member.invoke(LEADER, b"")

@@ -176,7 +176,7 @@ class Driver:
         return self.commands.add(index, term, deadline)
 
     def read(self, deadline: float) -> Deferred[int]:
-        """Fire when the machine includes all that was committed before the call."""
+        """Fire once the state machine includes everything committed before the call."""
         self.wake()
         return self.reads.add(deadline)
 
@@ -200,7 +200,7 @@ class Driver:
         self._turn = None
         try:
             if not self._retry_reads and (context := self.reads.take()) is not None:
-                self._catch_up(self._clock.seconds())  # or a lease outlives a pause
+                self._catch_up(self._clock.seconds())  # so that a lease can't outlive a pause
                 self.raw.read_index(context)
             while self._running and self.raw.has_ready():
                 ready = self.raw.ready()
@@ -271,7 +271,7 @@ class Driver:
         if ready.entries:
             self.counters.entries_saved += len(ready.entries)
             saves.append(store.append(ready.entries))
-        # A commit index alone isn't worth a save: the next leader tells it.
+        # A commit index alone isn't worth a save: the next leader resends it.
         if state.term and (state.term, state.vote) != self._promise:
             self._promise = (state.term, state.vote)
             saves.append(store.save_meta(self._identity, state))
@@ -289,7 +289,7 @@ class Driver:
         self.wake()
 
     def _save_failed(self, failure: Failure) -> None:
-        """Fail for good: after an error, the kernel's cache may differ from the disk."""
+        """Stop permanently: after a write error, the kernel's cache may differ from the disk."""
         error = failure.value
         self._fail(error if isinstance(error, RaftError) else StorageError(reason_of(error)))
 
@@ -343,7 +343,7 @@ class Driver:
         self._snapshot_index, self._bytes_applied = index, 0
         try:
             data = self._machine.snapshot()
-        except Exception as error:  # else every member stops at this entry, again and again
+        except Exception as error:  # or every member would keep stopping at this entry
             return fail(error)
         self._snapshotting = True
         snapshot = Snapshot(self.raw.snapshot_metadata(index), data)

@@ -18,7 +18,7 @@ class RoleChanged:
 
 @dataclass(frozen=True)
 class LeaderChanged:
-    """This node knows of another leader, or of none."""
+    """The known leader has changed, or there is no longer one."""
 
     leader: str | None
     term: int
@@ -83,7 +83,7 @@ class Events:
         return unsubscribe
 
     def emit(self, event: Event) -> None:
-        """Notify all subscribers; an exception of one doesn't harm the node."""
+        """Notify all subscribers; an exception in one doesn't affect the node."""
         for watcher in list(self._watchers):
             self._tell(watcher, event)
 

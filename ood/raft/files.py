@@ -98,7 +98,7 @@ def _make_directory(path: Path) -> None:
 
 @implementer(IFiles)
 class OsFiles:
-    """A directory that this process has locked for itself."""
+    """A directory that this process has locked exclusively."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path)

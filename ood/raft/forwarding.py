@@ -1,4 +1,4 @@
-"""Takes commands and other operations to the leader."""
+"""Forwards commands and other operations to the leader."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ _REFUSALS = {
     one.code: one
     for one in (BusyError, ChangeError, ChangeInProgressError, CommandError, SessionError)
 }
-"""Errors of the leader that this node raises again as they are."""
+"""Errors from the leader that are re-raised unchanged."""
 
 
 @dataclass(frozen=True)
 class LeaderCall:
     """An operation that only the leader can do.
 
-    :ivar here: does it on this node, if that leads.
-    :ivar type: the call that does it on another leader.
+    :ivar here: performs the operation if this node is the leader.
+    :ivar type: the type of the call that performs it on a remote leader.
     :ivar arguments: returns the call's arguments, anew for each attempt.
     :ivar forward: if false, fail when another node leads.
     :ivar pause: seconds before the next attempt, while no leader accepts it.
-    :ivar repeatable: repetitions have no effect, so it may be tried again after an unknown outcome.
+    :ivar repeatable: whether it is idempotent, and so may be retried after an unknown outcome.
     """
 
     here: Callable[[], Awaitable[Any]]
@@ -62,9 +62,9 @@ class LeaderCall:
 async def on_leader(
     node: Member, call: LeaderCall, unknown: OutcomeUnknownError | None = None
 ) -> Any:
-    """Try until the leader accepts it or the time is over; failed attempts have no effect.
+    """Retry until a leader accepts the call or the deadline passes; refusals have no effect.
 
-    :param unknown: the error of an earlier attempt, if that may have had one.
+    :param unknown: the error of an earlier attempt that may have taken effect.
     :raises RedirectError: no leader accepted it; it names the leader.
     """
     refusal: RaftError
@@ -100,7 +100,7 @@ async def _try(node: Member, call: LeaderCall) -> Any:
 
 
 async def _while_leading(node: Member, leader: str, asked: Deferred[bytes]) -> bytes:
-    """Wait for a leader's answer, but no longer than until another one is elected.
+    """Wait for a leader's response, giving up when another leader is elected.
 
     :raises OutcomeUnknownError: there is another leader; this one may be paused.
     """
@@ -205,7 +205,7 @@ class Requests:
         return self._node.driver.propose(data, command.session, command.sequence, deadline)
 
     def _lost(self, failure: Failure, command: Command, deadline: float) -> Any:
-        """Try again if that can't apply the command twice."""
+        """Retry the command, unless that could apply it twice."""
         error = failure.value
         if isinstance(error, NotLeaderError):
             return self._search(command, deadline, forward=True)

@@ -40,23 +40,21 @@ from ood.raft.network.wire import (
 from ood.raft.stats import collect
 
 DELIVERIES_MAX = 4096
-"""Calls remembered: a repetition comes soon after its original, or never."""
+"""Calls remembered for deduplication: a duplicate arrives soon after its original, or never."""
 
 REFUSALS_MAX = 64
 """Reasons remembered, so as not to log them again; more than a cluster has members."""
 
 
 class Deliveries:
-    """Executes each call once, and gives repetitions the same answer."""
+    """Executes each call once, and gives duplicates the same response."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, list[Deferred[Any]]] = {}
         self._results: dict[str, Any] = {}
 
     def once(self, name: str, begin: Callable[[], Deferred[Any]]) -> Deferred[Any]:
-        """Return the result of ``begin()``, which is called only for the first call with this
-        name.
-        """
+        """Return the result of ``begin()``, calling it only the first time for each name."""
         answer: Deferred[Any] = Deferred()
         if name in self._results:
             answer.callback(self._results[name])
@@ -113,7 +111,7 @@ class Inbound:
             self._sessions.pop(member, None)
 
     def refused(self, reason: str) -> None:
-        """Log why a connection is refused, once for each reason: its peer tries again and again."""
+        """Log why a connection is refused, once per reason, because peers keep retrying."""
         if reason not in self._refusals:
             self.log.error("refusing a connection: {reason}", reason=reason)
             self._refusals.append(reason)

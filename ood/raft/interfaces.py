@@ -65,7 +65,7 @@ class ITransport(Interface):
         """Connect to the peer that ``options`` describe."""
 
     def stop() -> Deferred[None]:
-        """Close all connections; fire when that is done."""
+        """Close all connections; fire when they are closed."""
 
 
 class IListener(ITransport):
@@ -134,7 +134,7 @@ class ILogPersistence(Interface):
         """
 
     def close() -> Deferred[None]:
-        """Release all resources; fire when that is done."""
+        """Release all resources; fire when they are released."""
 
 
 class IStateMachine(Interface):

@@ -1,7 +1,7 @@
 """Connections to the other members.
 
-Each member opens a connection to each other one and sends only on that; it receives on those that
-the others opened.
+Each member opens a connection to every other member and sends only on those; it receives on the
+connections that the others opened.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class Link:
         self._links.lost(self.member)
 
     def _complain(self, error: Exception) -> None:
-        """Log why there is no connection, once for each reason."""
+        """Log why the connection failed, once per reason."""
         text = reason_of(error)
         if text != self._complained:
             self._complained = text
@@ -114,7 +114,7 @@ class Link:
         return True
 
     def stop(self) -> Deferred[None]:
-        """Close; fire when it is closed."""
+        """Close the connection; return a Deferred that fires when it is closed."""
         self._stopped = True
         return self._background.stop()
 
@@ -180,7 +180,7 @@ class Links:
         return {member: link.connection is not None for member, link in self._links.items()}
 
     async def stop(self) -> None:
-        """Close all connections; return when they are closed."""
+        """Close all connections and wait until they are closed."""
         links, self._links = self._links, {}
         for link in links.values():
             await link.stop()

@@ -124,7 +124,7 @@ class GatheringLog:
         return self._queue(batch)
 
     def _batch(self, *, after_log: bool = False) -> Batch:
-        """Return the batch that the next request may join."""
+        """Return the batch to which the next request can be added."""
         if not self._next or (self._next[-1].adopt is not None and not after_log):
             self._next.append(Batch())
         return self._next[-1]
@@ -185,7 +185,7 @@ Job = tuple[Callable[[], Any], "Deferred[Any]"]
 
 
 class IoThread:
-    """A thread that runs functions in order; it starts with the first one.
+    """A thread that runs functions in order; started on first use.
 
     ``deferToThreadPool`` costs several times as much for each call, and here that is part of every
     write's latency.
@@ -217,7 +217,7 @@ class IoThread:
                 self._reactor.callFromThread(done.callback, result)
 
     async def stop(self) -> None:
-        """Return when every job is done and the thread has ended."""
+        """Wait until every job is done and the thread has exited."""
         if self._thread is None:
             return
         await self.run(lambda: None)
@@ -230,7 +230,7 @@ class WalPersistence(GatheringLog):
     """The write-ahead log in a directory, with its own two threads.
 
     :param path: the directory; only this process may use it.
-    :param reactor: gets the results.
+    :param reactor: the reactor to which results are delivered.
     """
 
     def __init__(self, path: str | os.PathLike[str], reactor: IReactorFromThreads) -> None:

@@ -44,7 +44,7 @@ class AddressedMachine:
         return msgspec.msgpack.encode(_Image(self.addresses, self.machine.snapshot()))
 
     def restore(self, data: bytes) -> None:
-        """Replace both."""
+        """Replace the addresses and the user's state."""
         image = msgspec.msgpack.decode(data, type=_Image)
         self.addresses = image.addresses
         self.machine.restore(image.state)
@@ -67,7 +67,7 @@ def address_command(addresses: dict[str, Any]) -> bytes:
 
 
 class NothingMachine:
-    """Has no state: for a node that only elects a leader."""
+    """A stateless machine, for a node that only takes part in leader election."""
 
     def apply(self, command: bytes) -> bytes:
         """Return the command."""

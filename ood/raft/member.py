@@ -26,12 +26,12 @@ HEARD_MEMBERS = 256
 
 
 def is_wildcard(address: Any) -> bool:
-    """Whether an address can only be listened at: to connect to it reaches the own machine."""
+    """Whether an address is only for listening: connecting to it reaches the local machine."""
     return isinstance(address, str) and address.rpartition(":")[0] in WILDCARDS
 
 
 class Member:
-    """The base of :class:`~ood.raft.node.Node`, without its life and its operations.
+    """The base of :class:`~ood.raft.node.Node`, without its lifecycle and operations.
 
     :ivar address: how others connect to this node.
     """
@@ -167,7 +167,7 @@ class Member:
         self.connect_members()
 
     def connect_members(self) -> None:
-        """Connect to exactly the present members."""
+        """Connect to the current members, and disconnect from all others."""
         if self._links is None or self._stopped:
             return
         if self._is_removed:
@@ -184,7 +184,7 @@ class Member:
         self._links.want({key: value for key, value in wanted.items() if value is not None})
 
     def _answered(self, hello: Hello) -> None:
-        """Handle what a leader knows about this node."""
+        """Handle a handshake response that reports this node as removed or replaced."""
         if hello.removed and not self._is_removed:
             self._is_removed = True
             self.connect_members()

@@ -37,7 +37,7 @@ class Members:
         self._waiting: list[tuple[Condition, Deferred[None]]] = []
 
     def on_event(self, event: Event) -> None:
-        """Check the conditions that calls wait for."""
+        """Re-check the conditions that pending calls are waiting for."""
         if not isinstance(event, MembershipChanged | LeaderChanged):
             return
         for waiting in list(self._waiting):
@@ -140,7 +140,7 @@ class Members:
         return member
 
     def _check_life(self, hello: Hello) -> None:
-        """Raise if a member returned with another disk: it forgot its promises."""
+        """Raise if a member returned with a different disk, and so has forgotten its votes."""
         known = self._configuration().incarnations.get(hello.id)
         if known is not None and known != hello.incarnation:
             raise ChangeError(
@@ -218,5 +218,5 @@ class Members:
 
 
 def _is_final(error: RaftError) -> bool:
-    """Whether trying again is useless: only a change in progress passes by itself."""
+    """Whether retrying is pointless: only a change in progress resolves by itself."""
     return isinstance(error, ChangeError) and not isinstance(error, ChangeInProgressError)

@@ -100,7 +100,7 @@ class MemoryNetwork:
         return near
 
 
-# Network of transports without one of their own.
+# The default network for transports.
 SHARED_NETWORK = MemoryNetwork()
 
 
@@ -146,7 +146,7 @@ class MemoryTransport:
 
 @implementer(ILogPersistence)
 class MemoryPersistence:
-    """Stores state as long as the object exists; for tests and trials."""
+    """Keeps state for the lifetime of the object; for tests and experiments."""
 
     def __init__(self) -> None:
         self._state = PersistentState()

@@ -56,13 +56,13 @@ class Node(Member):
     :param transport: connects to peers; in memory if not given.
     :param persistence: stores the state; in memory if not given.
     :param uuid: generates unique strings.
-    :param clock: monotonic.
+    :param clock: a monotonic clock.
     :param random: randomizes elections.
     :param machine: applies commands.
     :param address: where to listen; the transport turns it into the address for peers.
-    :param advertise: the address for peers, where it is another one: behind NAT, in a container, or
-        if ``address`` is ``0.0.0.0``.
-    :param peers: the other first members by id, with their addresses; all first members need the
+    :param advertise: the address for peers, if it differs from ``address``: behind NAT, in a
+        container, or when listening on ``0.0.0.0``.
+    :param peers: the addresses of the other founding members, by id; all founding members need the
         same set.
     :param bootstrap: if false, wait to be joined by a member of the cluster.
     :param settings: times and limits.
@@ -113,7 +113,7 @@ class Node(Member):
     # Starting and stopping
 
     def start(self, callback: Callback | None = None) -> Deferred[None]:
-        """Load the stored state, listen, take part; fire when that is done."""
+        """Load the stored state, listen and connect to peers; fire once the node is running."""
         return with_callback(Deferred.fromCoroutine(self._start()), callback)
 
     async def _start(self) -> None:
@@ -237,7 +237,7 @@ class Node(Member):
             self.events.emit(Stopped(reason))
 
     async def _close_all(self) -> None:
-        """Close connections, then the log, even if some of it fails."""
+        """Close the connections, then the log, continuing after errors."""
         try:
             if self._links is not None:
                 await self._links.stop()
@@ -246,7 +246,7 @@ class Node(Member):
             await self._persistence.close()
 
     def _failed(self, error: Exception) -> None:
-        """Stop after a failure of disk or machine: a node that can't remember must not vote."""
+        """Stop after a disk or state machine failure: a node that can't persist must not vote."""
         self.log.critical("node {id} stops: {error}", id=self.id, error=reason_of(error))
         if self._driver is not None:
             self._driver.stop()
@@ -279,7 +279,7 @@ class Node(Member):
         forward: bool = True,
         callback: Callback | None = None,
     ) -> Deferred[Any]:
-        """Apply a command on every member; fire with this machine's result.
+        """Apply a command on every member; fire with the local state machine's result.
 
         A member that doesn't lead forwards it to the leader.
 
@@ -295,9 +295,9 @@ class Node(Member):
     def read(
         self, *, timeout: float | None = None, callback: Callback | None = None
     ) -> Deferred[int]:
-        """Fire when this node's machine includes all that was committed before the call.
+        """Fire once the local state machine includes everything committed before the call.
 
-        What is then read from the machine, in the same turn, is linearizable.
+        Reads from the state machine in the same reactor turn are linearizable.
         """
         return with_callback(self._requests.read(timeout), callback)
 
@@ -317,7 +317,7 @@ class Node(Member):
     def join(
         self, peer: Any, *, voter: bool = True, callback: Callback | None = None
     ) -> Deferred[str]:
-        """Make ``peer`` a member; fire with its id when it votes.
+        """Make ``peer`` a member; fire with its id once it can vote.
 
         :param peer: the transport's options for connecting to it. It was started with
             ``bootstrap=False`` and has no state.
@@ -341,7 +341,7 @@ class Node(Member):
 
 
 def _check_address(address: Any) -> None:
-    """:raises RaftError: peers can't be told this address."""
+    """:raises RaftError: the address can't be advertised to peers."""
     try:
         encode(address)
     except TypeError:

@@ -18,8 +18,8 @@ class Policy:
     """Intervals of the driver.
 
     :ivar tick_seconds: length of a tick, which is the interval of heartbeats.
-    :ivar snapshot_entries: take a snapshot after so many applied entries,
-    :ivar snapshot_bytes: or after so many bytes of commands.
+    :ivar snapshot_entries: applied entries after which a snapshot is taken.
+    :ivar snapshot_bytes: bytes of commands after which a snapshot is taken.
     :ivar keep_entries: entries before a snapshot that stay in memory for slow followers.
     """
 

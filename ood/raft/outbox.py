@@ -1,8 +1,8 @@
-"""Delays messages that the next ones may make unnecessary.
+"""Delays messages that later ones may make redundant.
 
-An idle follower gets the commit index in a heartbeat of its own. With one command after another
-that would cost two messages and two answers for each, although the next command's entries carry
-the same index a moment later: so such a message waits a little, and is dropped when overtaken.
+An idle follower learns the commit index from a dedicated heartbeat. With sequential commands that
+would cost two messages and two replies per command, although the next command's entries carry the
+same index a moment later. So the heartbeat is delayed briefly, and dropped if superseded.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from ood.raft.core.types import Append, Heartbeat, Message
 
-# Maximum delay until a follower learns of a commit, which reads there wait for.
+# Maximum delay before a follower learns of a commit; reads on the follower wait for it.
 NEWS_SECONDS = 0.002
 
 

@@ -52,7 +52,7 @@ class PendingCommands:
             self._fail(waiting, OutcomeUnknownError("a snapshot took the place of the command"))
 
     def expire(self, now: float) -> None:
-        """Fail commands whose time is over."""
+        """Fail commands whose deadline has passed."""
         for index, (_, deadline, _) in list(self._waiting.items()):
             if deadline <= now:
                 self._fail(index, OutcomeUnknownError("it took too long"))
@@ -66,7 +66,7 @@ class PendingCommands:
 
 
 class PendingReads:
-    """Reads: combined into one request a turn, then waiting for an index."""
+    """Pending reads, which are batched into one request per turn and then wait for an index."""
 
     def __init__(self) -> None:
         self._gathered: list[tuple[float, Deferred[int]]] = []

@@ -148,7 +148,7 @@ class TcpConnection(CallingConnection, Protocol):
         """Called when the connection is being lost."""
 
     def close(self, callback: Callback | None = None) -> Deferred[None]:
-        """Send queued data, close, fire when it is closed."""
+        """Flush queued data and close the connection; fire when it is closed."""
         closed: Deferred[None] = Deferred()
         self._closing.add(lambda: closed.callback(None))
         if not self._closing.done and self.transport is not None:
@@ -256,7 +256,7 @@ class TcpTransport:
         return f"{shown}:{listening.getHost().port}"
 
     def stop(self) -> Deferred[None]:
-        """Stop listening and close all connections; fire when that is done."""
+        """Stop listening and close all connections; fire when they are closed."""
         waiting: list[Deferred[Any]] = [maybeDeferred(port.stopListening) for port in self._ports]
         self._ports = []
         for connection in list(self._open):

@@ -1,8 +1,8 @@
 """Mutual TLS between members: one certificate authority for the cluster.
 
 A member's certificate contains its id (as a DNS name) and the host or IP address at which it is
-reached. service-identity checks the host during the TLS handshake; the node checks the id in its
-own.
+reached. service-identity checks the host during the TLS handshake; the node checks the id during
+its own handshake.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ def strip_commit(state: HardState) -> HardState:
 
 
 class Wal:
-    """The log of one member. After any error it refuses everything.
+    """The log of one member. After any error, all further calls fail.
 
     :param files: the directory.
     :param identity: generates the 16 bytes that identify a segment.
@@ -123,7 +123,7 @@ class Wal:
             file.close()
         self._segments.resume(found.header, found.end, found.sealed)
         if found.cut:
-            self._save_meta()  # a truncated file no longer tells by its size if more gets lost
+            self._save_meta()  # after truncation, the file's size no longer reveals losses
 
     def _finish_adoption(
         self, found: Replay, snapshot: Snapshot | None, entries: list[Entry]
@@ -152,7 +152,7 @@ class Wal:
         truncate: int | None = None,
         entries: Sequence[Entry] = (),
     ) -> None:
-        """Return when all of it is durable: at most one sync for the log itself.
+        """Write a batch and block until it is durable, with at most one sync of the log itself.
 
         Term and vote go first: an entry of a term is never stored without the term.
         """
@@ -209,7 +209,7 @@ class Wal:
             ) from error
 
     def adopt_snapshot(self, snapshot: Snapshot, *, reset: bool = False) -> None:
-        """Start the log at a snapshot whose file is durable, and free what it covers.
+        """Start the log at a snapshot whose file is durable, and free the entries it covers.
 
         :param reset: drop the whole log, because it conflicts with the snapshot.
         """

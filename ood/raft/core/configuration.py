@@ -94,7 +94,7 @@ class History:
 
     @property
     def first_incarnations(self) -> tuple[int, Configuration] | None:
-        """The first configuration that names incarnations, and its index; None if that is gone."""
+        """The first configuration with incarnations, and its index; None if compacted away."""
         if self._configurations[0].incarnations:
             return None
         pairs = zip(self._indexes, self._configurations, strict=True)
@@ -105,7 +105,7 @@ class History:
         return self._configurations[max(0, bisect_right(self._indexes, index) - 1)]
 
     def learn(self, entries: Iterable[Entry]) -> None:
-        """Record the configurations among entries; known ones change nothing."""
+        """Record the configurations in ``entries``, ignoring those already known."""
         for entry in [
             entry for entry in entries if entry.kind
         ]:  # fast: most are commands, which are 0

@@ -19,7 +19,7 @@ def campaign(core: Core) -> None:
 
 
 def campaign_for_real(core: Core, *, transfer: bool = False) -> None:
-    """Start a new term and ask for votes."""
+    """Start a new term and request votes."""
     roles.become_candidate(core)
     _count(core, core.id, True)
     if core.role is Role.CANDIDATE:
@@ -27,7 +27,7 @@ def campaign_for_real(core: Core, *, transfer: bool = False) -> None:
 
 
 def _ask(core: Core, term: int, *, pre: bool = False, transfer: bool = False) -> None:
-    """Send the requests; real ones wait for the disk, because they imply this node's own vote."""
+    """Send vote requests; real ones wait for the disk, as they imply this node's own vote."""
     send = core.send if pre else core.send_after
     log = core.log
     for voter in sorted(core.configuration.all_voters - {core.id}):
@@ -85,7 +85,7 @@ def _count(core: Core, voter: str, granted: bool) -> None:
 
 
 def on_timeout(core: Core) -> None:
-    """Campaign if the leader has been silent for too long, or at least forget it.
+    """Campaign after an election timeout; if this node may not, just forget the leader.
 
     Otherwise a node that may not campaign would go on refusing votes on behalf of a lost leader.
     """

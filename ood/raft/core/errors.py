@@ -12,7 +12,7 @@ class RaftError(OodError):
 
 
 def reason_of(error: BaseException | None) -> str:
-    """Return an error's text; of others than ood's, many say nothing without their type."""
+    """Return an error's text, with the type for non-ood errors, which often need it."""
     if isinstance(error, OodError):
         return str(error)
     return f"{type(error).__name__}: {error}".removesuffix(": ")
@@ -35,13 +35,13 @@ class NotLeaderError(RaftError, UnavailableError):
 
 
 class BusyError(RaftError, UnavailableError):
-    """The leader can't accept this now; nothing was proposed."""
+    """The leader can't accept the proposal now; nothing was proposed."""
 
     code = "busy"
 
 
 class ChangeError(RaftError):
-    """The configuration can't be changed like this."""
+    """The requested configuration change is invalid."""
 
     code = "bad_change"
     http_status = 409
@@ -54,7 +54,7 @@ class ChangeInProgressError(ChangeError):
 
 
 class CommandError(RaftError):
-    """The machine refused the command with an exception, on every member alike."""
+    """The state machine rejected the command with an exception, identically on every member."""
 
     code = "command"
     http_status = 422
@@ -70,7 +70,7 @@ class CorruptLogError(RaftError):
 
 
 class WrongLogError(RaftError):
-    """The stored log is that of another cluster than this node was to be a member of."""
+    """The stored log belongs to a different cluster than the one this node is configured for."""
 
     code = "wrong_log"
     http_status = 409

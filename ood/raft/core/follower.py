@@ -61,9 +61,9 @@ def _reject(core: Core, leader: str, index: int, hint: int, *, lost: bool = Fals
 def on_heartbeat(core: Core, message: Heartbeat) -> None:
     """Record that the leader is alive; round 0 only announces the commit index.
 
-    A leader never names an entry that this node hasn't acknowledged. If it is missing, this disk
-    lost acknowledged data: the node asks for it, and neither votes nor confirms anything until it
-    has it again.
+    A leader never sends a commit index that this node hasn't acknowledged. If that entry is
+    missing, the disk has lost acknowledged data: the node requests it again, and neither votes nor
+    confirms anything until it has caught up.
     """
     hear(core, message)
     if message.commit > core.log.last_index:

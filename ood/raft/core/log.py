@@ -10,7 +10,7 @@ from ood.raft.core.errors import REPLACE_HINT, CorruptLogError, SafetyError
 from ood.raft.core.types import Entry, Stored, WriteToken
 
 ENTRY_OVERHEAD_BYTES = 32
-"""Cost of an entry besides its data, so that empty entries are limited, too."""
+"""Bytes counted per entry besides its data, so that size limits also apply to empty entries."""
 
 APPLY_BATCH_ENTRIES = 4096
 """Entries to apply at once, so that one turn stays short."""
@@ -83,7 +83,7 @@ class Log:
         return tuple(self._entries[low - first : high - first + 1])
 
     def batch(self, low: int, limit_bytes: int) -> tuple[tuple[Entry, ...], int]:
-        """Return entries from ``low`` on up to a size (at least one), and their bytes."""
+        """Return entries from ``low`` up to a size limit (at least one), and their size."""
         position = low - self.first_index
         if position >= len(self._entries):
             return (), 0
@@ -128,11 +128,10 @@ class Log:
             self.last_index, self.last_term = entries[-1].index, entries[-1].term
 
     def merge(self, previous_index: int, entries: Sequence[Entry]) -> int | None:
-        """Accept a leader's entries after a verified one; return the first index that was
-        truncated.
+        """Merge a leader's entries after a verified one; return the first truncated index.
 
-        Only a real conflict truncates the log: a delayed, shorter message must not remove what a
-        newer one brought.
+        Only a real conflict truncates the log: a delayed, shorter message must not remove entries
+        from a newer one.
         """
         new = self._first_new(previous_index, entries)
         if new == len(entries):
@@ -173,8 +172,8 @@ class Log:
     # Snapshots
 
     def restore(self, index: int, term: int) -> None:
-        """Drop everything: the log restarts after a received snapshot."""
-        self.stable = min(self.stable, self.committed)  # what the snapshot agrees with
+        """Drop all entries and restart the log after a received snapshot."""
+        self.stable = min(self.stable, self.committed)  # committed entries match the snapshot
         self._writes = deque((number, min(last, self.stable)) for number, last in self._writes)
         self._entries.clear()
         self._ends.clear()
@@ -206,7 +205,7 @@ class Log:
         return bool(self._writes)
 
     def take_unsaved(self) -> tuple[int | None, tuple[Entry, ...]]:
-        """Return what to save: where to truncate, and the entries."""
+        """Return the pending save: the index to truncate at, and the entries."""
         truncate, self._truncate = self._truncate, None
         entries = self.slice(self._saving + 1, self.last_index)
         self._saving = self.last_index
@@ -221,8 +220,8 @@ class Log:
     def persisted(self, token: WriteToken) -> None:
         """Record that a save and all before it are durable.
 
-        What counts is not the token's index but what is left of it: an entry that was overwritten
-        meanwhile isn't durable, even if an equal one followed.
+        Only the part of the save that is still valid counts: an entry that has since been
+        overwritten isn't durable, even if it was later replaced by an equal one.
         """
         while self._writes and self._writes[0][0] <= token.sequence:
             self.stable = max(self.stable, self._writes.popleft()[1])
@@ -262,8 +261,8 @@ def _last(entries: Sequence[Entry]) -> tuple[int, int]:
 def _usable(entries: Sequence[Entry], index: int, term: int) -> Sequence[Entry]:
     """Return the entries that continue a snapshot.
 
-    They may overlap it (a crash came before the log was reset) or contradict it (the snapshot
-    replaced them); in the latter case none counts.
+    The entries may overlap the snapshot (after a crash before the log was reset) or contradict it
+    (the snapshot replaced them), in which case none is returned.
     """
     for position, entry in enumerate(entries):
         if entry.index == index:

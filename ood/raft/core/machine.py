@@ -13,7 +13,7 @@ from ood.raft.core.types import Entry, EntryKind
 
 
 class StateMachine(Protocol):
-    """What a user replicates. It must be deterministic: the same commands give the same state."""
+    """The user's replicated state. It must be deterministic: equal commands give equal states."""
 
     def apply(self, command: bytes) -> Any:
         """Apply a command and return its result (which msgpack can encode)."""
@@ -31,7 +31,7 @@ class SessionError(RaftError):
 
 
 LOCAL_ERRORS = (RaftError, OSError, MemoryError, RecursionError)
-"""Exceptions that other members may not have at the same entry: this one can't go on."""
+"""Exceptions that other members may not raise at the same entry, so this member must stop."""
 REFUSED = 82
 """Type of the msgpack extension that stands for a refusal among a session's results."""
 
@@ -101,7 +101,7 @@ class SessionMachine:
 
 
 def _kept(result: Any) -> Any:
-    """Return a result as a snapshot can contain it."""
+    """Convert a result to a form that can be stored in a snapshot."""
     if isinstance(result, CommandError):
         return msgspec.msgpack.Ext(REFUSED, result.message.encode())
     try:

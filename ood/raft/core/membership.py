@@ -47,7 +47,7 @@ def append(core: Core, change: Configuration) -> tuple[int, int]:
 
 
 def after_commit(core: Core) -> None:
-    """Continue after the last change is committed: leave the joint state, or step down if no voter.
+    """After a change commits, leave the joint state, or step down if no longer a voter.
 
     While the entry that leaves the joint state is uncommitted, it is the last change: there is
     never a second one.

@@ -90,7 +90,7 @@ class RawNode:
         if core.election_elapsed >= core.options.election_ticks:
             core.election_elapsed = 0
             if core.options.preferred_leader:
-                transfer.prefer(core)  # before the check resets who was heard from
+                transfer.prefer(core)  # before the check resets the active flags
             election.check_quorum(core)
         core.heartbeat_elapsed += count
         if core.leading and core.heartbeat_elapsed >= core.options.heartbeat_ticks:
@@ -287,7 +287,7 @@ class RawNode:
     def _take_messages(
         self, token: WriteToken | None
     ) -> tuple[tuple[Message, ...], tuple[Message, ...]]:
-        """Split the messages: those that a new term or vote backs wait until it is durable."""
+        """Split the messages; those that depend on a new term or vote wait until it is durable."""
         core = self._core
         early, late = core.now_box, core.after_box
         core.now_box, core.after_box = [], []
@@ -344,13 +344,13 @@ class RawNode:
         return core.leading and settled and member not in core.configuration.members
 
     def is_replaced(self, member: str, incarnation: str) -> bool:
-        """Whether this node knows ``member`` with another disk, perhaps an older one."""
+        """Whether ``member`` is recorded with a different incarnation, perhaps an older one."""
         return self.configuration.incarnations.get(member, incarnation) != incarnation
 
     def distrust(self) -> bool:
-        """Don't vote any more if this node has only just begun, though others know it already.
+        """Stop voting if this node was just bootstrapped although the cluster already knows it.
 
-        Return whether that is so; if its log is longer, it is the others who may be behind.
+        Return whether it stopped. If its log is longer, the others may be the outdated ones.
         """
         core = self._core
         if not core.founding or core.log.last_index > start.FIRST_INDEX:

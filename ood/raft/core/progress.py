@@ -21,7 +21,7 @@ class Progress:
     :ivar next: the next entry to send.
     :ivar round: the last round it confirmed.
     :ivar active: heard from since the last check of the quorum.
-    :ivar told: the commit index it was told last.
+    :ivar told: the commit index last sent to it.
     """
 
     def __init__(self, next_index: int) -> None:

@@ -20,7 +20,7 @@ def request(core: Core, context: bytes) -> None:
 
 
 def drop(core: Core) -> None:
-    """Return this node's reads unanswered, because its leader is lost."""
+    """Fail this node's pending reads, because the leader was lost."""
     old, core.reads = core.reads, Reads()
     groups = [old.waiting, *(asked for _, _, asked in old.pending)]
     lost = [context for asked in groups for context, source in asked if source is None]
@@ -28,16 +28,14 @@ def drop(core: Core) -> None:
 
 
 def on_request(core: Core, message: ReadRequest) -> None:
-    """Handle a follower's read. A node that doesn't lead stays silent: the follower gave up
-    already.
-    """
+    """Queue a follower's read. A non-leader ignores it: the follower has already given up."""
     if core.leading:
         core.reads.waiting.append((message.context, message.source))
         core.dirty = True
 
 
 def on_reply(core: Core, message: ReadReply) -> None:
-    """Handle the leader's first answer."""
+    """Handle the leader's reply to a forwarded read, ignoring duplicates."""
     if message.context in core.reads.forwarded:
         del core.reads.forwarded[message.context]
         core.read_states.append(ReadState(message.context, message.index))
@@ -95,10 +93,10 @@ def _answer(core: Core, index: int, asked: list[tuple[bytes, str | None]]) -> No
 
 
 def lease_valid(core: Core) -> bool:
-    """Whether no other node can lead yet.
+    """Whether the lease still guarantees that no other node can be leader.
 
-    By answering a round, a majority promised to elect nobody for one election timeout. Transferring
-    leadership breaks the promise, for good.
+    By answering a round, a majority promised not to elect anyone for one election timeout. A
+    leadership transfer permanently voids that promise.
     """
     options, start = core.options, core.reads.lease_start
     if not options.lease_reads or start is None or core.handed_over:

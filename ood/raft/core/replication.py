@@ -9,7 +9,7 @@ from ood.raft.core.types import Append, AppendReply, Entry, Heartbeat, Heartbeat
 
 
 def settle(core: Core) -> None:
-    """Commit what is possible, then send entries to all followers."""
+    """Advance the commit index, then send entries to all followers."""
     commit(core)
     if core.leading:
         for name, progress in core.progress.items():
@@ -18,7 +18,7 @@ def settle(core: Core) -> None:
 
 
 def commit(core: Core) -> None:
-    """Commit what a majority has on disk.
+    """Commit the entries that a majority has on disk.
 
     Only entries of the current term are counted (older ones follow from them): an older entry on a
     majority can still be overwritten (paper, 5.4.2).
@@ -69,7 +69,7 @@ def _tell_commit(core: Core, name: str, progress: Progress) -> None:
 
 
 def on_reply(core: Core, message: AppendReply) -> None:
-    """Move a follower's indexes, forward or back."""
+    """Update a follower's match and next indexes from its reply."""
     progress = core.progress.get(message.source)
     if not core.leading or progress is None:
         return
@@ -103,7 +103,7 @@ def on_heartbeat_reply(core: Core, message: HeartbeatReply) -> None:
 
 
 def _nudge(core: Core, name: str, progress: Progress) -> None:
-    """Ask with an empty append whether earlier entries have arrived."""
+    """Send an empty append to find out whether earlier entries have arrived."""
     previous_term = core.log.term(progress.next - 1)
     if previous_term is not None:
         _append(core, name, progress, previous_term, ())

@@ -37,7 +37,7 @@ def become_follower(core: Core, term: int, leader: str | None) -> None:
 
 
 def become_pre_candidate(core: Core) -> None:
-    """Ask whether a campaign could be won; neither term nor vote changes."""
+    """Become a pre-candidate; neither term nor vote changes."""
     reset(core, core.term)
     core.role = Role.PRE_CANDIDATE
 
@@ -49,7 +49,7 @@ def become_candidate(core: Core) -> None:
 
 
 def become_leader(core: Core) -> None:
-    """Lead: probe all followers, and append an empty entry to find out what is committed."""
+    """Become leader: probe all followers, and append an empty entry to learn the commit index."""
     reset(core, core.term)
     core.role, core.leader = Role.LEADER, core.id
     core.round = 0
@@ -65,7 +65,7 @@ def track_members(core: Core) -> None:
         del core.progress[gone]
     for name in sorted(members - core.progress.keys()):
         core.progress[name] = Progress(core.log.last_index + 1)
-        core.progress[name].active = True  # as if heard from: it gets a whole period to answer
+        core.progress[name].active = True  # give it a whole period to respond
     own = core.progress.get(core.id)
     if own:
         own.match, own.round = core.log.stable, core.round

@@ -19,7 +19,7 @@ WINDOW_RESULTS = 1024
 """Results kept per session; a client with more commands in flight must wait."""
 
 SESSIONS = 10_000
-"""Sessions kept; the one unused for the most entries is dropped first."""
+"""Maximum number of sessions; the least recently used is dropped first."""
 
 
 class Outcome(enum.Enum):

@@ -50,7 +50,7 @@ def on_reply(core: Core, message: SnapshotReply) -> None:
 
 
 def arrived(core: Core, progress: Progress, index: int) -> None:
-    """Send entries again once the follower has the snapshot, or enough without it.
+    """Resume sending entries once the follower has the snapshot, or no longer needs it.
 
     If the log was compacted further meanwhile, the newer snapshot is sent.
     """
@@ -99,7 +99,7 @@ def _restore(core: Core, snapshot: Snapshot) -> None:
 
 
 def _awaited(core: Core) -> int:
-    """Return the last entry that no live follower needs after its snapshot.
+    """Return the highest index to compact to while live followers are receiving snapshots.
 
     Without this, a busy leader could compact faster than a follower receives snapshots, and it
     would never catch up.

@@ -26,7 +26,7 @@ from ood.raft.core.types import (
 )
 
 BOOTSTRAP_TERM = 1
-"""Term of the first entry in every first member's log."""
+"""Term of the first entry in every founding member's log."""
 
 FIRST_INDEX = 1
 """Index of that entry."""
@@ -35,7 +35,7 @@ ORIGIN_CHARACTERS = 64
 """Length of each of the two digests in an origin."""
 
 OLD_ORIGIN = "0" * ORIGIN_CHARACTERS
-"""Origin of logs from before there were any: their members may have begun with unequal peers."""
+"""Origin of logs that predate origins: their members may have started with different peers."""
 
 
 def load(
@@ -73,7 +73,7 @@ def load(
 
 
 def first_state(data: bytes, voters: frozenset[str]) -> Stored:
-    """Return the disk content of first members that begin with an existing state.
+    """Return the disk content for founding members that start from an existing state.
 
     :param data: a snapshot of the state machine, the same for each of them.
     """
@@ -82,7 +82,7 @@ def first_state(data: bytes, voters: frozenset[str]) -> Stored:
 
 
 def origin_of(members: Iterable[str], state: bytes = b"") -> str:
-    """Return a digest of the members with which a log began, and of the state."""
+    """Return a digest of a log's founding members and initial state."""
     return sha256("\n".join(sorted(members)).encode() + state).hexdigest()
 
 
@@ -96,9 +96,10 @@ def _first_voters(log: Log) -> frozenset[str]:
 
 
 def identify(core: Core) -> None:
-    """Tell this log from another one with the same first members, once the disks are recorded.
+    """Extend the origin with the members' incarnations, once they are recorded.
 
-    The first configuration that names members' incarnations is committed in one log only.
+    This distinguishes logs with the same founding members: the first configuration with
+    incarnations is committed in only one of them.
     """
     first = core.history.first_incarnations
     if first is not None and first[0] <= core.log.applied:
@@ -107,9 +108,9 @@ def identify(core: Core) -> None:
 
 
 def _check_first_members(core: Core, wanted: frozenset[str]) -> None:
-    """Refuse to go on with other first members: their log would replace this one.
+    """Refuse to start with different founding members, whose log would replace this one.
 
-    :raises WrongLogError: this node has begun alone, by mistake or before it had peers.
+    :raises WrongLogError: this node bootstrapped alone, by mistake or before it had peers.
     """
     alone = frozenset({core.id})
     began_alone = core.identity.origin.startswith(origin_of(alone))
@@ -138,7 +139,7 @@ def _term(hard: HardState, last_term: int) -> tuple[int, str | None]:
 
 
 def _bootstrap(core: Core, configuration: Configuration) -> None:
-    """Start with the same committed entry on every first member.
+    """Write the same committed first entry on every founding member.
 
     The first leader records incarnations later: here they would differ. A crash may have kept the
     term without the entry.

@@ -56,12 +56,12 @@ class Core:
     """:ivar now: ticks since the start.
     :ivar quiet_until: no vote is granted before this tick, because this node may have promised a
         lease before it was restarted.
-    :ivar dirty: something happened that may let a leader commit or send.
+    :ivar dirty: whether something happened that may let a leader commit or send.
     :ivar durable_term: the term that is on disk, with its vote.
-    :ivar founding: this node was started as one of the first members.
-    :ivar owed: an entry that this node has held; if its log ends before, it has lost some.
+    :ivar founding: whether this node was started as a founding member.
+    :ivar owed: an index that this node once held; a shorter log means that entries were lost.
     :ivar saved_origin: the log's origin as it was handed out for saving.
-    :ivar heard_origin: the origin of the log of whoever sent the last message.
+    :ivar heard_origin: the log origin of the last message's sender.
     """
 
     identity: Identity
@@ -157,7 +157,7 @@ class Core:
         self.now_box.append(message)
 
     def send_after(self, message: Message) -> None:
-        """Send a message once everything known now is durable."""
+        """Send a message once the current state is durable."""
         self.after_box.append(message)
 
     def acknowledge(self, target: str, index: int) -> None:

@@ -36,7 +36,7 @@ def _hand_over(core: Core, member: str) -> None:
 
 
 def hand_to_best(core: Core) -> None:
-    """Let the voter with the longest log campaign, because this leader leaves."""
+    """Hand leadership to the voter with the longest log, because this leader is leaving."""
     voters = core.configuration.voters - {core.id}
     best = max(sorted(voters), key=lambda name: core.progress[name].match, default=None)
     if best is not None:
@@ -46,7 +46,7 @@ def hand_to_best(core: Core) -> None:
 def prefer(core: Core) -> None:
     """Transfer leadership to the preferred leader, if it can take over now.
 
-    Called once per check of the quorum, so that a member that fails isn't asked all the time.
+    Called once per quorum check, so that a failing member isn't asked constantly.
     """
     wanted = core.options.preferred_leader
     progress = core.progress.get(wanted)

@@ -44,7 +44,7 @@ class EntryKind(enum.IntEnum):
 
 
 class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """An entry of the log, identified for ever by (index, term).
+    """A log entry, uniquely identified by (index, term).
 
     :ivar data: the command, or an encoded :class:`Configuration`.
     :ivar session: the client's session, for commands that are applied once.
@@ -60,7 +60,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class HardState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What must survive a crash besides the log."""
+    """The state besides the log that must survive a crash."""
 
     term: int = 0
     vote: str | None = None
@@ -118,7 +118,7 @@ class Snapshot(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True):
-    """What a node reads from its disk when it starts.
+    """The state that a node reads from disk at startup.
 
     :ivar entries: in order, without gaps. They may overlap or contradict the snapshot (after a
         crash between saving it and dropping the log): the core handles that, and its first Ready
@@ -135,8 +135,8 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
 
     :ivar incarnation: identifies the node's disk; generated on its first start and kept with its
         log. An empty one isn't checked.
-    :ivar origin: identifies the log, since two clusters may have the same name by mistake: a digest
-        of the first members, then one of the entry that names their disks. Either may be unknown.
+    :ivar origin: identifies the log, since two clusters may share a name by mistake: a digest of
+        the founding members, then a digest of their incarnations. Either may be unknown.
     """
 
     cluster: str
@@ -146,7 +146,7 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
 
 
 def same_log(one: str, other: str) -> bool:
-    """Whether two origins may be those of one log."""
+    """Whether two origins could belong to the same log."""
     return one.startswith(other) or other.startswith(one)
 
 
@@ -211,7 +211,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=4, gc=False)
 
 class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=5, gc=False):
     """:ivar commit: never beyond what this follower is known to have.
-    :ivar round: the leader's count of rounds: an answer confirms that it led then.
+    :ivar round: the leader's round number; a reply confirms its leadership in that round.
     """
 
     source: str
@@ -295,7 +295,7 @@ Message = Union[  # noqa: UP007  msgspec reads this as a value, also on Python 3
 
 
 class Role(enum.Enum):
-    """A node's present role."""
+    """A node's current role."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -387,15 +387,15 @@ class Status(msgspec.Struct, frozen=True):
 class Options(msgspec.Struct, frozen=True):
     """Limits of a node; the driver chooses the length of a tick.
 
-    :ivar election_ticks: a follower campaigns after this many silent ticks, plus a random number
-        below the same.
+    :ivar election_ticks: a follower campaigns after this many silent ticks, plus a random jitter of
+        less than the same amount.
     :ivar batch_bytes: entries in one message (a larger entry is sent alone).
     :ivar in_flight_messages: unanswered appends to one follower.
     :ivar in_flight_bytes: size of their entries.
     :ivar chunk_bytes: size of a snapshot's chunks.
     :ivar uncommitted_bytes: proposals beyond this are refused: the cluster can't keep up.
     :ivar promotion_lag: a learner this close to the leader's commit index has caught up.
-    :ivar transfer_ticks: a leadership transfer is given up after this many.
+    :ivar transfer_ticks: ticks after which a leadership transfer is abandoned.
     :ivar preferred_leader: another leader transfers leadership to this voter once it has caught up.
     :ivar lease_reads: serve reads from the leader's lease. This needs correct time from ``tick``
         (call ``tick(n)`` for all that passed before a read).

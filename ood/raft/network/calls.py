@@ -16,7 +16,7 @@ from ood.raft.callbacks import Closing, with_callback
 from ood.raft.errors import BusyError, ConnectionClosedError, FrameError, RemoteError, reason_of
 from ood.raft.interfaces import Callback, OnInvoke, Reply
 
-# Unanswered calls in one direction; with more of them, the peer hangs.
+# Limit of unanswered calls in one direction; beyond it the peer counts as hung.
 PENDING_CALLS = 16_384
 
 SEND, CALL, RESULT, ERROR = range(4)

@@ -31,12 +31,12 @@ STATUS = "status"
 class Hello(msgspec.Struct, frozen=True, array_like=True):
     """The first call on every connection, and its answer.
 
-    :ivar id: the sender's; with TLS the certificate has to include it.
-    :ivar incarnation: of the sender's disk; empty for a client.
+    :ivar id: the sender's id; with TLS the certificate has to include it.
+    :ivar incarnation: identifies the sender's disk; empty for a client.
     :ivar address: where the sender can be connected to; ``None`` for a client.
     :ivar empty: the sender has no log yet, so it can join.
-    :ivar removed: the answer to a member that was removed.
-    :ivar replaced: the answer to a member that the cluster knows with another disk.
+    :ivar removed: set in the response to a member that was removed.
+    :ivar replaced: set in the response to a member that is recorded with another incarnation.
     :ivar origin: identifies the first members of the sender's log; empty if that is unknown.
     """
 

@@ -65,7 +65,7 @@ class SimulatedClient:
         self._world.later(self._world.random.randint(1, 3), self._ask, self._attempt)
 
     def _target(self) -> SimulatedMember | None:
-        """Return any node; more often one that believes that it leads."""
+        """Return a random node, favoring those that believe they lead."""
         up = [m for m in self._world.own() if m.raw and m.id not in self._world.paused]
         leaders = [m for m in up if m.core.leading]
         if leaders and self._world.random.random() < 0.8:
@@ -105,7 +105,7 @@ class SimulatedClient:
             self._try()
 
     def _repeat(self, operation: RegisterOperation, sequence: int, first: Any) -> None:
-        """Send a command that was answered once more, as after a lost answer."""
+        """Resend an answered command, as a client would after a lost response."""
 
         def reply(known: bool, result: Any) -> None:
             if known and result != first:

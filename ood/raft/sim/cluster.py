@@ -43,11 +43,11 @@ class Cluster(ABC):
         """Carry a message, or lose it."""
 
     def looked(self, member: SimulatedMember) -> None:
-        """Check a node after it did something."""
+        """Check a node's invariants after a step."""
         member.monitors.looked(member)
 
     def own(self) -> list[SimulatedMember]:
-        """Return the members without those that have begun another cluster by mistake."""
+        """Return the members, except those that bootstrapped another cluster by mistake."""
         return [member for member in self.members.values() if member.monitors is self.monitors]
 
     def leader(self) -> SimulatedMember | None:

@@ -23,10 +23,10 @@ from ood.raft.sim.files import MemoryFiles, PowerCutError
 from ood.raft.wal import Wal
 
 SEGMENT_BYTES = 2048
-"""Size of a simulated log's segments, so small that there are several."""
+"""Segment size for simulated logs; small, so that there are several segments."""
 
 CUT_STEPS = 12
-"""Steps of a save within which the power fails; most saves take fewer."""
+"""The power fails within this many steps of a save; most saves take fewer."""
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class Write:
 class Disk:
     """Durable state, and the saves in progress in their order.
 
-    :ivar identity: of the node whose disk it is.
+    :ivar identity: the identity of the node that owns the disk.
     """
 
     identity = Identity("", "")
@@ -95,7 +95,7 @@ class Disk:
         self.pending.clear()
 
     def load(self) -> Stored:
-        """Return what a restarted node reads."""
+        """Return the state that a restarted node would read."""
         return Stored(self.hard_state, self.snapshot, list(self.entries))
 
     @property
@@ -185,7 +185,7 @@ class LogDisk(Disk):
     def shorten(self) -> None:
         """Lose the last segment or its end, as if the directory had been copied in part.
 
-        :raises DamagedLogError: the log has noticed it.
+        :raises DamagedLogError: the log detected the loss.
         """
         content = {name: self._files.read(name) for name in self._files.names()}
         segments = [name for name in content if name.endswith(".wal")]

@@ -32,9 +32,7 @@ class Expectations:
         return str(self._script.replies.get(note, "waiting")).split()
 
     def _mail(self, link: str, kind: str) -> list[str]:
-        """Return the number of waiting messages of a kind; a Rejection is a refusing
-        AppendReply.
-        """
+        """Return the number of queued messages of a kind; "Rejection" is a negative AppendReply."""
         waiting = [m for m, _ in self._script.mail if f"{m.source}>{m.target}" == link]
         if kind == "Rejection":
             return [str(sum(isinstance(m, AppendReply) and m.rejected for m in waiting))]

@@ -119,7 +119,7 @@ def transfer(world: World) -> None:
 def change_members(world: World) -> None:
     """Ask the leader for a random set of members (at least two voters).
 
-    Not while one has lost its disk: the others might be no majority of those that stay.
+    Skipped while a member has lost its disk: the others might not be a majority of the new set.
     """
     leader = world.leader()
     if world.wiped or leader is None or leader.raw is None or leader.id in world.paused:
@@ -152,7 +152,7 @@ def wipe(world: World) -> None:
 
 
 def shorten(world: World) -> None:
-    """Take the end of a node's log away, which the node has to notice."""
+    """Remove the end of a node's log, which the node must detect."""
     member = _dispensable(world)
     if member is None or not isinstance(member.disk, LogDisk):
         return
@@ -186,7 +186,7 @@ def _dispensable(world: World) -> SimulatedMember | None:
 
 
 def _start_anew(world: World, member: SimulatedMember) -> None:
-    """Start a stopped node with an empty disk, and have it replace the old one."""
+    """Restart a stopped node with an empty disk, as a replacement for its old incarnation."""
     world.wiped.add(member.id)
     member.wipe()
     world.later(world.random.randint(10, 100), restart, world, member)
@@ -194,9 +194,9 @@ def _start_anew(world: World, member: SimulatedMember) -> None:
 
 
 def correct(world: World, member: SimulatedMember) -> None:
-    """Start a node with its peers that was started without them by mistake.
+    """Give a node its peers after it was mistakenly started without them.
 
-    Its log is another one by then, so it has to refuse; an operator empties its disk.
+    Its log has diverged by then, so it must refuse to start; an operator wipes its disk.
     """
     if member.raw is not None:
         world.crash(member)

@@ -19,12 +19,12 @@ SECTOR_BYTES = 512
 
 
 class PowerCutError(Exception):
-    """The machine is off: nothing more happens."""
+    """The power has failed; no further operation takes effect."""
 
 
 @dataclass
 class Inode:
-    """A file's content for programs, and its content after a crash.
+    """A file's visible content, and the content that would survive a crash.
 
     :ivar pending: changes since the last sync: (offset, data), or (size, None) for a change of the
         size.
@@ -35,7 +35,7 @@ class Inode:
     pending: list[tuple[int, bytes | None]] = field(default_factory=list)
 
     def change(self, offset: int, data: bytes | None) -> None:
-        """Change the content for programs."""
+        """Change the visible content."""
         self.pending.append((offset, data))
         _change(self.live, offset, data)
 

@@ -23,10 +23,10 @@ STORM = 1500
 CALM_AFTER = 1500
 """Units of time within which the cluster must recover afterwards."""
 SLOW_CALM_AFTER = 6000
-"""The same if entries are sent singly: a new member then gains little on the clients."""
+"""Recovery time when entries are sent singly, so that a new member catches up slowly."""
 
 BATCH_BYTES_MIN = 64
-"""Smallest limit of a message's entries that is tried: hardly more than one fits."""
+"""Smallest batch size limit to try: it fits little more than one entry."""
 
 CLIENTS = 3
 """Concurrent clients."""
@@ -108,7 +108,7 @@ def _populate(world: World) -> None:
 
 
 def _forget_peers(world: World, member: SimulatedMember) -> None:
-    """Have a node begin a cluster of its own by mistake, for a while."""
+    """Have a node mistakenly run a cluster of its own for a while."""
     member.bootstrap = Configuration(voters=frozenset({member.id}))
     member.monitors = Monitors()
     world.later(world.random.randint(1, STORM), faults.correct, world, member)
@@ -116,7 +116,7 @@ def _forget_peers(world: World, member: SimulatedMember) -> None:
 
 
 def _use_alone(world: World, member: SimulatedMember) -> None:
-    """Give commands to a node that has begun a cluster of its own."""
+    """Send commands to a node that runs a cluster of its own."""
     if member.monitors is world.monitors:
         return
     if member.raw is not None and member.core.leading:

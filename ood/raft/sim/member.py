@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from ood.raft.sim.cluster import Cluster
 
 TURNS = 1000
-"""Consecutive Readies; a node that always has more work never ends."""
+"""Limit of consecutive Readies, to catch a node that never runs out of work."""
 
 Reply = Callable[[bool, Any], None]
 """Called with whether the command was certainly applied, and its result."""

@@ -158,7 +158,7 @@ class Monitors:
         if member.core.role is Role.LEADER and log.committed in self._committed:
             term = member.core.term
             self._committed_by_term[term] = log.committed
-            if news:  # else members that acknowledged it may have lost their disks
+            if news:  # otherwise acknowledging members may have lost their disks
                 self._majority(member)
 
     def _majority(self, leader: SimulatedMember) -> None:

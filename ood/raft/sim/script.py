@@ -39,7 +39,7 @@ from ood.raft.sim.member import SimulatedMember
 from ood.raft.sim.registers import RegisterOperation, encode
 
 SETTLE_LIMIT_MESSAGES = 10_000
-"""More than any script needs, in case two nodes answer each other without end."""
+"""More than any script needs; catches two nodes that answer each other forever."""
 
 JITTER = 5
 """Every election timeout is 10 + 5 ticks, so that 12 ticks end a lease but start no campaign."""
@@ -145,7 +145,7 @@ class Script(Cluster):
         self.mail = [m for m in self.mail if links and f"{m[0].source}>{m[0].target}" not in links]
 
     def do_keep(self, name: str, link: str, kind: str) -> None:
-        """Keep a copy of the last such message that waits, for ``replay``."""
+        """Keep a copy of the last queued message of a kind on a link, for ``replay``."""
         found = [m for m in self.mail if f"{m[0].source}>{m[0].target}" == link]
         self.kept[name] = [m for m in found if type(m[0]).__name__ == kind][-1]
 
@@ -217,7 +217,7 @@ class Script(Cluster):
             self.members[name].start()
 
     def do_shorten(self, name: str, count: str) -> None:
-        """Put an older copy of its log on a crashed node's disk, without the last entries."""
+        """Remove the last entries from a crashed node's log, as if an old copy were restored."""
         disk = self.members[name].disk
         del disk.entries[-int(count) :]
         disk.hard_state = structs.replace(disk.hard_state, commit=0)

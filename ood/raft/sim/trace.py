@@ -35,7 +35,7 @@ FIRST = Picture(1, NOBODY, "follower", (1,), 1)
 
 
 def picture(member: SimulatedMember) -> Picture:
-    """Return a node's state; one that only asks for pre-votes is still a follower."""
+    """Return a node's state; a pre-candidate counts as a follower."""
     core = member.core
     log = core.log
     role = core.role.value if core.role in (Role.CANDIDATE, Role.LEADER) else "follower"

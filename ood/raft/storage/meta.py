@@ -24,7 +24,7 @@ _MAGIC = b"oodmeta1"
 
 
 class Meta(msgspec.Struct, frozen=True, array_like=True):
-    """The content of a copy; the higher version counts.
+    """The content of one copy; the higher version wins.
 
     :ivar log_end: segment and offset that the log had reached by then; it never gets shorter.
     """
@@ -84,7 +84,7 @@ class MetaFile:
         return self.current
 
     def save(self, identity: Identity, hard_state: HardState, log_end: tuple[int, int]) -> None:
-        """Return when both copies are durable."""
+        """Write both copies, and block until they are durable."""
         version = self.current.version + 1 if self.current else 1
         self.current = Meta(version, identity, hard_state, log_end)
         data = encode(self.current)

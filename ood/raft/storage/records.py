@@ -59,7 +59,7 @@ class SegmentHeader:
     :ivar identity: random; seeds the checksums of its records.
     :ivar sequence: its position in the log, counted from 1.
     :ivar previous: identity of the previous segment, zeros for the first.
-    :ivar previous_end: where that one ends.
+    :ivar previous_end: the offset at which the previous segment ends.
     :ivar snapshot_index: the snapshot that was durable when the segment was created.
     :ivar snapshot_term: that snapshot's term.
     :ivar reserved: size of the file until it is sealed or cut by a recovery; 0: unknown.

@@ -1,4 +1,4 @@
-"""Reading the write-ahead log back: what to keep, truncate and refuse.
+"""Replays the write-ahead log, deciding what to keep, truncate or reject.
 
 A *torn tail* is the last batch of the last segment, interrupted by a crash before its sync
 returned: it was never acknowledged and is truncated. Everything else that can't be read was
@@ -35,7 +35,7 @@ class Replay:
 
     :ivar entries: in order, without gaps.
     :ivar floor: (index, term) of the newest snapshot that the log mentions.
-    :ivar header: the last segment's.
+    :ivar header: the last segment's header.
     :ivar end: where the last segment ends.
     :ivar cut: the last segment has to be truncated there.
     """
@@ -98,7 +98,7 @@ def _check_chain(found: Replay, name: str, header: SegmentHeader) -> None:
 
 
 def _check_tail(name: str, header: SegmentHeader, data: bytes, end: int, *, last: bool) -> None:
-    """Raise unless what follows ``end`` is empty or a torn write."""
+    """Raise unless the data after ``end`` is empty or a torn write."""
     if not last:
         # Recovery truncates a torn segment without a SEAL; the next header's ``previous_end``
         # confirms where it ends.
@@ -139,7 +139,7 @@ def after_snapshot(entries: list[Entry], index: int, term: int) -> list[Entry]:
     that far, conflicts with committed entries and is dropped.
     """
     if not entries or entries[0].index > index:
-        # It begins after the snapshot, so it has to begin right there.
+        # A log that begins after the snapshot must follow it without a gap.
         return entries if entries and entries[0].index == index + 1 else []
     place = index - entries[0].index
     if place >= len(entries) or entries[place].term != term:

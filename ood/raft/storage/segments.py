@@ -43,7 +43,7 @@ class Sealed:
 
 
 class Segments:
-    """Appends batches.
+    """Appends batches of records to the log's segments.
 
     :param identity: generates 16 random bytes for each segment.
     """

@@ -61,7 +61,7 @@ class SnapshotFiles:
         raise DamagedLogError(name, "the snapshot is damaged")
 
     def write(self, snapshot: Snapshot) -> None:
-        """Return when the snapshot is durable under its name."""
+        """Write a snapshot, and block until it is durable under its final name."""
         name = snapshot_name(snapshot.metadata.index, snapshot.metadata.term)
         if name in self._names():
             return
