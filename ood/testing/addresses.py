@@ -1,4 +1,4 @@
-"""Floating addresses without machines."""
+"""An in-memory fake of floating addresses."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from ood.model.addresses import AddressStatus, parse_address
 
 @implementer(IFloatingAddresses)
 class MemoryAddresses:
-    """Puts every address on one machine at once.
+    """Assigns every address to one machine immediately.
 
     :ivar statuses: the reported states, by address.
-    :ivar failures: errors for the next calls of ``add_address``, one each.
+    :ivar failures: errors with which the next calls of ``add_address`` fail, one per call.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Apps' data and users without files and commands, for tests of the layers above."""
+"""An in-memory fake of apps' data and users, for tests of higher layers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class MemoryAppData:
 
     :ivar users: the created users, by app.
     :ivar owners: by app, the user that owns its files.
-    :ivar wrote: what every app is reported to have written.
+    :ivar wrote: the files that every app is reported to have written.
     :ivar shared: what each release finds in its directory.
     """
 
@@ -58,7 +58,7 @@ class MemoryAppData:
         return succeed(None)
 
     def written(self, name: str, app: App) -> Deferred[Written]:
-        """Return the value that a test has set."""
+        """Fire with :attr:`wrote`, which the test sets."""
         return succeed(Written() if app.release is None else self.wrote)
 
     def share(

@@ -65,7 +65,7 @@ def _general_name(name: str) -> x509.GeneralName:
 
 @implementer(ICertificates)
 class FakeCertificates:
-    """:ivar challenges: certificates for validations, by host.
+    """:ivar challenges: challenge certificates, by host.
     :ivar tokens: key authorizations, by host and token.
     """
 

@@ -1,4 +1,4 @@
-"""A cluster without machines."""
+"""An in-memory fake of a cluster."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ INVITATION = Invitation(host="10.0.0.1", token="a-token", expires=MOMENT)  # noq
 @implementer(IClusterAdmin)
 @implementer(IClusterFounder)
 class MemoryCluster:
-    """Both the founder's and the administrator's interface.
+    """Implements both the founder's and the administrator's interface.
 
     :ivar machines: the machines in the cluster.
-    :ivar majority: whether there is one.
+    :ivar majority: whether the cluster has a majority.
     :ivar removed: whether the others have removed this machine.
     :ivar orders: arguments of the calls.
-    :ivar failures: errors for the next calls, one each.
+    :ivar failures: errors with which the next calls fail, one per call.
     :ivar renewed: whether the service restarts itself after a change.
     """
 
@@ -46,7 +46,7 @@ class MemoryCluster:
 
     @property
     def admin(self) -> IClusterAdmin | None:
-        """Return the cluster, if this machine is in one, as the API's routes ask for it."""
+        """Return the admin interface for the API's routes; None outside a cluster."""
         return self if self.machines else None
 
     def founder(self) -> IClusterFounder:
@@ -72,7 +72,6 @@ class MemoryCluster:
         return self._take((place, backup), HERE)
 
     def leave(self, *, force: bool) -> Deferred[bool]:
-        """Leave the cluster."""
         return self._take(force)
 
     def status(self) -> ClusterStatus:

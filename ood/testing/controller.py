@@ -43,14 +43,14 @@ FIRST_PID = 4001
 class MemoryController:
     """Executes every command at once, on a document in memory.
 
-    :ivar document: the present configuration.
+    :ivar document: the current configuration.
     :ivar lines: log lines by app; tests append with :meth:`log`.
     :ivar failure: if set, the next command fails with it.
     :ivar held: if not None, commands wait here until a test fires them.
     :ivar made: releases by app, newest first.
-    :ivar kept: copies of every app.
-    :ivar trouble: reported for every app.
-    :ivar dead: the deaths of every app.
+    :ivar kept: the data copies reported for every app.
+    :ivar trouble: the problem reported for every app.
+    :ivar dead: the worker deaths reported for every app.
     :ivar calls: the executed commands, in order.
     """
 
@@ -270,7 +270,6 @@ class MemoryController:
         return (self._status(name, app) for name, app in sorted(self.document.apps.items()))
 
     def deaths(self, name: str) -> DeathList:
-        """Return the value of ``dead``."""
         self._app(name)
         return self.dead
 

@@ -1,4 +1,4 @@
-"""Apps without processes, for tests of the layers above."""
+"""A fake process monitor, for tests of higher layers."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class MemoryMonitor:
 
 @implementer(IApp)
 class MemoryApp:
-    """An app of a :class:`MemoryMonitor`, which implements it."""
+    """A view of one app, which delegates to its :class:`MemoryMonitor`."""
 
     def __init__(self, monitor: MemoryMonitor, name: str) -> None:
         self._monitor = monitor
@@ -100,10 +100,10 @@ class MemoryApp:
         self._monitor.retry(self._name)
 
     def run_now(self) -> None:
-        """Do nothing: it runs."""
+        """Do nothing: the app is always running."""
 
     async def notify(self, signal: Signals) -> None:
-        """Do nothing: it handles every signal."""
+        """Accept any signal and do nothing."""
 
     def restart(self, candidate: App | None = None) -> Deferred[None]:
         return self._monitor.restart(self._name, candidate)

@@ -1,4 +1,4 @@
-"""Versions of Node without downloads, for tests of the layers above."""
+"""Fake Node versions that need no downloads, for tests of higher layers."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class MemoryNodeVersions:
         return succeed(NodeChoice(version=version, because="node"))
 
     def shortcoming(self, version: str) -> str:
-        """Return nothing: all are safe."""
+        """Report no shortcoming: every version counts as safe."""
         return ""
 
     def present(self) -> list[str]:

@@ -46,7 +46,7 @@ class ListMachine:
 class MemoryCluster:
     """Nodes connected by a :class:`~ood.raft.memory.MemoryNetwork`.
 
-    :param settings: of every node.
+    :param settings: the settings for every node.
     """
 
     def __init__(self, settings: Settings | None = None) -> None:
@@ -58,7 +58,7 @@ class MemoryCluster:
         self._seed = 0
 
     def node(self, id: str, **options: Any) -> Node:
-        """Create a node; one with the id of an earlier one gets its store."""
+        """Create a node; reusing an id reuses the earlier node's store."""
         self._seed += 1
         store = options.pop("persistence", None) or self.stores.setdefault(id, MemoryPersistence())
         node = Node(
@@ -76,7 +76,7 @@ class MemoryCluster:
         return node
 
     def start(self, *ids: str) -> list[Node]:
-        """Start first members that know each other; return when one leads."""
+        """Start the founding members, and advance the time until one leads."""
         nodes = [self.node(id, peers={peer: peer for peer in ids if peer != id}) for id in ids]
         for node in nodes:
             self.result(node.start())
@@ -95,7 +95,7 @@ class MemoryCluster:
     def until(self, condition: Callable[[], object], seconds: float = 30.0) -> None:
         """Advance the time until a condition is true.
 
-        :raises AssertionError: it isn't, after ``seconds``.
+        :raises AssertionError: the condition is still false after ``seconds``.
         """
         end = self.clock.seconds() + seconds
         while not condition():

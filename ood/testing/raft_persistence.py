@@ -42,7 +42,7 @@ def _note(_: None, fired: list[int], number: int) -> None:
 
 
 class PersistenceConformance:
-    """The tests. A subclass is a TestCase and defines ``make``."""
+    """Mixin with the tests; a subclass must be a TestCase and define ``make``."""
 
     timeout = 20.0
 
@@ -83,7 +83,7 @@ class PersistenceConformance:
         case.assertEqual((state.hard_state.term, state.hard_state.vote), (5, "b"))
 
     async def test_commit_is_never_ahead(self) -> None:
-        """A commit index may come back lower, never higher."""
+        """A commit index may be loaded lower than it was saved, but never higher."""
         case: Any = self
         store = await self.opened()
         await store.append(entries(1, 5))
@@ -91,7 +91,7 @@ class PersistenceConformance:
         case.assertLessEqual((await self.again(store)).hard_state.commit, 3)
 
     async def test_entries(self) -> None:
-        """Entries come back complete."""
+        """Entries are loaded intact."""
         case: Any = self
         store = await self.opened()
         special = [

@@ -6,7 +6,7 @@
         def make_pair(self):
             return MyTransport(...), MyTransport(...), options_to_listen_at
 
-The tests use the reactor, and stop the transports in the end.
+The tests use the reactor, and stop the transports afterwards.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ood.raft.callbacks import resolved
 from ood.raft.errors import BusyError, ConnectionClosedError, RaftError, RemoteError
 from ood.raft.interfaces import IConnection, IListener, IMessageConnection, Reply
 
-# Long enough for a slow machine; a transport that answers takes no time.
+# Generous, for slow machines; a working transport never reaches it.
 TIMEOUT_SECONDS = 20.0
 
 
@@ -30,7 +30,7 @@ def echo(type: str, arguments: bytes, reply: Reply) -> None:
 
 
 class TransportConformance:
-    """The tests. A subclass is a TestCase and defines ``make_pair``."""
+    """Mixin with the tests; a subclass must be a TestCase and define ``make_pair``."""
 
     timeout = TIMEOUT_SECONDS
 

@@ -1,4 +1,4 @@
-"""Releases without commands, for tests of the layers above."""
+"""Fake releases that run no build commands, for tests of higher layers."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ class FakeApp:
         may only be proxied.
     :ivar choose: selects the worker for a request, given those that were tried; None leaves it to
         the proxy.
-    :ivar why_none: the reason why there is no worker, with which waiting fails. None lets callers
+    :ivar why_none: why there is no worker; waiting callers fail with this reason. If None, they
         wait until :meth:`FakeWorkerPool.wake`.
     """
 
@@ -69,7 +69,7 @@ class FakeWorkerPool:
         return app
 
     def wake(self, name: str) -> None:
-        """Notify all who wait for a worker of the app."""
+        """Wake all callers that are waiting for a worker of the app."""
         app = self.apps[name]
         waiting, app.waiting = app.waiting, []
         for deferred in waiting:
@@ -115,12 +115,12 @@ class FakeWorkerPool:
         return BackendConnection(sock, backend.worker, pipe)
 
     def takes_sockets(self, app: str) -> bool:
-        """Whether the app has ``sockets`` and may get this one."""
+        """Whether the app accepts handed-off sockets."""
         known = self.apps.get(app)
         return known is not None and known.sockets is not None
 
     def when_available(self, app: str) -> Deferred[None]:
-        """Fire at once if there is a worker, otherwise as ``why_none`` says."""
+        """Fire at once if there is a worker; otherwise fail or wait, depending on ``why_none``."""
         known = self.apps.get(app)
         if known is None:
             return fail(UnavailableError(f"there is no app {app}"))
