@@ -1,23 +1,21 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
 
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.rendezvous import address_key, by_key
+from ood.interfaces import Backend
 from ood.proxy.core.balance import at_random, least_busy, of_two, round_robin
 from ood.proxy.core.health import BackendHealth
 
 
-@dataclass(eq=False)
-class Server:
-    name: str
-    weight: int = 1
-    busy: int = 0
-    turn: int = 0
+class Server(Backend):
+    def __init__(self, name: str, weight: int = 1) -> None:
+        super().__init__("site", 0, weight=weight)
+        self.name = name
 
     @property
     def place(self) -> bytes:
