@@ -44,7 +44,7 @@ class CachedSites:
     def converge(self, document: Document) -> None:
         apps = document.apps.items()
         self.unsaid = {
-            name: 0.0 if app.cache is True else app.cache / 1000
+            name: _seconds(app)
             for name, app in apps
             if app.cache and app.running and app.type != STATIC  # files are read as fast as memory
         }
@@ -72,6 +72,12 @@ class CachedSites:
             peer.prefix,
             request.target,
         )
+
+
+def _seconds(app: App) -> float:
+    """Return the time that the administrator has set; 0 if only the app's own word counts."""
+    # mypyc compiles ``bool | int`` as int, so that ``app.cache is True`` would never hold.
+    return 0.0 if getattr(app, "cache") is True else app.cache / 1000  # noqa: B009
 
 
 def _mark(name: str, app: App) -> bytes:
