@@ -8,6 +8,7 @@ import socket
 from twisted.internet.defer import Deferred
 
 from ood.errors import UnavailableError
+from ood.model.document import Document, Settings
 from ood.proxy import limits
 from tests.proxy.support import ProxyTestCase
 
@@ -38,8 +39,8 @@ class SelfProbeTests(ProxyTestCase):
 
     async def test_trusted_proxies(self) -> None:
         """It needs no greeting where those who connect from this machine have to begin with one."""
-        self.patch(self.proxy.context.sites, "greets", lambda _: True)
-        self.patch(self.proxy.context.sites, "watchful", True)
+        settings = Settings(proxy_protocol=("127.0.0.0/8", "::1/128"))
+        self.proxy.converge(Document(settings=settings))
         await self.proxy.probe()
 
     async def test_silent(self) -> None:
