@@ -12,7 +12,6 @@ import socket
 from collections import deque
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 import msgspec
 from OpenSSL import SSL
@@ -356,7 +355,10 @@ class TlsHandshake:
         server = self._server
         if version != _NOTHING_AWAITED:
             self._hold(back=False)
-        unsaid = partial(PendingCloseNotify, server.context)
+
+        def unsaid(sock: TlsSocket) -> None:
+            PendingCloseNotify(server.context, sock).start()
+
         self._tls = TlsSocket(connection, self._sock, unsaid, held=self._held)
         self._state = _State.READY
         if self._tls.protocol == ACME:

@@ -77,7 +77,7 @@ class TlsSocket:
         self,
         connection: SSL.Connection,
         sock: RawSocket,
-        unsaid: Callable[[TlsSocket], object],
+        unsaid: Callable[[TlsSocket], None],
         *,
         held: bool = False,
     ) -> None:
@@ -254,8 +254,11 @@ class PendingCloseNotify:
         self._context = context
         self._sock = sock
         self.deadline = context.live.now + limits.BODY_IDLE_SECONDS
-        context.live.add(self)
-        context.reactor.addWriter(self)
+
+    def start(self) -> None:
+        # Not in __init__, which mypy checks before it has seen classImplements.
+        self._context.live.add(self)
+        self._context.reactor.addWriter(self)
 
     def fileno(self) -> int:
         return self._sock.fileno()
