@@ -390,6 +390,7 @@ class WorkspaceTests(SynchronousTestCase):
             ("express.static(`${__dirname}/../../public`)", ("public", False)),
             ("express.static('public', {index: 'a'})", ("api/public", False)),
             ("express.static(join(process.cwd(), 'public'))", ("api/public", False)),
+            ("__dirname = path.resolve(); static(join(__dirname, 'dist'))", ("api/dist", False)),
             ("express.static('uploads'); express.static('www')", ("", False)),
             ("express.static('../../public')", ("", False)),
         ):

@@ -49,6 +49,7 @@ BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "ang
 _STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
 """The path in a call that publishes a directory."""
 _PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
+_DIRNAME_IS_CWD = re.compile(r"dirname\s*=\s*(?:path\.resolve|process\.cwd)\(\)")
 _FOR_PAGES = frozenset({"public", "static", "build", "dist", "www", "client", "web", "frontend"})
 _API_VARIABLE = re.compile(rf"""^(\w+)[ \t]*=[ \t]*["']?({LOOPBACK}[^\s"'#]*)""", re.M)
 _SENDS = re.compile(
@@ -208,7 +209,8 @@ def vacancy(project: Project, server: Server) -> tuple[str, bool]:
     """
     for path, text, _ in loaded_files(project, [server.script]):
         for arguments in _STATIC.findall(text):
-            base = posixpath.dirname(path) if "dirname" in arguments.lower() else ""
+            is_beside = "dirname" in arguments.lower() and not _DIRNAME_IS_CWD.search(text)
+            base = posixpath.dirname(path) if is_beside else ""
             parts = (one.lstrip("/") for one in _PATH_PART.findall(arguments))
             place = project.path(posixpath.join(base, *parts))
             is_inside = not place.startswith("..") and posixpath.basename(place) in _FOR_PAGES

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -14,9 +14,9 @@ from msgspec import structs
 from ood.common import userfiles
 from ood.detect import detection
 from ood.detect.core import appjson
-from ood.detect.core.commands import start_of_command
-from ood.detect.core.examples import missing_settings, package_elsewhere, required_settings
+from ood.detect.core.examples import package_elsewhere, required_settings
 from ood.detect.core.frontends import LOOPBACK, api_variables, built_beside, vacancy
+from ood.detect.core.hints import other_programs, settings_to_copy
 from ood.detect.core.imports import hashes_with_md4
 from ood.detect.core.managers import LOCK_FILES
 from ood.detect.core.migrations import migration
@@ -24,7 +24,7 @@ from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Si
 from ood.detect.core.planning import DIRECTORY
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.core.saving import ALONE
-from ood.detect.core.serving import RELEASE, is_there, main_process, processes, prunable
+from ood.detect.core.serving import RELEASE, is_there, processes, prunable
 from ood.detect.core.startquestion import SCRIPT
 from ood.detect.core.variables import absent_files
 from ood.detect.directory import Directory
@@ -115,11 +115,10 @@ class ProjectBuild:
         if self._settled:
             return found
         project = Project(self._files, plan.directory)
-        others = processes(project)
-        names = [name for name in others if name not in {RELEASE, main_process(project)}]
-        unused = [self._unused(project, name, others[name]) for name in names]
-        unused += appjson.left_out(project, self._steps.context.env["OOD_APP"], self._source)
-        found = Found(found.settings, (*found.notes, *unused, *self._settings(project)))
+        name, source = self._steps.context.env["OOD_APP"], self._order.source or self._app.cwd
+        hints = [*other_programs(project, name, source), *appjson.left_out(project, name, source)]
+        hints += settings_to_copy(project, name) if self._app.release is None else ()
+        found = Found(found.settings, (*found.notes, *hints))
         path = appjson.health_path(project)
         if not path or found.settings.get("type") in (STATIC, WORKER):
             return found
@@ -181,15 +180,6 @@ class ProjectBuild:
             {**found.settings, "env": {**env, **found.settings.get("env", {})}}, found.notes
         )
 
-    def _settings(self, project: Project) -> Iterator[str]:
-        """Yield instructions for example settings that need attention before the first start."""
-        if self._app.release is None:
-            for example, real in missing_settings(project):
-                yield (
-                    f"it may need {real}: copy {example} to that name in the app's directory (see "
-                    f"ood status {shlex.quote(self._steps.context.env['OOD_APP'])}), and edit it"
-                )
-
     def _with_settings(self, found: Found, directory: str, script: str) -> Found:
         """Copy example settings without which the program can't start."""
         project, app = Project(self._files, directory), self._steps.context.env["OOD_APP"]
@@ -216,19 +206,6 @@ class ProjectBuild:
             return found
         options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
         return Found({**found.settings, "nodeArgs": options}, found.notes)
-
-    def _unused(self, project: Project, name: str, command: str) -> str:
-        """Return a hint on running another program from the Procfile."""
-        start = start_of_command(project, command)
-        server = start.serving if start is not None else None
-        script = server.script if isinstance(server, Server) else "FILE"
-        app = f"{self._steps.context.env['OOD_APP']}-{name}"
-        typed = shlex.join(("ood", "init", app, self._source, "--worker", "--script", script))
-        return f"the Procfile's {name} ({command}) is an app of its own; to add it: {typed}"
-
-    @property
-    def _source(self) -> str:
-        return self._order.source or self._app.cwd
 
     async def _run_release_command(self, plan: Plan) -> None:
         """Run the release command of a Procfile or app.json, or apply the migrations of a database
