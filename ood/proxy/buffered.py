@@ -1,4 +1,4 @@
-"""Requests whose whole body arrives before an app gets them."""
+"""Requests whose body is buffered in full before the app receives them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def needs_buffering(context: ProxyContext, routed: RoutedRequest) -> bool:
 
 
 class BufferedRequest(Handler):
-    """Receives a request's body; then an exchange takes its place."""
+    """Buffers a request's body, then hands the request to an exchange."""
 
     def __init__(
         self, context: ProxyContext, downstream: Downstream, routed: RoutedRequest
@@ -76,5 +76,5 @@ class BufferedRequest(Handler):
         self.body_failed(localreply.malformed(408, "its body did not arrive in time"))
 
     def reset(self) -> None:
-        """Refuse the request, because all buffers together are too large."""
+        """Refuse the request because the shared buffer budget is exhausted."""
         self._downstream.page(localreply.buffers_full())

@@ -1,4 +1,4 @@
-"""The certificates that the service sends."""
+"""An edge's copy of the certificates that the service sends."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from ood.proxy import messages as m
 from ood.proxy.state import SIGNED, EdgeState
 
 SIGNED_MAX = 512
-"""Certificates for local names that are remembered; people on this machine ask for few."""
+"""Maximum number of cached certificates for local names; local users request few."""
 
 
 @implementer(ICertificates)
 class EdgeCertificates:
     """Finds the certificate for a name.
 
-    :param state: where the service's certificates are; call :meth:`changed` when they change.
-    :param ask: has the service sign one for a local name.
+    :param state: holds the service's certificates; call :meth:`changed` after an update.
+    :param ask: asks the service to sign a certificate for a local name.
     :param now: returns the time of day.
     """
 
@@ -65,7 +65,7 @@ class EdgeCertificates:
     # -- for the proxy
 
     def find(self, server_name: str) -> Certificate | None:
-        """Return the certificate for a host: one that names it, else one with a wildcard."""
+        """Return the certificate for a host, preferring an exact name to a wildcard."""
         names = self._names
         found = (
             serving(names, server_name, self._now()) if self._wildcards else names.get(server_name)
@@ -95,7 +95,7 @@ class EdgeCertificates:
         return self._state.tokens.get(path_token)
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call ``callback`` after certificates have changed; return a function that ends that."""
+        """Call ``callback`` whenever certificates change; return a function that unsubscribes."""
         key = object()
         self._subscribers[key] = callback
 

@@ -1,4 +1,4 @@
-"""A client's HTTP/1.1 connection: its requests one after another, and their responses."""
+"""A client's HTTP/1.1 connection, which handles requests one at a time."""
 
 from __future__ import annotations
 
@@ -32,10 +32,11 @@ _DONTWAIT = socket.MSG_DONTWAIT
 
 
 class ClientConnection(ClientStream):
-    """Also the :class:`~ood.proxy.downstream.Downstream` of its present request.
+    """An HTTP/1.1 connection, and the :class:`~ood.proxy.downstream.Downstream` of its current
+    request.
 
     :ivar input: received, unprocessed data.
-    :ivar request: the present request; None between requests.
+    :ivar request: the current request; None between requests.
     :ivar at_end: the client will send no more.
     """
 
@@ -76,7 +77,7 @@ class ClientConnection(ClientStream):
         self._keep = False  # another request may follow
         context.live.add(self)
 
-    # How a connection begins.
+    # Ways to start serving a connection.
 
     def serve(self, request: Request, peeked: int) -> None:
         """Serve a connection whose first ``peeked`` bytes, still unread, begin with ``request``."""
@@ -103,7 +104,7 @@ class ClientConnection(ClientStream):
         exchange.carry_on(upstream)
 
     def leave(self, data: bytes) -> None:
-        """Send the rest of a response to the only request, which was read, and close."""
+        """Send the rest of the response to the connection's only request, already read; close."""
         self.write(data, last=True)
         self._end(unread=False)
 
@@ -163,7 +164,7 @@ class ClientConnection(ClientStream):
         return part
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
-        """Send the last of the body; in a tunnel, close the way to the client."""
+        """Finish the body; in a tunnel, half-close the connection to the client."""
         if self.counted is not None:
             self.counted.size += len(payload)
         if self._chunked:
@@ -182,7 +183,7 @@ class ClientConnection(ClientStream):
         self._answer(page, self.request, close=self._body is not None)
 
     def abort(self) -> None:
-        """Reset the connection: an answer without a length would look complete otherwise."""
+        """Reset the connection, or a response without a length would look complete."""
         self._over()
         self.reset()
 
@@ -204,16 +205,16 @@ class ClientConnection(ClientStream):
             self._next()
 
     def _over(self) -> None:
-        """Count the request, which has ended."""
+        """Record the finished request in the statistics."""
         self.handler = None
         if self.counted is not None:
             self.counted.end()
             self.counted = None
 
-    # An upstream connection on which the client is logged in.
+    # Connection-based authentication with the upstream.
 
     def bind(self, upstream: UpstreamConnection) -> bool:
-        """Keep a connection until one of both ends.
+        """Pin an upstream connection to this client until either side closes.
 
         Requests that a worker sends back aren't bound: they may come on several connections.
         """
@@ -247,7 +248,7 @@ class ClientConnection(ClientStream):
         self._over()
         self.finish()
 
-    # The request's body, and time.
+    # Request body and timeouts.
 
     def pause_body(self) -> None:
         self._paused = True
@@ -261,7 +262,7 @@ class ClientConnection(ClientStream):
             self._feed()
 
     def watch(self) -> None:
-        """Read, to notice a disconnection (and further requests)."""
+        """Keep reading, to detect a disconnection (and pipelined requests)."""
         keep_alive(self.sock)
         if not self.at_end and len(self.input) <= PIPELINE_BYTES_MAX:
             self.resume_reading()
@@ -279,7 +280,7 @@ class ClientConnection(ClientStream):
         return self._body is None or self._body.done
 
     def _feed(self) -> None:
-        """Pass on received data of the body; the rest belongs to later requests."""
+        """Pass buffered body data to the handler; the rest belongs to later requests."""
         body, handler = self._body, self.handler
         if body is None or handler is None or self._body_done():
             return
@@ -297,7 +298,7 @@ class ClientConnection(ClientStream):
     # The stream's events.
 
     def received(self, data: bytes) -> None:
-        """Process data, or keep it until the present request is complete."""
+        """Process data, or buffer it until the current request is complete."""
         if self.lingering:
             return
         if self.request is not None:
@@ -313,7 +314,7 @@ class ClientConnection(ClientStream):
         self._advance()
 
     def ended(self) -> None:
-        """Give the client a moment for its answer."""
+        """Handle the client's EOF, allowing a short time for its response."""
         self.at_end = True
         handler = self.handler
         if self.request is None:
@@ -376,13 +377,13 @@ class ClientConnection(ClientStream):
             handler.expired()
 
     def drain(self) -> None:
-        """Close between requests, otherwise after the present one."""
+        """Close now if idle, otherwise after the current request."""
         if self.handler is not None:
             self.handler.drain()
         elif not self.input and not self.lingering:
             self.finish()
 
-    # From request to request.
+    # Moving on to the next request.
 
     def _go_on(self) -> None:
         """Continue with the next request after a response, or close."""

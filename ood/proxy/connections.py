@@ -1,4 +1,4 @@
-"""Shared by all connections: events, deadlines, and patience with slow clients."""
+"""Event polling, deadlines and slow-client detection for all connections."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from ood.proxy.context import ProxyContext
 
 EVENTS_PER_TURN: Final = 256
-"""Events to handle in one turn of the reactor, so that timers and other descriptors get theirs."""
+"""Maximum events per reactor turn, so that timers and other descriptors aren't starved."""
 ROUNDS_PER_TURN: Final = 8
 """Polls in one turn: a single event may be a whole group of new connections."""
 BUSY_EVENTS: Final = 3
@@ -44,7 +44,6 @@ poll costs a tenth of a turn of Twisted's.
 TICK_SECONDS: Final = 0.5
 """Resolution of deadlines; a sweep takes 0.1 us for each connection."""
 NEVER: Final = math.inf
-"""No deadline."""
 
 _IN: Final = select.EPOLLIN
 _OUT: Final = select.EPOLLOUT
@@ -53,11 +52,11 @@ _LOST: Final = select.EPOLLERR | select.EPOLLHUP
 Descriptor: TypeAlias = IReadDescriptor | IWriteDescriptor
 
 _ACKNOWLEDGED = struct.Struct("120xQ")
-"""Where the kernel's ``struct tcp_info`` counts the bytes that the peer acknowledged."""
+"""Location of the count of acknowledged bytes in the kernel's ``struct tcp_info``."""
 
 
 class NestedPoller:
-    """A reactor for descriptors only, behind a single descriptor of Twisted's.
+    """A descriptor-only reactor, nested behind a single descriptor in Twisted's reactor.
 
     For each event Twisted's reactor sets up a logging context, which costs some two microseconds:
     as much as parsing a request. So that is paid once for each batch of events.
@@ -73,7 +72,7 @@ class NestedPoller:
         self._epoll = select.epoll()
         self._readers: dict[int, IReadDescriptor] = {}
         self._writers: dict[int, IWriteDescriptor] = {}
-        self._fresh: set[int] = set()  # registered since the events at hand were polled
+        self._fresh: set[int] = set()  # registered since the last poll
         self._delivering = False
         self._later: list[IWriteDescriptor] = []
 
@@ -90,7 +89,7 @@ class NestedPoller:
             self._epoll.close()
 
     def soon(self, writer: IWriteDescriptor) -> bool:
-        """Call ``doWrite`` once after the present events; return false if there are none.
+        """Call ``doWrite`` after the current batch of events; return False outside a batch.
 
         This combines the writes that they cause, without asking the kernel whether it has space.
         """
@@ -167,16 +166,16 @@ class NestedPoller:
                 return
 
     def _round(self, most: int) -> int:
-        """Handle the present events up to a limit; return their number."""
+        """Handle up to ``most`` ready events; return their number."""
         readers, writers = self._readers, self._writers
         events = self._epoll.poll(0, most)
         self._fresh.clear()
         self._delivering = True
         for fd, event in events:
             if fd in self._fresh:
-                continue  # its number belonged to another connection then
+                continue  # stale event: the descriptor has been reused
             try:
-                # A peer that is lost is found by reading, or else by writing.
+                # A lost peer is detected by reading, or else by writing.
                 if event & (_IN | _LOST) and (reader := readers.get(fd)) is not None:
                     reader.doRead()
                 if event & (_OUT | _LOST) and (writer := writers.get(fd)) is not None:
@@ -221,14 +220,14 @@ class ManagedConnection(Protocol):
         """Handle the deadline: set another one, or close."""
 
     def drain(self) -> None:
-        """Close as soon as present requests are complete."""
+        """Close as soon as the requests in progress are complete."""
 
     def reset(self) -> None:
         """Close at once."""
 
 
 class ConnectionRegistry:
-    """All connections, for deadlines and the final drain, and the time of the last tick.
+    """Tracks all connections, for deadlines and the final drain, and caches the time.
 
     One coarse timer replaces a delayed call for each: setting a deadline is one assignment.
 
@@ -346,7 +345,7 @@ class ClientStream(Stream):
 
     @property
     def full(self) -> bool:
-        """Whether more should be written only after :meth:`drained`."""
+        """Whether writers should wait for :meth:`drained`."""
         return self.backlog > WRITE_HIGH_BYTES
 
     def linger(self, *, unread: bool) -> None:

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 
 class ProxyContext:
-    """Objects that all parts of the proxy share.
+    """State shared by all parts of the proxy.
 
     :param ports: for HTTP and HTTPS; 0 if disabled.
     :param tell: writes to an app's log.
@@ -61,7 +61,7 @@ class ProxyContext:
     :ivar repeated: responses from it that are likely to be requested again soon.
     :ivar compressing: apps whose responses are compressed.
     :ivar any_worker: apps whose workers are all equivalent for a request.
-    :ivar direct: those of them whose requests and responses are forwarded unchanged.
+    :ivar direct: the subset whose requests and responses are forwarded unchanged.
     :ivar asleep: apps that health checks don't wake, with the path of such checks.
     :ivar sticky: apps whose clients stay with their workers.
     :ivar retries: decides whether a failed request is repeated.
@@ -141,15 +141,15 @@ class ProxyContext:
         self.https_policy.converge(document)
 
     def _forget_requests(self) -> None:
-        """Drop what was kept of recent requests, which may include passwords."""
+        """Drop cached request data, which may include passwords."""
         self.heads.forget()
         self.cache.forget_asked()
         self.repeated.forget(self)
 
     def longest_head(self, app: str = "") -> int:
-        """Return how many bytes a request's head may have.
+        """Return the maximum size of a request's head, in bytes.
 
-        :param app: for which app; without it the longest that any takes.
+        :param app: the app whose limit applies; by default the highest limit of any app.
         """
         names = (app,) if app else self.routes.apps
         workers = [one for name in names for one in self.apps.backends(name).workers()]
@@ -159,10 +159,10 @@ class ProxyContext:
         return min(longest, HEAD_BYTES_CEILING)
 
     async def next_worker(self, app: str, tries: int) -> None:
-        """Return when there is a worker for a request that no worker has taken.
+        """Wait for a worker to become available for a request that none has taken.
 
-        :param tries: how often it has waited, with this time.
-        :raises UnavailableError: none comes in time, or none of them takes it.
+        :param tries: number of waits so far, including this one.
+        :raises UnavailableError: no worker appears in time, or none takes the request.
         """
         if tries > limits.DISPATCH_TRIES_MAX:
             raise UnavailableError(f"{app} accepts no connections", f"see: ood status {quote(app)}")

@@ -1,4 +1,4 @@
-"""An edge's counts and log lines, on their way to the service."""
+"""Reports an edge's counts and access log lines to the service."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ requests.
 QUIET_SECONDS = 1.0
 """Interval at which an edge without requests reports that it is alive."""
 LINES_MAX = 20_000
-"""Lines of one app's access log that may wait; more in a tenth of a second are lost."""
+"""Maximum buffered lines of one app's access log; any more in a tenth of a second are dropped."""
 
 Tell = Callable[[m.FromEdge], None]
 
 
 class LogBuffer:
-    """The lines of an app's access log that the service has yet to get.
+    """Lines of an app's access log that haven't been sent to the service yet.
 
     :param due: the buffer adds itself to it with its first line.
     :ivar lost: lines that were dropped.
@@ -57,7 +57,7 @@ class Reporter:
 
     The service keeps the sums: an edge counts an app's requests from zero after each report.
 
-    :param more: called each time, for others who have something to report.
+    :param more: called with each report, so that other parts can send theirs.
     :ivar traffic: where the edge counts its requests.
     """
 

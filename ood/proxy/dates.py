@@ -1,4 +1,4 @@
-"""The present in HTTP."""
+"""The current time, for HTTP headers."""
 
 from __future__ import annotations
 

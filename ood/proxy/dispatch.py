@@ -1,4 +1,4 @@
-"""Which way a connection goes: handed to a worker, or proxied."""
+"""Decides whether a connection is handed off to a worker or proxied."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Dispatcher:
 
     @property
     def awaited(self) -> int:
-        """Connections without a complete request."""
+        """Number of connections without a complete request."""
         return len(self._limiter)
 
     def accepted(self, incoming: UnreadConnection) -> None:
@@ -91,12 +91,12 @@ class Dispatcher:
             page = localreply.malformed(head.status, head.why)
             self._client(incoming).refuse(page, peeked)
         elif head is Preface.INCOMPLETE or head is Preface.LONG:
-            self._client(incoming).resume_reading()  # what the kernel opened can't be waited for
+            self._client(incoming).resume_reading()  # can't wait for data that kTLS decrypted
         else:
             self._take_other(incoming, head, peeked)
 
     def takers(self, app: str, target: bytes, incoming: UnreadConnection) -> IBackends | None:
-        """Return the workers that may have a connection that begins with ``target``, if any."""
+        """Return the workers eligible for a connection whose first request is for ``target``."""
         context = self._context
         if (
             incoming.proxied
@@ -144,9 +144,7 @@ class Dispatcher:
         return PendingConnection(self._context, self._limiter, incoming, self.take)
 
     def _incoming(self, sock: RawSocket) -> UnreadConnection | None:
-        """Find out where a connection once came from.  A lost one is closed, and the result
-        None.
-        """
+        """Recover a connection's origin; if it is lost, close it and return None."""
         visitor = visitor_of(sock)
         if visitor is None:
             sock.close()
@@ -164,9 +162,7 @@ class Dispatcher:
     # Hand-off to workers.
 
     def hand_off(self, backends: IBackends, sock: RawSocket, tries: int = 0) -> None:
-        """Give an unread connection to a worker; if none comes in time, the client gets an error
-        page.
-        """
+        """Give an unread connection to a worker; send an error page if none appears in time."""
         refused = self._refused if not tries else partial(self._refused, tries=tries)
         key = self._context.sticky.key(backends.name, sock)
         if backends.hand_off(sock, refused, key):
@@ -183,7 +179,7 @@ class Dispatcher:
         self._context.background.run("waiting for a worker", self._wait(app, waiting, tries + 1))
 
     def _proxied(self, sock: RawSocket) -> bool:
-        """Serve a connection here if its first request is there and can be read."""
+        """Proxy a connection if its first request has arrived and can be parsed."""
         data = peek(sock, HEAD_BYTES_MAX)
         if not data:
             return False
@@ -211,7 +207,7 @@ class Dispatcher:
         if incoming is None:
             return
         data = peek(sock, HEAD_BYTES_MAX)
-        if data is None:  # it came back from a worker that was idle with it
+        if data is None:  # a worker returned it while it was idle
             self._pending(incoming).wait_idle()
             return
         # A client that uses TLS with the app can't read a page.

@@ -1,4 +1,4 @@
-"""The contract between a request and what serves it.
+"""The contract between a request and its handler.
 
 A *downstream* is the client's side of one request: a request on an HTTP/1.1
 connection (:mod:`ood.proxy.client`), or a stream of another protocol.  A *handler* is
@@ -81,7 +81,7 @@ class Handler:
     _downstream: Downstream
 
     def start(self) -> None:
-        """Begin; the request may be over when this returns."""
+        """Start serving; the request may be over when this returns."""
 
     def body(self, payload: bytes) -> None:
         """Take a part of the request's body, without framing and never empty."""
@@ -119,7 +119,7 @@ class Handler:
 
 
 class Downstream(Protocol):
-    """:ivar counted: what is counted of the request; handlers say there how it is served.
+    """:ivar counted: the request's statistics; handlers record there how it is served.
     :ivar peer: where it came from.
     """
 
@@ -133,7 +133,7 @@ class Downstream(Protocol):
 
     @property
     def full(self) -> bool:
-        """More than the high-water mark waits to be sent to the client."""
+        """Whether the data queued for the client exceeds the high-water mark."""
 
     @property
     def broken(self) -> bool:
@@ -142,14 +142,14 @@ class Downstream(Protocol):
     # The response.
 
     def interim(self, response: Response) -> None:
-        """Send a 1xx response (not 101), if the client knows such."""
+        """Send a 1xx response (not 101), if the client supports them."""
 
     def reply(
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
     ) -> None:
         """Send the head of the final response, and with it the first bytes of its body.
 
-        What of its fields concerns one connection only is dropped here.
+        Hop-by-hop fields are dropped here.
 
         :param response: ``length`` is the body's length, or negative if it is not known yet.
         :param data: a part of the body without framing; may be empty.
@@ -162,7 +162,7 @@ class Downstream(Protocol):
     def file(self, file: File, start: int, length: int) -> FilePart | None:
         """Send a part of a file; None if only :meth:`data` can send it.
 
-        Else the file is the connection's, and what is returned knows how much is left of it.
+        Otherwise the connection owns the file, and the result tracks how much is left to send.
         """
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
@@ -173,41 +173,39 @@ class Downstream(Protocol):
         """
 
     def page(self, page: LocalReply) -> None:
-        """Send an answer of our own instead of a reply; the request is over.
+        """Send a local reply instead of the app's response; the request is over.
 
-        What the client still sends of its body is read away for a while, so that the
-        answer reaches it.
+        The rest of the request's body is read and discarded for a while, so that the reply reaches
+        the client.
         """
 
     def abort(self) -> None:
-        """End the request so that the client sees that its answer is not whole."""
+        """End the request so that the client can tell that the response is incomplete."""
 
-    # An upstream connection on which the client is logged in.
+    # Connection-based authentication with the upstream.
 
     def bind(self, upstream: UpstreamConnection) -> bool:
-        """Keep a connection for later requests of this client; return False if that is
-        impossible.
-        """
+        """Pin a connection to this client for later requests; return False if impossible."""
 
     def bound(self, app: str) -> UpstreamConnection | None:
-        """Take the connection to ``app`` that was kept, if there is one."""
+        """Take the pinned connection to ``app``, if there is one."""
 
     # A tunnel.
 
     def tunnel(self, response: Response, data: bytes) -> None:
         """Send the response that switches protocols (101), and ``data`` after it.
 
-        From now on :meth:`Handler.body` gets what the client sends and :meth:`data` takes what it
-        is to be sent, both as they are; :meth:`Handler.body_ended` tells that the client sends no
-        more. The body is held back as at a request's begin. The handler may be replaced by another
-        one, which begins with :meth:`resume_body`.
+        From now on :meth:`Handler.body` receives the client's data and :meth:`data` sends data to
+        it, both unchanged; :meth:`Handler.body_ended` signals the client's EOF. The body is held
+        back, as at the start of a request. The handler may be replaced by another, which starts by
+        calling :meth:`resume_body`.
 
         :raises MalformedError: the response doesn't fit the request; nothing was done.
         """
 
     def end_tunnel(self) -> None: ...
 
-    # The request's body, and time.
+    # Request body and timeouts.
 
     def pause_body(self) -> None: ...
 

@@ -1,4 +1,4 @@
-"""One edge: the reverse proxy, with the service's messages in place of its parts."""
+"""Connects an edge's reverse proxy to the service by messages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from ood.proxy.state import MACHINES, EdgeState, Update
 
 
 class Edge:
-    """An edge.
+    """Runs the reverse proxy under the service's control.
 
     :param sock: connects to the service.
     :param begin: the initial message.
@@ -120,14 +120,12 @@ class Edge:
         self._stop()
 
     def _lost(self) -> None:
-        """Exit, because the service has ended, unless another version replaces it and this edge
-        should continue.
-        """
+        """Exit when the service has ended, unless this edge should outlast an upgrade."""
         if not self._retiring:
             self._stop()
 
     def _stop(self) -> None:
-        """End when all answers are given."""
+        """Exit once all responses are sent."""
         if not self._stopping:
             self._stopping = True
             self._background.run("ending", self._end())
@@ -159,7 +157,7 @@ class Edge:
         for number in update.removed.get("ports", ()):
             closed = self._state.ports[cast(int, number)]
             self._proxy.unlisten(closed.port)
-            if closed.app:  # those for all still get back what workers hold
+            if closed.app:  # workers may still return connections to shared ports
                 self._ports.discard(closed.port)
         self._state.apply(update)
         sections = update.sections()
@@ -209,7 +207,7 @@ class Edge:
                 self._external.apps[app].learn(address, health)
 
     def _let_sleep(self, _update: Update) -> None:
-        """Answer health checks for sleeping apps, unless these should wake."""
+        """Record the sleeping apps whose health checks are answered without waking them."""
         known = self._state.availability
         sites = ((name, app) for name, app in self._state.sites.items() if name in known)
         self._context.asleep = {
@@ -270,7 +268,7 @@ class Edge:
                 raise TypeError(f"{type(message).__name__} is not known")
 
     def _do(self, number: int, what: str, done: Awaitable[None]) -> None:
-        """Report when something is done."""
+        """Notify the service when ``done`` completes."""
         self._background.run(what, self._done(number, done))
 
     async def _done(self, number: int, done: Awaitable[None]) -> None:

@@ -22,7 +22,7 @@ Tell = Callable[[str, str], None]
 
 
 class ErrorLog:
-    """Reports details that visitors don't get.
+    """Logs the details of errors that are hidden from visitors.
 
     Apps of type proxy report failures of their servers themselves.
     """

@@ -27,7 +27,7 @@ from ood.traffic.traffic import MACHINE
 
 
 class Exchange(Handler):
-    """Finds who answers a request, sends it, and passes a short response on.
+    """Picks an upstream for a request, sends the request, and forwards a short response.
 
     A longer one is left to a :class:`~ood.proxy.relay.ResponseRelay`.
 
@@ -147,7 +147,7 @@ class Exchange(Handler):
         return None
 
     def _await_answer(self) -> None:
-        """Start the app's time limit; the client is watched after the first second of it."""
+        """Start the response timeout; after one second, also watch for a disconnection."""
         seconds = self._routed.response_seconds
         self._downstream.touch(seconds if self._watched else min(seconds, limits.WATCH_SECONDS))
 
@@ -169,7 +169,7 @@ class Exchange(Handler):
             return
         if self._active:
             if self._context.machines is not None:
-                self._tried = ()  # it may be one of them that is there again
+                self._tried = ()  # a backend that failed earlier may be back
             self._attempt(fresh=False)
 
     def upstream_connected(self) -> None:
@@ -217,7 +217,7 @@ class Exchange(Handler):
         return self._upstream is upstream
 
     def _await_body(self) -> None:
-        """Start the client's time limit for more of the body; gRPC calls may pause as they like."""
+        """Start the timeout for more of the body; gRPC calls may pause indefinitely."""
         self._downstream.touch(NEVER if self._request.grpc else limits.BODY_IDLE_SECONDS)
 
     def carry_on(self, upstream: UpstreamConnection) -> None:
@@ -246,7 +246,7 @@ class Exchange(Handler):
         self._await_answer()
 
     def body_failed(self, page: LocalReply) -> None:
-        """Refuse a request that was sent to the upstream in part."""
+        """Refuse a request that was already partly sent upstream."""
         self._drop_upstream()
         self._fail(page)
 
@@ -255,7 +255,7 @@ class Exchange(Handler):
         self._end()
 
     def expired(self) -> None:
-        """Start watching the client, or give up on the side that is late."""
+        """Start watching the client, or time out whichever side is late."""
         late = self._routed.response_seconds
         if not self._watched and late > limits.WATCH_SECONDS:
             self._watched = True
@@ -293,7 +293,7 @@ class Exchange(Handler):
             upstream.blame(self._why)
             self._tried = (*self._tried, upstream.worker)
         if upstream.way == MACHINE and not self._sent:
-            self._attempt(fresh=True)  # elsewhere, however many machines are away
+            self._attempt(fresh=True)  # try another machine, without a retry limit
         else:
             self._retry_or_fail(upstream)
 
@@ -308,15 +308,15 @@ class Exchange(Handler):
         self._drop_upstream()
         connection = "the reused connection" if upstream.used else "the connection"
         self._why = upstream.trouble or f"it ended {connection} without a response"
-        if not upstream.used:  # a used one may have ended just when the request came
+        if not upstream.used:  # a reused one may have closed just as the request arrived
             upstream.blame(self._why)
             self._tried = (*self._tried, upstream.worker)
         self._retry_or_fail(upstream)
 
     def _retry_or_fail(self, lost: UpstreamConnection | None = None) -> None:
-        """Repeat a request that no worker has seen, and once a request that is safe to repeat.
+        """Retry a request that no worker has seen; retry one that is safe to repeat only once.
 
-        Once only: it may be the request itself that the worker died of.
+        Only once, because the request itself may have killed the worker.
 
         :param lost: the connection that broke. If its worker is a process of ours, the next try
             waits until a worker that died is known to be dead.
@@ -385,7 +385,7 @@ class Exchange(Handler):
             if upstream.way == MACHINE and is_declined(response):
                 upstream.worker.declined("it has no worker")
                 self._drop_upstream()
-                self._attempt(fresh=False)  # another machine, or a worker that has come here
+                self._attempt(fresh=False)  # another machine, or a new local worker
                 return
             upstream.worker.answered()
         if not response.modern or (response.status == 411 and self._request.length == CHUNKED):
@@ -395,7 +395,7 @@ class Exchange(Handler):
         if self._context.retries.deadly:
             self._context.retries.answered(self._routed.app, self._request)
         if self._request.upgrade or not self._body_asked:
-            # The app may be out of HTTP's parser, or the machine may wait for the body.
+            # The app may have left its HTTP parser, or the machine may still expect the body.
             response = replace(response, keep_alive=False)
         if upstream.worker.host:
             own_host, peer = upstream.worker.host, self._routed.peer
@@ -406,7 +406,7 @@ class Exchange(Handler):
         if isinstance(self._affinity, ByCookie):
             shown = self._affinity.shown(shown, upstream.worker, self._context.live.now)
         if response.length == len(data) and not filters:
-            self._upstream = None  # it goes back first: the reply may start the next request
+            self._upstream = None  # release it first: the reply may start the next request
             clean = self._sending is None or self._sending.done
             upstream.give_back(response, self._downstream, clean=clean)
             self._end()
@@ -434,7 +434,7 @@ class Exchange(Handler):
         self._downstream.page(self._context.sites.dressed(page, site))
 
     def _lose(self, why: str) -> None:
-        """Give the upstream connection up and blame its worker."""
+        """Drop the upstream connection and blame its worker."""
         if self._upstream is not None:
             self._why = self._upstream.trouble or why
             self._upstream.blame(self._why)
@@ -457,6 +457,6 @@ class Exchange(Handler):
             self._context.buffers.holds(self, 0)
 
     def reset(self) -> None:
-        """Refuse the request, because all buffers together are too large."""
+        """Refuse the request because the shared buffer budget is exhausted."""
         self._drop_upstream()
         self._fail(localreply.buffers_full())

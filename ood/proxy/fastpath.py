@@ -26,8 +26,8 @@ def serve_fast(
     """Send a connection's first request, still unread, to its app; return False if nothing was
     done.
 
-    It works if the request is all that the connection brings, no rule concerns it, and there is
-    an idle connection to its app.
+    This applies if the request is the connection's only one, no rule affects it, and there is an
+    idle connection to the app.
     """
     if request.keep_alive or request.length or request.upgrade or request.end != peeked:
         return False
@@ -66,7 +66,7 @@ def serve_fast(
 
 
 def _repeat(context: ProxyContext, incoming: UnreadConnection, request: Request) -> bool:
-    """Give the same answer as to the same request just before; return False if there is none."""
+    """Resend the response to a recent identical request; return False if there is none."""
     if incoming.entry.scheme != b"http":
         return False
     known = context.repeated.find(request, incoming.entry)
@@ -95,7 +95,7 @@ def _send_last(context: ProxyContext, incoming: UnreadConnection, end: int, data
 
 
 class FastPath:
-    """Such a request after it was sent to its app.
+    """A fast-path request that is waiting for the app's response.
 
     :ivar deadline: when it counts as slow.
     """
@@ -155,10 +155,10 @@ class FastPath:
         self._expand()
         self._upstream.failed()
 
-    # Time.
+    # Timeouts.
 
     def expired(self) -> None:
-        """Watch the client, because the request takes long."""
+        """Start watching the client for a disconnection, since the request is slow."""
         self._expand().expired()
 
     def drain(self) -> None: ...
@@ -166,7 +166,7 @@ class FastPath:
     def reset(self) -> None:
         self._expand().reset()
 
-    # Its end.
+    # Completion.
 
     def _answer(self, response: Response, body: bytes) -> None:
         context, upstream, counted = self._context, self._upstream, self._counted
@@ -189,9 +189,9 @@ class FastPath:
         self._context.live.discard(self)
 
     def _expand(self) -> ClientConnection:
-        """Continue with the objects that can do everything; return the connection."""
+        """Fall back to the general path; return the client's connection."""
         client = ClientConnection(self._context, self._incoming)
-        self._context.counters.proxied -= 1  # it is counted once more
+        self._context.counters.proxied -= 1  # the general path counts it again
         client.carry_on(self._request, self._upstream, self._counted)
         self._leave()
         return client

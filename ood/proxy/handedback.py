@@ -22,7 +22,7 @@ GREETING = b"\0"
 _UPGRADE = re.compile(rb"\n(?i:upgrade):")
 
 EntryOf = Callable[[int], EntryPoint]
-"""``entry_of(port)``: where connections to that port come in."""
+"""``entry_of(port)`` returns the entry point for a local port."""
 
 
 class HandedBackStream(ClientConnection):
@@ -46,7 +46,7 @@ class HandedBackStream(ClientConnection):
         self._greeted = self._old = False
 
     def doRead(self) -> None:
-        """Read once; the first time only whose stream it is."""
+        """Read data; the first read only receives the visitor's socket."""
         if self._greeted:
             super().doRead()
             return

@@ -79,7 +79,7 @@ def _apply_rules(
 ) -> None:
     """Serve a request, refuse it, or pause it and apply the rules again later.
 
-    :param waited: the maintenances and password checks for which it has waited; once for each.
+    :param waited: the maintenance windows and password checks already waited for, once each.
     """
     sites, peer = context.sites, downstream.peer
     verdict = sites.decide(app, request, peer, again=bool(waited))

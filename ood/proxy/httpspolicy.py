@@ -97,7 +97,7 @@ class HttpsPolicy:
         self._unsubscribe = certificates.subscribe(self._refresh)
 
     def stop(self) -> None:
-        """Follow the certificates no longer."""
+        """Unsubscribe from certificate changes."""
         self._unsubscribe()
 
     def converge(self, document: Document) -> None:
@@ -110,7 +110,7 @@ class HttpsPolicy:
         self._refresh()
 
     def _refresh(self) -> None:
-        """Find out again which plain requests must not reach their app."""
+        """Recompute which plain HTTP requests must not reach their app."""
         self._known.clear()
         self._kept = frozenset(
             name
@@ -141,14 +141,14 @@ class HttpsPolicy:
     # For the dispatcher.
 
     def passes(self, app: str, target: bytes, entry: EntryPoint) -> bool:
-        """Whether the HTTPS settings allow to hand off a connection to ``app``."""
+        """Whether the HTTPS settings allow handing off a connection to ``app``."""
         if entry.app is not None:
             return True
         kept = self._hsts if entry.scheme == b"https" else self._kept
         return app not in kept and not target.startswith((VALIDATIONS, PUSHES))
 
     def reserved(self, app: str) -> ReservedRequests:
-        """Return the same for the requests on connections that were handed off."""
+        """Return the requests that workers must send back on handed-off connections."""
         kept = {"http": self._kept, "https": self._hsts}
         schemes = tuple(scheme for scheme, apps in kept.items() if app in apps)
         return ReservedRequests(schemes, (VALIDATIONS.decode(), PUSHES.decode()))

@@ -27,7 +27,7 @@ SAFE_IDLE_SECONDS: Final = 1.0
 """A request that can't be repeated gets a new connection if the last one was idle for longer: some
 servers close theirs after two seconds, perhaps just when the request comes."""
 UPSTREAM_IDLE_MARGIN_SECONDS: Final = 1.0
-"""Margin before the time at which an upstream has announced to close a connection."""
+"""Safety margin subtracted from the idle timeout that an upstream announces."""
 WAIT_SECONDS: Final = 120.0
 """Fallback timeout of requests that wait for a worker, which the pool limits itself."""
 WATCH_SECONDS: Final = 1.0
@@ -43,25 +43,25 @@ SETTLE_SECONDS: Final = 2.0
 handshake and one for a head, over any distance.
 """
 SETTLE_LOOK_SECONDS: Final = 0.05
-"""Interval of checks whether all of them have."""
+"""Polling interval while waiting for those requests."""
 RETIRE_SECONDS: Final = 600.0
 """Time for which a replaced proxy serves its remaining connections, because WebSockets don't end
 by themselves.
 """
 DRAIN_SECONDS: Final = 30.0
-"""Time for present requests when the service stops."""
+"""Time for requests in progress to finish when the service stops."""
 ACCEPT_PAUSE_SECONDS: Final = 0.5
-"""Pause in accepting connections without free descriptors."""
+"""Pause in accepting connections after running out of descriptors."""
 PORT_RETRY_SECONDS: Final = 2.0
 """Interval of attempts to bind an app's own port that is in use."""
 DESCRIPTORS_KEPT_BACK: Final = 64
-"""Descriptors that clients can't use: without any left the API couldn't receive the command that
-stops the app which attracts them, nor could a worker be started.
+"""Descriptors reserved from clients. Without them no worker could start, and the API couldn't
+receive the command to stop a flooded app.
 """
 ACCEPT_WARNING_SECONDS: Final = 60.0
 """Interval of log messages while connections can't be accepted."""
 SELF_PROBE_SECONDS: Final = 2.0
-"""A proxy that needs longer to answer itself does not serve: it takes a millisecond."""
+"""Timeout of a self-probe, which normally takes a millisecond."""
 REST_SECONDS: Final = 2 * SELF_PROBE_SECONDS
 """Pause of other edges while one probes itself, because they would accept the connection; they
 resume when told to.
@@ -71,7 +71,7 @@ ACCEPT_BATCH: Final = 16
 HALF_OPEN_PER_CLIENT_MAX = 256
 """Connections of one client address without a complete request, at each edge: browsers open six."""
 PENDING_MAX = 8192
-"""The same for all clients together; then the oldest one is closed."""
+"""Maximum of such connections over all clients; beyond it the oldest is closed."""
 DISPATCH_TRIES_MAX: Final = 3
 """How often a request waits for a worker again before it is answered with 503."""
 REPEAT_PAUSE_SECONDS: Final = 0.05
@@ -95,7 +95,7 @@ PASSWORD_THREADS: Final = 1
 PASSWORDS_MAX: Final = 64
 """Passwords that wait to be checked, which takes 3 s for all."""
 PASSWORDS_PER_CLIENT_MAX = 8
-"""The same for one client: a browser uses six connections, and one client can't use up all."""
+"""Pending checks per client: a browser uses six connections, and no client may take them all."""
 PASSWORD_SECONDS: Final = 30.0
 """Timeout of a password check, which only a stalled machine reaches."""
 HELD_BYTES_MAX: Final = 268_435_456
@@ -106,7 +106,7 @@ BUFFERED_BODY_BYTES_MAX = 67_108_864
 """Longest body that is received before its app gets the request. It is kept in memory, because
 edges write no files; clients state the length of nearly all larger ones."""
 HELD_WARNING_SECONDS: Final = 60.0
-"""Interval of log messages when that is reached."""
+"""Interval between warnings that :data:`HELD_BYTES_MAX` was reached."""
 GREETING_WARNING_SECONDS: Final = 60.0
 """Interval of log messages about peers without a PROXY header."""
 SHARED_ANSWER_SECONDS: Final = 10.0
@@ -114,6 +114,6 @@ SHARED_ANSWER_SECONDS: Final = 10.0
 again, because that visitor may just be slow to read.
 """
 STALE_PATIENCE_SECONDS: Final = 3.0
-"""Time after which a visitor gets an old page from the cache if the app doesn't answer; after a
-crash, a new worker comes about as soon.
+"""How long a visitor waits for the app before getting a stale page from the cache: about the time
+to replace a crashed worker.
 """

@@ -31,13 +31,12 @@ _MORE_DESCRIPTORS = "raise the limit of open files"
 
 @dataclass(frozen=True)
 class EntryPoint:
-    """Where connections come in.
+    """A local port on which connections arrive.
 
     :ivar port: the local port.
     :ivar app: the app whose own port it is; None where Host decides.
     :ivar scheme: ``http`` or ``https``, as the client sees it.
-    :ivar sender: the app whose worker sends back what visitors asked it for; empty where they
-        come themselves.
+    :ivar sender: the app whose worker relays visitors' requests; empty for direct connections.
     :ivar certified: see :class:`~ood.proxy.core.forward.Peer`.
     """
 
@@ -75,7 +74,7 @@ Receiver = Callable[[UnreadConnection], None]
 def admit(receiver: Receiver, sock: RawSocket, address: Any, entry: EntryPoint) -> None:
     """Give a client's connection to its receiver; an error costs only this connection.
 
-    :param address: the client's, as ``getpeername`` returns it.
+    :param address: the client's address, as ``getpeername`` returns it.
     """
     try:
         receiver(UnreadConnection(sock, address[:2], entry))
@@ -95,14 +94,14 @@ def peek(sock: RawSocket, size: int) -> bytes | None:
 
 
 class _Accepting(Protocol):
-    def _accept(self) -> tuple[int, Any]: ...  # an address of IPv6 has four parts
+    def _accept(self) -> tuple[int, Any]: ...  # an IPv6 address has four parts
 
 
 class Listener:
     """A listening socket.
 
-    :param ceiling: after a connection with at least this descriptor, accept none for a while.
-        The kernel always gives the lowest free one, so it tells how many are in use.
+    :param ceiling: pause accepting once a connection gets a descriptor this high. The kernel always
+        assigns the lowest free descriptor, so its number shows how many are in use.
     """
 
     def __init__(
@@ -146,18 +145,18 @@ class Listener:
             self._pause = self._clock.callLater(seconds, self._resume)
 
     def resume(self) -> None:
-        """Accept again, if there are descriptors."""
+        """Resume accepting if descriptors are available."""
         if self._pause is not None:
             self._pause.cancel()
             self._resume()
 
     @property
     def resting(self) -> bool:
-        """Whether it accepts nothing for now, and knows it."""
+        """Whether accepting is deliberately paused."""
         return self._pause is not None
 
     def probe(self) -> SelfProbe:
-        """Connect as a visitor would, and ask for something.
+        """Connect as a visitor would, and send a request.
 
         :raises OSError: this machine can't connect to the socket.
         """
@@ -169,7 +168,7 @@ class Listener:
 
     @property
     def name(self) -> str:
-        """Its name in messages."""
+        """The listener's name in messages."""
         family = "IPv6" if self._family == socket.AF_INET6 else "IPv4"
         return f"port {self.entry.port} ({family})"
 
@@ -229,7 +228,7 @@ class Listener:
         self._reactor.addReader(self)
 
     def _scarce(self) -> bool:
-        """Whether the next descriptor would be one of the reserve."""
+        """Whether the next descriptor would come from the reserve."""
         try:
             probe = os.dup(self._fd)
         except OSError:
@@ -259,9 +258,7 @@ class PendingLimiter:
         return len(self._connections)
 
     def add(self, pending: Pending) -> bool:
-        """Count ``pending``, and drop the oldest one for it; return False if its client has too
-        many.
-        """
+        """Count ``pending``, evicting the oldest if full; return False at the client limit."""
         address = pending.address
         if self._per_client[address] >= limits.HALF_OPEN_PER_CLIENT_MAX:
             return False

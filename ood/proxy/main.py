@@ -1,4 +1,4 @@
-"""An edge's process: without privileges, with a reactor of its own."""
+"""Entry point of an edge process, which is unprivileged and has its own reactor."""
 
 from __future__ import annotations
 

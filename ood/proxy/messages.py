@@ -16,7 +16,7 @@ from ood.proxy.state import Update
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False):
-    """A message: its kind comes first."""
+    """Base of all messages, which are encoded as arrays that start with a type tag."""
 
 
 class _Order(_Message, frozen=True):
@@ -29,8 +29,8 @@ ToEdge = _Order | Update
 class Begin(_Order, frozen=True):
     """The first message.
 
-    :ivar number: which edge this is, from 1.
-    :ivar secret: makes cookies that keep clients with their workers, and marks of requests.
+    :ivar number: the edge's number, starting at 1.
+    :ivar secret: key for sticky cookies and loop marks.
     :ivar ports: for HTTP and for HTTPS; 0 where nothing listens.
     :ivar open_files: how many descriptors the edge may have.
     """
@@ -42,11 +42,11 @@ class Begin(_Order, frozen=True):
 
 
 class Allow(_Message, frozen=True):
-    """For the fork server: files to open for edges; the descriptor is a file with their list."""
+    """Tells the fork server which files edges may open; the descriptor holds the list."""
 
 
 class Adopt(_Order, frozen=True):
-    """The descriptor is a client's idle connection, from a worker.
+    """Passes on a client's idle connection that a worker returned.
 
     :ivar heir: the number of the process that should get it; 0: any may.
     """
@@ -55,7 +55,7 @@ class Adopt(_Order, frozen=True):
 
 
 class MisroutedRequests(_Order, frozen=True):
-    """The descriptor is a stream of requests that a worker of ``app`` got for other hosts."""
+    """Passes on a stream of requests that a worker of ``app`` received for other hosts."""
 
     app: str
 
@@ -82,23 +82,23 @@ class Settle(_Order, frozen=True):
 
 
 class Rest(_Order, frozen=True):
-    """Leave visitors to other edges for a moment; answer with :class:`Done`."""
+    """Pause accepting, leaving visitors to other edges; answer with :class:`Done`."""
 
     number: int
 
 
 class Resume(_Order, frozen=True):
-    """Take visitors again."""
+    """Resume accepting connections."""
 
 
 class Probe(_Order, frozen=True):
-    """Ask for something on each port for visitors; answer with :class:`Done`."""
+    """Send a self-probe to each public port; answer with :class:`Done`."""
 
     number: int
 
 
 class AwaitServers(_Order, frozen=True):
-    """Answer with :class:`Done` when it is known whether the servers of an app answer."""
+    """Answer with :class:`Done` once the health of an app's servers is known."""
 
     number: int
     app: str
@@ -107,7 +107,7 @@ class AwaitServers(_Order, frozen=True):
 class ClearCache(_Order, frozen=True):
     """Forget an app's stored responses; answer with :class:`Done`.
 
-    :ivar path: only those to this path and all below it; empty for all.
+    :ivar path: only clear responses at or below this path; empty for all.
     """
 
     number: int
@@ -120,13 +120,11 @@ class RunHealthChecks(_Order, frozen=True):
 
 
 class Retire(_Order, frozen=True):
-    """Accept no new clients, and exit when all have disconnected, even if the service ends
-    first.
-    """
+    """Stop accepting, and exit after the last client has left, even if the service ends first."""
 
 
 class Stop(_Order, frozen=True):
-    """End when all answers are given."""
+    """Exit once all responses are sent."""
 
 
 class FromEdge(_Message, frozen=True):
@@ -134,9 +132,9 @@ class FromEdge(_Message, frozen=True):
 
 
 class Done(FromEdge, frozen=True):
-    """A numbered request was fulfilled, or can't be.
+    """A numbered request has completed or failed.
 
-    :ivar error: why not.
+    :ivar error: the reason for a failure.
     """
 
     number: int
@@ -145,7 +143,7 @@ class Done(FromEdge, frozen=True):
 
 
 class Quiet(FromEdge, frozen=True):
-    """A process that takes no more has acknowledged all that this edge gave it."""
+    """A worker that stopped accepting has acknowledged every connection from this edge."""
 
     number: int
 
@@ -157,7 +155,7 @@ class Lacked(FromEdge, frozen=True):
 
 
 class Wake(FromEdge, frozen=True):
-    """A request waits for an app that sleeps."""
+    """A request is waiting for a sleeping app."""
 
     app: str
 
@@ -189,7 +187,7 @@ class Counts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One app's answers since the last report, by their way and by worker.
+    """One app's response counts since the last report, by ``via`` and by worker.
 
     :ivar in_flight: requests without an answer now.
     """
@@ -220,7 +218,7 @@ class Totals(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Counted(FromEdge, frozen=True):
-    """New counts; also a sign of life."""
+    """New counts; also serves as a heartbeat."""
 
     totals: Totals
     apps: tuple[AppCounts, ...] = ()
@@ -240,7 +238,7 @@ class AccessLines(FromEdge, frozen=True):
     """Lines of an app's access log.
 
     :ivar lines: each with the number of the worker that answered, or -1.
-    :ivar lost: how many more there were.
+    :ivar lost: number of dropped lines.
     """
 
     app: str
@@ -268,7 +266,7 @@ class Log(FromEdge, frozen=True):
 
 
 class ServerHealth(FromEdge, frozen=True):
-    """An edge's finding about a server of an app of type proxy, for the other edges."""
+    """An edge's health result for an external server, to be passed to the other edges."""
 
     app: str
     address: str
@@ -282,7 +280,7 @@ class Servers(FromEdge, frozen=True):
 
 
 class Sign(FromEdge, frozen=True):
-    """A client asks for a local name."""
+    """Asks the service to sign a certificate for a local name."""
 
     name: str
 

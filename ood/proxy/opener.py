@@ -29,12 +29,12 @@ edges.
 """
 
 RECENT_SECONDS = 1.0
-"""How late a new file, or a changed link, may be noticed."""
+"""Maximum delay before a new file or a changed link is noticed."""
 RECENT_MAX = 256
-"""Most that are remembered: each may hold a descriptor, and a process has only a few thousand."""
+"""Maximum number of cached results: each may hold one of a few thousand descriptors."""
 
 _LASTING = frozenset((errno.ENOENT, errno.EISDIR))
-"""Errors that are remembered; others may be over with the next request."""
+"""Errors that are cached; others may be transient."""
 
 
 class Request(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -52,7 +52,7 @@ class Request(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The answer.
+    """The helper's reply to a :class:`Request`.
 
     :ivar error: why there is no descriptor, an ``errno``; 0 if there is one.
     """
@@ -67,7 +67,7 @@ decode_answer = msgspec.msgpack.Decoder(Answer).decode
 
 
 class Opener:
-    """Has the helper open files and sockets that sites need. Calls block, but only briefly.
+    """Asks the helper to open files and sockets for sites. Calls block, but only briefly.
 
     Each method returns a descriptor, which belongs to the caller, or raises an ``OSError``.
     """
@@ -82,7 +82,7 @@ class Opener:
         """Open the file at ``path`` below the root of a static app, if everybody may read it.
 
         :raises IsADirectoryError: it is a directory.
-        :raises NotADirectoryError: the root is none.
+        :raises NotADirectoryError: the root is not a directory.
         """
         return self._recent.open(root, path)
 
@@ -125,7 +125,7 @@ def _error(number: int) -> OSError:
 
 
 class RecentFiles:
-    """Files of sites that the helper has opened lately, or found missing.
+    """Caches site files that the helper recently opened or found missing.
 
     :param ask: opens a file by a site's root and its path below that.
     """
@@ -133,7 +133,7 @@ class RecentFiles:
     def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], int]) -> None:
         self._clock = clock
         self._ask = ask
-        self._known: dict[tuple[str, bytes], int] = {}  # descriptors, and errors below 0
+        self._known: dict[tuple[str, bytes], int] = {}  # descriptors, or negated errnos
         self._timer: IDelayedCall | None = None
 
     def open(self, root: str, path: bytes) -> int:
@@ -143,7 +143,7 @@ class RecentFiles:
         """
         found = self._known.get((root, path))
         if found is not None and found >= 0 and not os.fstat(found).st_nlink:
-            self.forget()  # another one has taken its place, and perhaps not only its
+            self.forget()  # the file was replaced, and others may have been too
             found = None
         if found is None:
             found = self._asked(root, path)

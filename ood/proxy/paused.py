@@ -59,7 +59,5 @@ class PausedRequest(Handler):
             self._downstream.page(self._late)
 
     def drain(self) -> None:
-        """Answer at once: the service is stopping, and a client that repeats its request finds
-        the next.
-        """
+        """Respond at once: the service is stopping, and a retry will reach its successor."""
         self.expired()

@@ -1,5 +1,4 @@
-"""Assigns each client to one edge, so that a returning client meets its data there: TLS session and
-rate limits.
+"""Assigns each client to one edge, which holds its TLS session and rate limit state.
 
 The edge that accepts a connection passes it on unread.
 """
@@ -21,14 +20,14 @@ from ood.proxy.listener import EntryPoint, Receiver, UnreadConnection, admit
 from ood.proxy.ruleengine import RuleEngine
 
 PORT_BYTES = 2
-"""The port that a connection came in on goes with it."""
+"""Size of the local port number sent along with a connection."""
 
 
 class Place(msgspec.Struct, frozen=True):
     """An edge to which clients are assigned.
 
     :ivar place: identifies it for the hashing of clients.
-    :ivar channel: leads to it; None for this edge.
+    :ivar channel: the channel to that edge; None for this edge.
     """
 
     place: bytes
@@ -37,7 +36,7 @@ class Place(msgspec.Struct, frozen=True):
 
 
 class Peers:
-    """All edges, as one of them knows them.
+    """One edge's view of all edges.
 
     :param sites: knows the trusted proxies, each of which has many clients.
     """
@@ -53,11 +52,11 @@ class Peers:
         self._limited = False
 
     def converge(self, document: Document) -> None:
-        """Learn whether any site counts the requests of each client."""
+        """Note whether any site has per-client rate limits."""
         self._limited = any(app.rate_limit for app in document.apps.values())
 
     def add(self, number: int, sock: socket.socket) -> None:
-        """Share clients with another edge, to which ``sock`` connects."""
+        """Start sharing clients with the edge at the other end of ``sock``."""
 
         channel = FdChannel(
             self._reactor, self._clock, sock, self._received, lambda: self.remove(number)
@@ -91,7 +90,7 @@ class Peers:
             receiver(incoming)
 
     def _pass_on(self, incoming: UnreadConnection) -> bool:
-        """Give a connection to its edge; return False if that is this one, or doesn't read."""
+        """Pass a connection to its edge; return False if that is this edge, or isn't reading."""
         address, port = incoming.address
         key, sites = address_key(address), self._sites
         if not self._limited and (

@@ -27,8 +27,8 @@ Head = Request | Preface | MalformedError
 
 
 def look(context: ProxyContext, data: bytes) -> Head:
-    """Return the kind of ``data``'s beginning, or the error for a request to refuse."""
-    context.live.wake()  # a head that is handed off at once is to be forgotten, too
+    """Classify the start of ``data``; return the error if the request must be refused."""
+    context.live.wake()  # the tick expires cached heads, even after an immediate hand-off
     try:
         return classify(data, context.heads.request)
     except MalformedError as error:
@@ -42,7 +42,7 @@ class PendingConnection:
     """A parked connection.
 
     :param take: gets it back, with the kind of its first bytes and their number; they are unread.
-    :ivar deadline: when it is given up.
+    :ivar deadline: when it times out.
     """
 
     __slots__ = ("_context", "_fd", "_incoming", "_limiter", "_peeked", "_take", "deadline")
@@ -112,9 +112,7 @@ class PendingConnection:
             self._expect_more_than(len(data))
 
     def _begin_head(self) -> bool:
-        """Count a connection whose first bytes came like a new one; return False if it was
-        closed.
-        """
+        """Count a connection as new once data arrives; return False if it was closed."""
         self.deadline = self._context.live.now + limits.HEAD_DEADLINE_SECONDS
         if self._limiter.add(self):
             return True

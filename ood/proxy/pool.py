@@ -27,7 +27,7 @@ from ood.proxy import messages as m
 from ood.proxy.state import Availability, Update, WorkerState
 
 DEAF_SECONDS = 0.1
-"""Pause before trying again a port that took no connections."""
+"""Retry interval for a port that refused connections."""
 SETTLE_SECONDS_MAX = 2.0
 """Time for workers to accept connections from an edge that exits; they need 5 ms."""
 SETTLE_PAUSE_SECONDS = 0.01
@@ -40,9 +40,9 @@ _pipes = attrgetter("pipes")
 class Worker(Backend):
     """A process of an app.
 
-    It listens on a port, or is handed connections on a socket of this edge's own into it.
+    It either listens on a port or receives connections over a channel from this edge.
 
-    :ivar channel: that socket; None if there is none, or not yet.
+    :ivar channel: that channel; None if there is none yet, or the worker uses a port.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class Worker(Backend):
 
     @property
     def coming(self) -> bool:
-        """It will be handed connections as soon as there is a socket into it."""
+        """Whether the worker only lacks its channel to start receiving connections."""
         state = self._state
         return state.accepting and not (state.port or state.http2 or self.channel)
 
@@ -77,23 +77,23 @@ class Worker(Backend):
         self._look()
 
     def open(self, reactor: IReactorFDSet, sock: socket.socket) -> None:
-        """Hand over connections on ``sock``, which leads into the process."""
+        """Use ``sock`` as the channel for handing connections to the worker."""
         channel = FdChannel(reactor, self._clock, sock, lambda _data, _fds: None, lambda: None)
         self.channel = HandoffChannel(channel, self._clock, self)
         channel.start()
         self.learn(self._state)
 
     def end(self) -> None:
-        """The worker has exited: others get its unacknowledged connections."""
+        """Handle the worker's exit: reassign its unacknowledged connections."""
         self._pool.remove(self, self._release())
 
     def leave(self) -> None:
-        """Release it; it keeps the connections that it got."""
+        """Detach from the worker, which keeps the connections it was given."""
         for sock, _, _ in self._release():
             sock.close()
 
     def _release(self) -> list[Entry]:
-        """Close the socket to it; return unacknowledged connections."""
+        """Close the channel; return the unacknowledged connections."""
         if self._rest is not None:
             self._rest.cancel()
             self._rest = None
@@ -111,18 +111,18 @@ class Worker(Backend):
 
     @property
     def settled(self) -> bool:
-        """It has taken, or refused, all that it was given."""
+        """Whether the worker has accepted or refused every connection it was given."""
         return self.channel is None or not self.channel.pending
 
     def _look(self) -> None:
-        """Update whether it gets connections; notify the service when it has acknowledged all."""
+        """Update the worker's availability; notify the service once it has settled."""
         state = self._state
         accepting = state.accepting and self._reachable and self._rest is None
         if self.accepting != accepting:
             self._pool.accept(self, accepting)
         if self.settled and not (self._quiet or state.accepting or state.lingers):
             self._quiet = True
-            self.tell_use()  # of everything that it may still have to wait for
+            self.tell_use()  # so the service knows what is still in progress
             self._tell(m.Quiet(self.number))
 
     def _leave_alone(self, seconds: float) -> None:
@@ -139,7 +139,7 @@ class Worker(Backend):
         self._look()
 
     def tell_use(self) -> None:
-        """Report its use to the service, if that has changed."""
+        """Report the worker's load to the service, if it has changed."""
         waiting = 0
         if self.channel is not None and self.channel.pending:
             entries = self.channel.pending.values()
@@ -164,7 +164,7 @@ class Worker(Backend):
         return None if sock is None else BackendConnection(sock, self, pipe)
 
     def failed(self, why: str) -> None:  # noqa: ARG002 - the request's own business
-        """See whether it is still there."""
+        """Check whether the worker is still reachable."""
         if self._rest is None:
             self._try_again()
 
@@ -197,7 +197,7 @@ class Worker(Backend):
 class WorkerPool:
     """The workers of one app.
 
-    :ivar all: those that are there.
+    :ivar all: the current workers.
     """
 
     def __init__(self, name: str, clock: IReactorTime, tell: Tell) -> None:
@@ -211,7 +211,7 @@ class WorkerPool:
         self._waiting = WaitingRequests(clock, AVAILABLE_SECONDS, self._unavailable)
 
     def learn(self, availability: Availability) -> None:
-        """Set whether requests may wait, or the reason why not."""
+        """Set whether requests may wait for a worker, and if not, why."""
         reason = availability.obstacle
         self._obstacle = Obstacle(reason, availability.retry_seconds) if reason else None
         self._waiting.seconds = availability.seconds
@@ -271,7 +271,7 @@ class WorkerPool:
         return not self._accepting and any(one.coming for one in self.all)
 
     def hand_off(self, sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:
-        """Give ``sock`` to the worker that ``key`` belongs to, or that has the least to do.
+        """Give ``sock`` to the worker for ``key``, or else to the least loaded one.
 
         A connection that came back to even out the load goes to its heir.
         """
@@ -298,7 +298,7 @@ class WorkerPool:
         return False
 
     def _failed(self, worker: Worker) -> None:
-        """``worker`` couldn't be given a connection.
+        """Handle a failed hand-off to ``worker``.
 
         Unless it is just slow, its process has exited, which the end of its socket will show soon.
         Until then it must get no other connections.
@@ -307,7 +307,7 @@ class WorkerPool:
             self.accept(worker, False)
 
     def give_again(self, entry: Entry, without: Worker) -> None:
-        """Give others a connection that a worker did not take, and from which nothing was read."""
+        """Reassign an unread connection that a worker did not take."""
         sock, refused, tries = entry
         if tries < TRIES_MAX and self._give((sock, refused, tries + 1), without):
             return
@@ -319,7 +319,7 @@ class WorkerPool:
     # -- upstream connections
 
     def connect(self, worker: Backend | None = None) -> BackendConnection | None:
-        """Open an upstream connection to ``worker``, or else to the one with the fewest."""
+        """Open an upstream connection to ``worker``, or to the one with the fewest connections."""
         chosen = sorted(self._accepting, key=_pipes) if worker is None else self.all
         for one in chosen:
             if worker is None or one is worker:
@@ -365,7 +365,7 @@ class WorkerPools:
         return self._workers.get(number)
 
     def keep(self, programs: set[str]) -> None:
-        """Keep the apps that run programs, and no others."""
+        """Drop the pools of all apps not in ``programs``."""
         for name in programs - self._apps.keys():
             self._apps[name] = WorkerPool(name, self._clock, self._tell)
         for name in self._apps.keys() - programs:
@@ -391,13 +391,13 @@ class WorkerPools:
         worker, pool = self._workers.get(number), self._apps.get(state.app)
         if worker is None:
             if pool is None:
-                return  # it is on its way out, with its app
+                return  # its app is being removed
             worker = self._workers[number] = Worker(self._clock, pool, number, state, self._tell)
             pool.all.append(worker)
         worker.learn(state)
 
     def open(self, number: int, sock: socket.socket) -> None:
-        """Take the socket into a process."""
+        """Attach ``sock`` as the channel to a worker."""
         worker = self._workers.get(number)
         if worker is None:
             sock.close()

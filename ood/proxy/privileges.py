@@ -13,7 +13,7 @@ import struct
 from ood.common.system import EDGE_USER
 
 NOBODY = "nobody"
-"""User of edges if ood's own doesn't exist."""
+"""Fallback user for edges if ood's own user doesn't exist."""
 
 _PR_SET_DUMPABLE, _PR_SET_NO_NEW_PRIVS = 4, 38
 _LANDLOCK_CREATE_RULESET, _LANDLOCK_RESTRICT_SELF = 444, 446
@@ -37,7 +37,7 @@ def edge_user() -> pwd.struct_passwd | None:
 
 
 def give_up_privileges(user: pwd.struct_passwd | None) -> None:
-    """Become ``user``, gain nothing by running programs, and write no file.
+    """Switch to ``user``, set no_new_privs, and forbid writing to files.
 
     :raises OSError: root's rights can't be given up.
     """
@@ -45,7 +45,7 @@ def give_up_privileges(user: pwd.struct_passwd | None) -> None:
         os.setgroups([])
         os.setresgid(user.pw_gid, user.pw_gid, user.pw_gid)
         os.setresuid(user.pw_uid, user.pw_uid, user.pw_uid)
-        # Else /proc/self, where open files tell their place, would be root's.
+        # Otherwise root would own /proc/self, which shows the paths of open files.
         _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)
     if _libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
         raise OSError(ctypes.get_errno(), "PR_SET_NO_NEW_PRIVS")

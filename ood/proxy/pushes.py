@@ -1,6 +1,4 @@
-"""Webhook requests by which a forge announces a push: read completely, and answered as the service
-says.
-"""
+"""Push webhooks from forges: read in full, then passed to the service for a response."""
 
 from __future__ import annotations
 
@@ -20,7 +18,7 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.downstream import Downstream, Handler
 
 UNANSWERED_MAX = 64
-"""Messages that the service has not answered yet; forges send few, and try again."""
+"""Maximum number of webhooks awaiting the service; forges send few, and retry."""
 
 
 @implementer(IPushHooks)
@@ -42,12 +40,12 @@ class EdgePushes:
             waiting.callback((told.status, told.text))
 
     def knows(self, app: str, target: bytes) -> bool:
-        """Whether this is where a forge announces pushes to the repository of ``app``."""
+        """Whether ``target`` is the push webhook of ``app``."""
         wanted = self._targets.get(app)
         return wanted is not None and hmac.compare_digest(target, wanted)
 
     def take(self, app: str, fields: bytes, body: bytes) -> Deferred[tuple[int, str]]:
-        """Take a message; fire with status and text of the answer."""
+        """Forward a webhook; fire with the status and text of the response."""
         if len(self._waiting) >= UNANSWERED_MAX:
             return succeed((HTTPStatus.SERVICE_UNAVAILABLE, "Too many pushes at once."))
         self._number += 1

@@ -1,4 +1,4 @@
-"""Bodies on their way through."""
+"""Streaming of request and response bodies."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class RequestRelay:
         self.done = self.full = False
 
     def send(self, payload: bytes, *, waiting: bool) -> LocalReply | None:
-        """Send a part; return the answer to a client that sends too much, or too slowly.
+        """Send a chunk; return an error page if the body is too large or too slow.
 
         :param waiting: nothing else happens meanwhile.
         """
@@ -61,7 +61,7 @@ class RequestRelay:
             self._upstream.send(forward.last_chunks(b"", trailers))
 
     def drained(self) -> None:
-        """Resume reading, unless it is complete."""
+        """Resume reading the body, unless it is complete."""
         if not self.done:
             self._rate.pace.begin(self._context.live.now)
             self._downstream.resume_body()
@@ -153,7 +153,7 @@ class ResponseRelay(Handler):
     # The upstream's events.
 
     def upstream_connected(self) -> None:
-        """Never called: it has begun to answer."""
+        """Never called: the response has already started."""
 
     def upstream_received(self, data: bytes) -> None:
         try:
@@ -164,7 +164,7 @@ class ResponseRelay(Handler):
             self.pass_on(payload, rest)
 
     def upstream_ended(self) -> None:
-        """End a body that ends with its connection; any other one is cut off."""
+        """Finish a close-delimited body; any other body is truncated."""
         if isinstance(self._body, CloseBody):
             self._body.done = True
             self.pass_on(b"", b"")

@@ -76,7 +76,7 @@ class ReverseProxy(Service):
             listener.start()
 
     def join(self, state: ClusterState) -> None:
-        """Learn of the cluster's other machines; called again with each change.
+        """Update the cluster's other machines; called on every change.
 
         :raises ValueError: the certificate can't be used.
         """
@@ -102,7 +102,7 @@ class ReverseProxy(Service):
         return [one for one in self._listeners if one.entry.port in self.context.ports]
 
     def rest(self) -> None:
-        """Leave visitors to other processes until :meth:`resume`, but not for long."""
+        """Pause accepting until :meth:`resume` or a short timeout, leaving visitors to others."""
         for listener in self._public():
             listener.rest(limits.REST_SECONDS)
 
@@ -111,11 +111,11 @@ class ReverseProxy(Service):
             listener.resume()
 
     async def probe(self) -> None:
-        """Ask for something on each port for visitors, over IPv4 and IPv6.
+        """Send a self-probe to each public port, over IPv4 and IPv6.
 
-        One that lacks descriptors is left alone: it has many visitors, or is attacked.
+        A listener that is out of descriptors is skipped: it is overloaded or under attack.
 
-        :raises UnavailableError: not all answer.
+        :raises UnavailableError: a port doesn't answer.
         """
         probes = {}
         for listener in [one for one in self._public() if not one.resting]:
@@ -124,7 +124,7 @@ class ReverseProxy(Service):
 
         def give_up() -> None:
             for probe in probes.values():
-                probe.reset()  # else others would find the request, and take it for a visitor's
+                probe.reset()  # or another edge would take it for a visitor's request
 
         limit = self.context.clock.callLater(limits.SELF_PROBE_SECONDS, give_up)
         silent = [name for name, probe in probes.items() if not await probe.answered]
@@ -154,7 +154,7 @@ class ReverseProxy(Service):
             self.unlisten(port)
 
     async def retire(self) -> None:
-        """Accept no more; return when all earlier clients have left by themselves.
+        """Stop accepting; return when all existing clients have disconnected.
 
         Each gets an answer to its next request, the last one on that connection.
         """
@@ -178,7 +178,7 @@ class ReverseProxy(Service):
             limit.cancel()
 
     def stopService(self) -> Deferred[None]:
-        """Accept no more; fire when all exchanges are done, or were cut off at the drain limit."""
+        """Stop accepting; fire when all exchanges have finished or hit the drain timeout."""
         super().stopService()  # type: ignore[no-untyped-call]
         self._close_ports()
         self.context.draining = self.context.upstreams.draining = True
@@ -207,7 +207,7 @@ class ReverseProxy(Service):
             self._dispatcher.adopt(sock)
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:
-        """Serve requests that a worker of ``app`` got and that are not for it."""
+        """Serve misrouted requests that a worker of ``app`` sends back."""
         sock = sifted(sock)
         present = {one for one in self._misrouted.get(app, ()) if not one.closed}
         if self.context.draining or len(present) >= limits.MISROUTED_PER_APP_MAX:

@@ -1,4 +1,4 @@
-"""The sites' rules, kept and evaluated for the proxy."""
+"""Holds the sites' rules and evaluates them for the proxy."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ class RuleEngine:
         html = common.get(page.name or str(page.status), b"")
         return msgspec.structs.replace(page, html=html) if html else page
 
-    # For those who wait.
+    # For requests that have to wait.
 
     def held(self, app: str) -> Deferred[None] | None:
         """Return a Deferred for the end of an app's maintenance; None if too many wait."""
@@ -177,6 +177,6 @@ class RuleEngine:
 
     def _verify(self, check: PasswordCheck) -> Deferred[None] | None:
         if self._verdicts.find(check.key) is not None:
-            return None  # the same was asked on another connection just before
+            return None  # another connection just checked the same password
         verdict: Deferred[bool] = self._in_thread(check.verify)
         return verdict.addCallback(lambda right: self._verdicts.remember(check.key, right))

@@ -1,4 +1,4 @@
-"""One app's rules, and the order in which they are asked."""
+"""One app's rules, and the order in which they are applied."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ RETRY_SECONDS = 120
 """Retry-After during maintenance, whose duration is unknown."""
 
 LASTING_STATUSES = frozenset((301, 308))
-"""Redirects that browsers may remember: their administrator wrote the status down."""
+"""Redirects that browsers may cache, because the administrator chose the status explicitly."""
 
 
 class Hold(msgspec.Struct, frozen=True):
@@ -45,7 +45,7 @@ class Hold(msgspec.Struct, frozen=True):
 
     :ivar app: whose maintenance it is.
     :ivar seconds: how long it may wait.
-    :ivar page: its answer if that was not long enough.
+    :ivar page: the response after a timeout.
     """
 
     app: str
@@ -56,7 +56,7 @@ class Hold(msgspec.Struct, frozen=True):
 class Pending(msgspec.Struct, frozen=True):
     """A request whose password has to be checked.
 
-    :ivar page: its answer if there are too many to check.
+    :ivar page: the response if too many checks are pending.
     """
 
     check: PasswordCheck
@@ -80,13 +80,13 @@ class RuleContext(msgspec.Struct, frozen=True):
 
 
 class SiteRules:
-    """The rules of one app, ready to be asked.
+    """The compiled rules of one app.
 
     :ivar app: the app's settings.
     :ivar every_request: some rule must see every request of the app.
     :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
     :ivar response_seconds: timeout for the beginning of the app's response.
-    :ivar listed: redirects out of a file.
+    :ivar listed: redirects read from a file.
     :ivar error_pages: HTML of the site's own by status, or ``maintenance``.
     """
 
@@ -153,8 +153,7 @@ class SiteRules:
             one.error_pages, one.listed = error_pages, listed
 
     def at(self, *paths: UrlPath) -> tuple[SiteRules, ...]:
-        """Return the rules for a path; behind them those for other readings of it, which only keep
-        clients out.
+        """Return the rules for a path, then those for its other readings, used only to deny access.
 
         :param paths: the path, and what it was rewritten to.
         """
@@ -171,7 +170,7 @@ class SiteRules:
             asked = peer.certified == UNCERTIFIED + self.name
             return self.dressed(localreply.no_client_certificate(asked=asked))
         if self._by_address and not (known and peer.sender in ("", self.name)):
-            return localreply.misdirected()  # another site's word on the client doesn't count
+            return localreply.misdirected()  # don't trust another site's report of the client
         if self._rate is not None and not moment.again and not self._unlimited.find(peer.address):
             late = self._rate.take(peer.address, moment.now)
             if late:
@@ -187,10 +186,9 @@ class SiteRules:
     def unlock(
         self, request: Request, readings: tuple[bytes, ...], moment: RuleContext
     ) -> tuple[str, LocalReply | Pending | None]:
-        """Return the user of the credentials, and the response or pending check that refuses the
-        client.
+        """Return the authenticated user, and the refusal or pending password check, if any.
 
-        :param readings: the wide ones of every path by which the request reaches the site.
+        :param readings: the wide readings of every path by which the request reaches the site.
         """
         if self._basic_auth is None or not self._basic_auth.guards(readings):
             return "", None
@@ -206,7 +204,7 @@ class SiteRules:
         return (given.user, None) if verdict else ("", page)
 
     def body_limit(self, request: Request) -> LocalReply | None:
-        """Return the answer to a body that is too long by its own word."""
+        """Return an error page if the declared body length exceeds the limit."""
         longest = self.app.body_limit
         if longest is None or request.length <= longest:
             return None
@@ -215,7 +213,7 @@ class SiteRules:
     # Changes of admitted requests.
 
     def path(self, request: Request) -> UrlPath | LocalReply:
-        """Return the request's path, or the answer to one that can be read in two ways."""
+        """Return the request's path, or an error page if the path is ambiguous."""
         if not self._paths:
             return UrlPath(b"/", (b"/",), request.target, b"")
         try:
@@ -236,12 +234,12 @@ class SiteRules:
         return self.dressed(localreply.redirect(*found, lasting=found[0] in LASTING_STATUSES))
 
     def rewritten(self, path: UrlPath) -> UrlPath:
-        """Return the path that takes the place of another; the same one if none does."""
+        """Return the rewritten path, or ``path`` itself if no rule matches."""
         target = None if self._rewrites is None else self._rewrites.apply(path)
         return path if target is None else read_target(target)
 
     def placed(self, path: UrlPath) -> RouteMatch:
-        """Return which app answers, and with which target."""
+        """Return the app and target that ``path`` is routed to."""
         found = None if self._routes is None else self._routes.find(path)
         return RouteMatch(self.name, path.sent + path.rest) if found is None else found
 
@@ -374,7 +372,7 @@ def _unlocked(
     readings: tuple[bytes, ...],
     moment: RuleContext,
 ) -> tuple[str, LocalReply | Pending | None]:
-    """Return whose credentials ood itself used, and what refuses the request."""
+    """Return the user that ood authenticated, and the refusal, if any."""
     user = ""
     for one in parts:
         found, closed = one.unlock(request, readings, moment)
@@ -387,9 +385,9 @@ def _unlocked(
 def _entered(
     site: SiteRules, request: Request, target: bytes, peer: Peer, moment: RuleContext
 ) -> tuple[SiteRules, str, LocalReply | Hold | Pending | None]:
-    """Ask the gates of an app that another app's route leads to.
+    """Apply the access control of an app reached through another app's route.
 
-    Return its rules for the path, and what :func:`_unlocked` does.
+    Return its rules for the path, and the result of :func:`_unlocked`.
     """
     moved = request.changed(target=target)
     path = site.path(moved)

@@ -17,11 +17,11 @@ from ood.proxy.core.rules.paths import ListedRedirects
 
 Key = int | str | tuple[str, str]
 COMMON = ""
-"""The name of the files that belong to no app."""
+"""Key of the files that belong to no app."""
 SIGNED = ""
-"""In place of a certificate's fingerprint: the service signs one when a client needs it."""
+"""Placeholder fingerprint: the service signs a certificate on demand."""
 MACHINES = "machines"
-"""In place of a port's scheme: other machines pass on requests there."""
+"""Pseudo-scheme of the port on which other machines forward requests."""
 
 
 class Port(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -60,7 +60,7 @@ class Availability(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Whether requests should wait for an app without workers.
 
     :ivar obstacle: why not; empty if they should.
-    :ivar seconds: how long.
+    :ivar seconds: how long they may wait.
     :ivar retry_seconds: time until ood starts the app again; 0 if it doesn't.
     :ivar asleep: the service starts the app when it hears of a request.
     """
@@ -76,7 +76,7 @@ class SiteFiles(msgspec.Struct, frozen=True, dict=True):
 
     :ivar error_pages: by their status or name.
     :ivar redirects: None if it has no list.
-    :ivar client_ca: certificates of the CAs that clients' certificates have to be of.
+    :ivar client_ca: the CAs that must have issued clients' certificates.
     """
 
     error_pages: Mapping[str, bytes] = {}
@@ -134,13 +134,13 @@ class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
     :ivar pushes: the targets at which forges announce pushes, by app.
     :ivar certificates: by fingerprint.
     :ivar names: fingerprints, or :data:`SIGNED`, by the names that are served.
-    :ivar signer: changes when certificates that it has signed are to be asked for again.
+    :ivar signer: changes when certificates signed by the service must be requested again.
     :ivar tokens: answers to a CA.
     :ivar challenges: certificates for a CA, by host.
     :ivar cluster: the other machines.
     :ivar health: of external servers, by app and address.
     :ivar availability: by app.
-    :ivar workers: by a number that no other process has, or had.
+    :ivar workers: by a number that is never reused.
     :ivar loads: how many connections workers have open.
     :ivar peers: the other edges, each with a socket to it.
     :ivar caches: those of the other edges, each with a socket to it.
@@ -181,7 +181,7 @@ class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
 class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
     """Changes of an edge's state.  A socket that comes along belongs to the only key.
 
-    :ivar removed: keys by section; one that is in ``changed``, too, has got another place.
+    :ivar removed: keys by section; a key that is also in ``changed`` has moved in the order.
     """
 
     changed: EdgeState = msgspec.field(default_factory=EdgeState)
@@ -197,7 +197,7 @@ SECTIONS = EdgeState.__struct_fields__
 
 
 def difference(old: EdgeState, new: EdgeState) -> Update:
-    """Return the update that makes ``new`` of ``old``."""
+    """Return the update that turns ``old`` into ``new``."""
     changed: dict[str, Any] = {}
     removed: dict[str, tuple[Key, ...]] = {}
     for section in SECTIONS:
@@ -222,7 +222,7 @@ def difference(old: EdgeState, new: EdgeState) -> Update:
 
 
 def _moved(old: dict[Any, Any], new: dict[Any, Any]) -> frozenset[Any]:
-    """Return the keys that have to be added again to have the order of ``new``.
+    """Return the keys that must be reinserted to match the order of ``new``.
 
     Of two sites with the same host, the first gets its requests.
     """

@@ -1,4 +1,4 @@
-"""Which worker a client stays with."""
+"""Session affinity: keeps each client with the same worker."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ SECRET_BYTES = 32
 
 
 class ByAddress:
-    """The same address goes to the same worker.
+    """Affinity by the client's address.
 
-    :param machines: the others whose workers count, too; None for this one alone.
+    :param machines: other machines whose workers are included; None without a cluster.
     """
 
     __slots__ = ("_address", "_key", "_machines")
@@ -44,10 +44,10 @@ class ByAddress:
 
 
 class ByCookie:
-    """The worker that a cookie names, also while it drains.
+    """Affinity by cookie, which holds even while the worker drains.
 
-    :param secret: makes the cookies' values, and ``naming`` their names.
-    :param machines: the others whose workers count, too; None for this one alone.
+    :param secret: key for the cookies' values; ``naming`` is the key for their names.
+    :param machines: other machines whose workers are included; None without a cluster.
     """
 
     __slots__ = ("_machines", "_name", "_routed", "_secret", "_sent")
@@ -91,7 +91,7 @@ class ByCookie:
 
 
 class Stickiness:
-    """Knows for which apps clients stay with their workers.
+    """Tracks which apps use session affinity.
 
     :param secret: the key of the cookies' hashes; should survive a restart.
     """
@@ -104,7 +104,7 @@ class Stickiness:
     def extend(self, machines: Machines, naming: bytes) -> None:
         """Include workers of other machines.
 
-        :param naming: makes the cookies' names, on all of them.
+        :param naming: key for the cookies' names, shared by all machines.
         """
         self._machines, self._naming = machines, naming
 
@@ -113,9 +113,7 @@ class Stickiness:
         self._modes = {name: mode for name, mode in modes.items() if mode != "off"}
 
     def key(self, app: str, sock: RawSocket) -> bytes | None:
-        """Return the key that selects the worker for a whole connection; None if any may have
-        it.
-        """
+        """Return the key that selects the worker for a whole connection; None for any worker."""
         if self._modes.get(app) != "ip":
             return None
         try:
@@ -131,7 +129,7 @@ class Stickiness:
         return self._machines.by_address(app, address) is not None
 
     def affinity(self, routed: RoutedRequest) -> ByAddress | ByCookie | None:
-        """Return how the client stays with its worker; None if it need not."""
+        """Return the affinity for a request; None if its app has none."""
         mode = self._modes.get(routed.app)
         if mode is None:
             return None

@@ -26,7 +26,7 @@ class Tunnel(Handler):
         self._upstream_ended = False
 
     def start(self) -> None:
-        """Pass on the data that the client sent with its handshake, and then everything."""
+        """Forward the data sent with the client's handshake, then relay both directions."""
         self._downstream.handler = self
         self._upstream.user = self
         self._downstream.touch(NEVER)
@@ -42,7 +42,7 @@ class Tunnel(Handler):
         self._moved()
 
     def body_ended(self, trailers: bytes) -> None:  # noqa: ARG002 a tunnel has none
-        """Close the direction to the upstream; the other one stays open."""
+        """Half-close the connection to the upstream."""
         self._client_ended = True
         self._upstream.end_writing()
         self._half_closed()
@@ -70,7 +70,7 @@ class Tunnel(Handler):
         self._moved()
 
     def upstream_ended(self) -> None:
-        """Close the direction to the client; the other one stays open."""
+        """Half-close the connection to the client."""
         self._upstream_ended = True
         self._downstream.end()
         self._half_closed()
@@ -83,7 +83,7 @@ class Tunnel(Handler):
         self._downstream.abort()
 
     def expired(self) -> None:
-        """End a half-closed tunnel that was silent for long."""
+        """Close a half-closed tunnel after its idle timeout."""
         self._close()
 
     def drain(self) -> None:
@@ -116,7 +116,7 @@ def open_tunnel(
 ) -> None:
     """Join both sides after a 101.
 
-    :param data: what came after it.
+    :param data: bytes received after the 101.
     :raises MalformedError: the client did not ask for this protocol; nothing was done.
     """
     chosen = tokens(response.upgrade)

@@ -1,4 +1,4 @@
-"""Connections to workers, and the pool in which they wait for the next request."""
+"""Connections to workers, and their keep-alive pool."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ class UpstreamConnection(Stream):
     :ivar user: its present user; None while it is idle.
     :ivar head: a request's head, sent together with the following data.
     :ivar used: how many requests it has served before the present one.
-    :ivar bound: a client is logged in on it and alone may use it.
-    :ivar late: it was given up because it was not ready in time.
+    :ivar bound: whether it is pinned to a client that authenticated on it.
+    :ivar late: whether connecting timed out.
     """
 
     __slots__ = (
@@ -142,18 +142,18 @@ class UpstreamConnection(Stream):
         self.close()
 
     def drain(self) -> None:
-        """Close if idle; its user closes one in use."""
+        """Close the connection if idle; otherwise its user closes it."""
         if self.user is None:
             self.close()
 
     @property
     def scheme(self) -> bytes:
-        """Its scheme: ``http`` or ``https``."""
+        """``http`` or ``https``."""
         return b"http" if self._handshake is None else b"https"
 
     @property
     def trouble(self) -> str:
-        """TLS's reason for the failure, for people; empty if it has none."""
+        """Human-readable TLS error; empty if there is none."""
         if (
             self.late
             and self._unfinished_handshake is not None
@@ -214,7 +214,7 @@ class UpstreamConnection(Stream):
         return bool(self._poll.poll(0)) and not (self._handshake and self._is_silent())
 
     def _is_silent(self) -> bool:
-        """Whether only TLS's own messages have come, such as tickets for the next session."""
+        """Whether only TLS messages, such as session tickets, have arrived."""
         try:
             self.sock.recv(1)
         except WriteFirstError:
@@ -248,7 +248,7 @@ class UpstreamConnection(Stream):
         self._upstreams.released(self, self._connections)
 
     def wait(self, idle_timeout: int | None, *, challenged: bool) -> None:
-        """Stay open for the next request of the client that is logged in on it.
+        """Stay open for the next request of the client that authenticated on this connection.
 
         :param idle_timeout: as in :meth:`release`; None: until the upstream closes it.
         :param challenged: the client has not logged in yet, and may never do so.
@@ -269,11 +269,11 @@ class UpstreamConnection(Stream):
 
 
 class AppConnections:
-    """The connections to one app's workers, which count themselves how many are in use.
+    """The connections to one app's workers. Each worker counts its own busy connections.
 
     :ivar grpc: for requests that need HTTP/2.
     :ivar http2: some speak HTTP/2 and take several requests at a time.
-    :ivar idle: those to each worker that wait for a request, the most recently used one last.
+    :ivar idle: idle connections by worker, most recently used last.
     :ivar next_probe: when to open a connection even though idle ones exist.
     """
 
@@ -290,7 +290,7 @@ class AppConnections:
 class UpstreamPool:
     """All connections to workers.
 
-    :ivar logins: clients have logged in on some of them.
+    :ivar logins: whether any of them has used connection-based authentication.
     """
 
     def __init__(
@@ -367,7 +367,7 @@ class UpstreamPool:
     def _idle(
         self, present: AppConnections, worker: Backend, once: bool
     ) -> UpstreamConnection | None:
-        """Return a connection that waits for a request, the one that was used last."""
+        """Return the most recently used idle connection."""
         idle = present.idle.get(worker)
         while idle:
             connection = idle[-1]
@@ -430,7 +430,7 @@ class UpstreamPool:
         return connection
 
     def bind(self, connection: UpstreamConnection) -> None:
-        """Keep a connection for its present client, which may be logged in on it from now on."""
+        """Pin a connection to its current client, which may have authenticated on it."""
         connection.bound = self.logins = True
 
     def released(self, connection: UpstreamConnection, present: AppConnections) -> None:
@@ -445,7 +445,7 @@ class UpstreamPool:
         present.idle[worker].append(connection)
 
     def idle_deadline(self, connection: UpstreamConnection) -> float:
-        """Return until when a connection that becomes idle now may be used."""
+        """Return the expiry time of a connection that becomes idle now."""
         # ``now`` is up to one tick behind when it is compared: be early rather than late
         return self.live.now + connection.idle_limit - TICK_SECONDS
 

@@ -32,22 +32,22 @@ if TYPE_CHECKING:
 UNREACHABLE: Final = frozenset((502, 503, 504))
 """Statuses of ood's own error pages for an app that doesn't respond."""
 ERRORS: Final = frozenset((500, 502, 503, 504))
-"""Statuses of an app's answers that ``stale-if-error`` is about (RFC 5861 4)."""
+"""Statuses from an app to which ``stale-if-error`` applies (RFC 5861 4)."""
 WITHDRAWN: Final = frozenset(("no-store", "private"))
-"""Why a response is not stored that also makes an older one wrong."""
+"""Reasons for not storing a response that also invalidate the stored one."""
 
 Refresh = Callable[[CachedRequest, Entry | None], None]
 
 
 class Fetch(Handler):
-    """A request on its way to the app, and the response on its way to the client and the cache.
+    """Forwards a request to the app, and its response to both the client and the cache.
 
     It is the client's :class:`~ood.proxy.downstream.Handler`, and the
     :class:`~ood.proxy.downstream.Downstream` of the exchange with the app. The client may get an
     old response, or disconnect, before the new one arrives: :class:`Unattended` then takes its
     place.
 
-    :param entry: the stored response, if the app only has to confirm it.
+    :param entry: the stored response to revalidate, if any.
     :param flight: lets others wait for the response.
     :param refresh: repeats the request without a client.
     """
@@ -118,7 +118,7 @@ class Fetch(Handler):
             self._request.context.cache.land(self._request.key, flight, failure)
 
     def _leave(self) -> Downstream:
-        """Go on without the client, and return it."""
+        """Detach the client and return it; the fetch continues."""
         client = self._downstream
         self._downstream = unattended = Unattended(self._request.context.live, self.peer)
         unattended.handler = self
@@ -144,7 +144,7 @@ class Fetch(Handler):
     def reply(
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
     ) -> None:
-        """Pass the response on, unless the stored one is right, or better than an error."""
+        """Forward the response, unless the stored one is still valid or can replace an error."""
         request, entry = self._request, self._entry
         now = request.context.clock.seconds()
         self._patience = math.inf
@@ -172,7 +172,7 @@ class Fetch(Handler):
         self._downstream.reply(shown, data, end=end, trailers=trailers)
 
     def _confirmed(self, stored: Stored, response: Response, now: float) -> bool:
-        """Answer with the stored response if a 304 is about it; return whether that is so."""
+        """Send the stored response if the 304 validates it; return whether it was sent."""
         request = self._request
         context = request.context
         fields = context.heads.shown(response)
@@ -227,7 +227,7 @@ class Fetch(Handler):
     # Storing the response.
 
     def _keep(self, data: bytes) -> None:
-        """Add a part of the body, unless it gets too long."""
+        """Append a chunk to the body, unless that exceeds the size limit."""
         if self._head is None or not data:
             return
         cache, key = self._request.context.cache, self._request.key
@@ -275,7 +275,7 @@ class Fetch(Handler):
         self._downstream.data(payload)
 
     def file(self, file: File, start: int, length: int) -> FilePart | None:
-        """Send a file of the app's front end, which is never kept."""
+        """Send a file of the app's front end; files are never cached."""
         return self._downstream.file(file, start, length)
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
@@ -284,7 +284,7 @@ class Fetch(Handler):
         self._downstream.end(payload, trailers)
 
     def page(self, page: LocalReply) -> None:
-        """Show an old page rather than an error, if the app can't be reached."""
+        """Serve a stale page instead of an error if the app is unreachable."""
         request, entry, now = self._request, self._entry, self._request.context.clock.seconds()
         self._land(page if page.status in UNREACHABLE else None)
         if (
@@ -305,11 +305,11 @@ class Fetch(Handler):
         return self._downstream.bind(upstream)
 
     def bound(self, app: str) -> UpstreamConnection | None:  # noqa: ARG002
-        """Return None: the cache is not asked for clients that are logged in so."""
+        """Return None: clients with connection-based authentication bypass the cache."""
         return None
 
     def tunnel(self, response: Response, data: bytes) -> None:  # noqa: ARG002
-        """Never called: the cache is not asked for other protocols."""
+        """Never called: protocol upgrades bypass the cache."""
         raise AssertionError(response)
 
     def end_tunnel(self) -> None: ...
@@ -320,19 +320,19 @@ class Fetch(Handler):
 
     def resume_body(self) -> None: ...
 
-    # Time, and the client's events.
+    # Timeouts and client events.
 
     def watch(self) -> None:
         self._downstream.watch()
 
     def touch(self, seconds: float) -> None:
-        """Set the exchange's deadline; the client's patience may end before."""
+        """Set the exchange's deadline; the timeout for serving stale may expire first."""
         now = self._request.context.live.now
         self._due = now + seconds
         self._downstream.touch(min(seconds, max(0.0, self._patience - now)))
 
     def expired(self) -> None:
-        """Send the old response if the app takes long; the new one is stored when it arrives."""
+        """Serve the stale response if the app is slow; the new one is stored on arrival."""
         request, entry, now = self._request, self._entry, self._request.context.live.now
         if entry is not None and now >= self._patience:
             self._patience = math.inf
@@ -351,7 +351,7 @@ class Fetch(Handler):
             self.handler.client_drained()
 
     def client_failed(self) -> None:
-        """Go on if others wait for the response."""
+        """Continue the fetch if other requests are waiting for it."""
         flight, draining = self._flight, self._request.context.draining
         if flight is not None and flight.waiting and not draining:
             self._leave()

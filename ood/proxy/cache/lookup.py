@@ -1,4 +1,4 @@
-"""Responds to a request from the cache, or determines which request asks the app."""
+"""Serves a request from the cache, or picks the request that fetches from the app."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from ood.proxy.paused import PausedRequest
 from ood.traffic.traffic import OpenRequest
 
 READING: Final = frozenset((b"GET", b"HEAD"))
-"""Methods that stored responses answer."""
+"""Methods that can be served from the cache."""
 SAFE: Final = READING | {b"OPTIONS", b"TRACE", b"PROPFIND", b"REPORT", b"SEARCH"}
-"""Methods that change nothing, so that stored responses stay right."""
+"""Safe methods, which don't invalidate stored responses."""
 PERSONAL: Final = frozenset((b"cookie", b"authorization", b"range", b"if-none-match"))
-"""Fields of requests to which apps often give answers of their own."""
+"""Request fields that often lead to a personalised response."""
 
 
 def serve_cached(
@@ -41,7 +41,7 @@ def serve_cached(
     asked: Request,
     forwarding: Forwarding,
 ) -> None:
-    """Serve a request to an app whose responses are kept."""
+    """Serve a request for an app that has caching enabled."""
     request = routed.request
     parsed = context.cache.asked(asked.fields)
     if (
@@ -63,7 +63,7 @@ def serve_cached(
 
 
 def _is_logged_in(client: Downstream, app: str) -> bool:
-    """Whether the app knows the client by its connection."""
+    """Whether the client uses connection-based authentication with the app."""
     upstream = client.bound(app)
     return upstream is not None and client.bind(upstream)
 
@@ -117,7 +117,7 @@ def _ask(request: CachedRequest, client: Downstream, entry: Entry | None, now: f
 
 
 def _is_shared(request: CachedRequest, entry: Entry | None) -> bool:
-    """Whether the answer is probably one for other visitors, too."""
+    """Whether the response can probably be shared with other visitors."""
     if entry is not None:
         return request.get and entry.stored.usage.lifetime > 0
     return request.get and (request.simple or PERSONAL.isdisjoint(request.fields))
@@ -137,9 +137,9 @@ def _wait(request: CachedRequest, client: Downstream, flight: Flight) -> None:
 
 
 def _go_on(request: CachedRequest, client: Downstream, flight: Flight) -> None:
-    """Look again, now that a response has come, or never will."""
+    """Repeat the lookup after the awaited fetch has completed or failed."""
     context = request.context
-    if not flight.landed:  # it takes too long; from now on others wait for this request
+    if not flight.landed:  # timed out; later requests wait for this one instead
         context.cache.forget_flight(request.key, flight)
     elif flight.failure is not None:
         entry, now = request.find(), context.clock.seconds()
@@ -167,9 +167,9 @@ def refresh(request: CachedRequest, entry: Entry | None) -> None:
 
 
 class Invalidation:
-    """Finds the stored responses that a request with another method has outdated (RFC 9111 4.4).
+    """Finds the stored responses that an unsafe request invalidates (RFC 9111 4.4).
 
-    :param host: the request's.
+    :param host: the request's host.
     :param changed: called with each target that has changed.
     """
 

@@ -1,7 +1,7 @@
 """Shares stored responses between edges.
 
-Each edge has a copy of all stored responses, and tells the others what it adds and removes. These
-ways were measured, in microseconds for one response:
+Each edge has a copy of all stored responses, and tells the others what it adds and removes. The
+alternatives were measured, in microseconds per response:
 
 ==========================  =======  ========  =========
 Size                        2,000 B  20,000 B  200,000 B
@@ -33,23 +33,23 @@ from ood.proxy.cache.store import CacheStore, Flight
 from ood.proxy.core.caching.stored import Stored
 
 MEMORY_SHARE: Final = 16
-"""By default all caches together take this part of the machine's memory: apps need the rest."""
+"""By default the caches share the machine's memory divided by this; apps need the rest."""
 GREETING_BYTES: Final = 1 << 20
 """Stored responses sent to a new edge at once; visitors' requests are served in between."""
 GREETING_SECONDS: Final = 0.02
-"""Pause before it gets more."""
+"""Pause between those batches."""
 UNUSED_SECONDS: Final = 60.0
-"""How old the copies may be of responses that are only shown while their app is down."""
+"""Minimum interval between copies of a response that is only served during an outage."""
 TOLD_MAX: Final = 4_096
-"""Of how many of these it is remembered when they were copied."""
+"""Maximum number of such responses whose last copy time is remembered."""
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False):
-    """Messages between edges; their times are by the monotonic clock, which all edges share."""
+    """Base of messages between edges. Times are on the monotonic clock, which all edges share."""
 
 
 class Kept(_Message, frozen=True):
-    """It has stored a response for which the app was asked at ``asked_at``."""
+    """The sender stored a response that it requested from the app at ``asked_at``."""
 
     stored: Stored
     asked_at: float
@@ -63,15 +63,15 @@ class Dropped(_Message, frozen=True):
 
 
 class TookOff(_Message, frozen=True):
-    """It asks an app; others may wait for the answer."""
+    """The sender started a fetch; other edges may wait for the response."""
 
     key: bytes
 
 
 class Landed(_Message, frozen=True):
-    """The answer has come, or never will.
+    """The fetch has completed or failed.
 
-    :ivar shared: it was for others, too.
+    :ivar shared: whether the response could be shared with other visitors.
     """
 
     key: bytes
@@ -83,9 +83,9 @@ _DECODER: msgspec.msgpack.Decoder[_Told] = msgspec.msgpack.Decoder(_Told)
 
 
 class CacheNeighbours:
-    """Keeps an edge's cache like those of the others.
+    """Keeps an edge's cache in sync with those of the other edges.
 
-    :param number: the edge's own.
+    :param number: this edge's number.
     """
 
     def __init__(
@@ -109,7 +109,7 @@ class CacheNeighbours:
         self._cache.resize(total // (1 + len(self._links)))
 
     def add(self, number: int, sock: socket.socket) -> None:
-        """Share with another edge, to which ``sock`` connects."""
+        """Start sharing with the edge at the other end of ``sock``."""
         link: Link[_Told, _Told] = Link(
             self._reactor,
             self._clock,
@@ -126,7 +126,7 @@ class CacheNeighbours:
             self._greet(link, iter([*self._cache]))
 
     def _greet(self, link: Link[_Told, _Told], left: Iterator[Stored]) -> None:
-        """Send a new edge all stored responses, in several parts."""
+        """Send all stored responses to a new edge, in batches."""
         size = 0
         for stored in left:
             link.send(Kept(stored, stored.made + stored.usage.age))

@@ -1,4 +1,4 @@
-"""Answers of the last moment, ready to be sent again.
+"""Recently sent responses, serialised and ready to be sent again.
 
 When a page attracts many visitors, most of them send the same request: their browsers are alike,
 and they have no cookies yet.  Rules and selection lead to the same answer each time, and take
@@ -29,7 +29,7 @@ ANSWERS_MAX: Final = 128
 BODY_BYTES_MAX: Final = 65_536
 """Longer bodies are sent in parts."""
 FRESH_SECONDS: Final = 1.0
-"""How long a response must still be fresh: answers are forgotten twice a second."""
+"""Minimum remaining freshness of a response: entries are flushed twice a second."""
 SELECTING: Final = frozenset(
     (*IMPLIED, *PARTIAL, b"accept", b"accept-encoding", b"accept-language", b"origin")
 )
@@ -39,18 +39,19 @@ _TELLING: Final = re.compile(
     rb"|if-[a-z-]*|forwarded|x[-_]forwarded[^:]*|x[-_]real[-_]ip)):([^\r]*)"
     % (b"|".join(PARTIAL), b"|".join(STEERING))
 )
-"""All fields that can change how a request is answered; others may differ in requests that are
-alike, as User-Agent does."""
+"""Fields that can affect the response. Others, such as User-Agent, may differ between equivalent
+requests.
+"""
 _Alike = tuple[bytes | None, bytes, bytes, bool, tuple[tuple[bytes, bytes], ...]]
 
 
 class RepeatedAnswer:
     """:ivar request: what :class:`~ood.proxy.core.forward.HeadCache` returns for the same bytes.
-    :ivar port: where it came in.
+    :ivar port: the local port of the request.
     :ivar entry: the stored response; the answer is valid as long as it is stored.
     :ivar shown: the answer's head.
     :ivar data: the whole answer in HTTP/1.1.
-    :ivar hits: how often it was sent again.
+    :ivar hits: number of times it was repeated.
     """
 
     __slots__ = ("data", "entry", "hits", "port", "request", "shown")
@@ -77,7 +78,7 @@ class RepeatedAnswers:
         self._hosts: set[bytes | None] = set()
 
     def find(self, request: Request, entry_point: EntryPoint) -> RepeatedAnswer | None:
-        """Return the answer to a request, if it was given before, and count it."""
+        """Return the previous response to this request, if any, and count the hit."""
         found = self.known.get(id(request))
         if (
             found is None
@@ -118,7 +119,7 @@ class RepeatedAnswers:
             or context.draining
             or context.sites.watchful
             or context.upstreams.logins
-            or context.traffic.of(routed.app).form != OFF  # the log has each request
+            or context.traffic.of(routed.app).form != OFF  # the access log needs every request
         ):
             return
         fields = context.heads.shown(shown)
@@ -132,7 +133,7 @@ class RepeatedAnswers:
             self._hosts.add(asked.host)
 
     def forget(self, context: ProxyContext) -> None:
-        """Forget all answers, and count the requests that they were for."""
+        """Drop all entries, and add their hits to the request counts."""
         known, self.known = self.known, {}
         self._alike.clear()
         self._hosts.clear()
@@ -147,7 +148,7 @@ def _alike(request: Request) -> _Alike:
 
 
 def _count(context: ProxyContext, answer: RepeatedAnswer) -> None:
-    """Count the requests that an answer was repeated for."""
+    """Add an entry's hits to the request counts."""
     stored, hits = answer.entry.stored, answer.hits
     if not hits:
         return

@@ -16,10 +16,10 @@ from ood.proxy.downstream import Downstream, Handler
 from ood.traffic.traffic import CACHE
 
 Forwarding = Callable[[ProxyContext, Downstream, RoutedRequest, Request], Handler]
-"""Returns the handler that asks the app."""
+"""Factory for the handler that forwards a request to the app."""
 
 HIT: Final = b"hit"
-"""Cache-Status of a response for which the app was not asked (RFC 9211)."""
+"""Cache-Status of a response served without contacting the app (RFC 9211)."""
 
 
 PIECE_BYTES: Final = 65_536
@@ -30,7 +30,7 @@ class CachedRequest:
     """:ivar asked: the request as the client sent it, ``routed`` as the app sees it.
     :ivar fields: its fields by their names in lower case, without a password that ood checked.
     :ivar key: identifies the requested resource.
-    :ivar simple: no field of it changes how a stored response is used.
+    :ivar simple: whether none of its fields affects how a stored response is used.
     """
 
     __slots__ = ("asked", "context", "fields", "forwarding", "get", "key", "routed", "simple")
@@ -82,7 +82,7 @@ class CachedRequest:
 
 
 class StoredBody(Handler):
-    """A part of a stored body on its way to a client."""
+    """Streams part of a stored body to a client."""
 
     __slots__ = ("_body", "_end", "_position")
 
@@ -95,7 +95,7 @@ class StoredBody(Handler):
         self._end = end
 
     def send(self, head: Response) -> None:
-        """Begin; the client may have made its next request when this returns."""
+        """Start sending; the client's next request may begin before this returns."""
         begin, end, body = self._position, self._end, self._body
         if end - begin <= PIECE_BYTES:
             whole = begin == 0 and end == len(body)

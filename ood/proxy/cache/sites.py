@@ -1,4 +1,4 @@
-"""Selects apps with a cache, and the properties of requests on which responses depend."""
+"""Tracks which apps are cached, and computes their cache keys."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ them. An attacker could use them to have a useless page stored for others.
 OPEN: Final = frozenset(
     ("cache", "compress", "headers", "requestHeaders", "bodyLimit", "responseTimeout", "frontend")
 )
-"""Keys that make ood proxy all requests, except those about clients."""
+"""Keys that force proxying but don't make responses depend on the client."""
 
 
 class CachedSites:
@@ -57,9 +57,9 @@ class CachedSites:
         self._stopped, self.unsaid = True, {}
 
     def key(self, routed: RoutedRequest) -> bytes:
-        """Return the request's properties on which its response depends, beside those in Vary.
+        """Return the request's primary cache key; Vary selects among the responses under it.
 
-        That is everything that apps are told of it: pages have links to their own address.
+        The key includes all that the app is told about the URL, because pages link to themselves.
         """
         request, peer = routed.request, routed.peer
         return b"%b%b %b %d %b %b %b %b" % (
@@ -75,13 +75,13 @@ class CachedSites:
 
 
 def _seconds(app: App) -> float:
-    """Return the time that the administrator has set; 0 if only the app's own word counts."""
+    """Return the configured default lifetime; 0 if only the app's headers count."""
     # mypyc compiles ``bool | int`` as int, so that ``app.cache is True`` would never hold.
     return 0.0 if getattr(app, "cache") is True else app.cache / 1000  # noqa: B009
 
 
 def _mark(name: str, app: App) -> bytes:
-    """Return what changes with a site's name and with those of its settings that change answers.
+    """Return a fingerprint of a site's name and the settings that affect its responses.
 
     It is the same in all processes.
     """
@@ -90,5 +90,5 @@ def _mark(name: str, app: App) -> bytes:
 
 
 def is_steered(routed: RoutedRequest, asked: Mapping[bytes, bytes]) -> bool:
-    """Whether a request has fields that change the response, but not which one is selected."""
+    """Whether a request has fields that affect the response but aren't in the cache key."""
     return not STEERING.isdisjoint(asked) or tells_of_clients(routed.request, routed.peer)

@@ -19,17 +19,17 @@ if TYPE_CHECKING:
     from ood.proxy.cache.neighbours import CacheNeighbours
 
 VARIANTS_MAX: Final = 32
-"""Responses to one URL for requests that differ in their fields."""
+"""Maximum number of variants stored for one URL."""
 SHARE_MAX: Final = 16
-"""No response may take more than this part of the cache."""
+"""A response may take at most the cache's size divided by this."""
 DROPPED_MAX: Final = 4_096
 """Number of URLs whose time of invalidation is remembered."""
 PASSED_SECONDS: Final = 10.0
-"""Time for which requests don't wait for each other after a response that couldn't be shared."""
+"""How long request coalescing stays off after a response that couldn't be shared."""
 PASSED_MAX: Final = 4_096
-"""How many such requests are remembered."""
+"""Maximum number of such requests to remember."""
 ASKED_MAX: Final = 256
-"""How many requests' fields are kept after they were parsed; many clients repeat them."""
+"""Maximum number of parsed request heads to cache; many clients send the same fields."""
 
 
 class Flight:
@@ -53,9 +53,9 @@ class Flight:
 class Entry:
     """A stored response in use.
 
-    :ivar used: it was asked for since the last look for what to remove.
-    :ivar gone: it was removed.
-    :ivar second: for which second ``shown`` is right, which has its age.
+    :ivar used: whether it was requested since the last eviction sweep.
+    :ivar gone: whether it was removed.
+    :ivar second: the second for which the Age in ``shown`` is correct.
     """
 
     __slots__ = ("gone", "second", "shown", "stored", "used")
@@ -68,9 +68,9 @@ class Entry:
 
 
 class AppUse:
-    """How an app's cache is used.
+    """Cache statistics of one app.
 
-    :ivar misses: requests for which the app was asked, although the cache could have answered.
+    :ivar misses: cacheable requests that were forwarded to the app.
     :ivar size: bytes of the stored responses.
     """
 
@@ -84,7 +84,7 @@ class Asked:
     """A request's fields.
 
     :ivar fields: by their names in lower case.
-    :ivar simple: nothing in them changes how a stored response is used.
+    :ivar simple: whether none of them affects how a stored response is used.
     """
 
     __slots__ = ("fields", "simple")
@@ -164,12 +164,12 @@ class CacheStore:
     # Changes.
 
     def add(self, stored: Stored, asked_at: float) -> None:
-        """Keep a response of this edge's in all of them; see :meth:`put`."""
+        """Store a response here and in all other edges; see :meth:`put`."""
         if self.put(stored, asked_at) and self.neighbours is not None:
             self.neighbours.kept(stored, asked_at)
 
     def remove(self, key: bytes, now: float) -> None:
-        """Forget the responses to a URL that has changed, in all edges."""
+        """Invalidate the responses for a URL in all edges."""
         self.drop(key, now)
         if self.neighbours is not None:
             self.neighbours.dropped(key, now)
@@ -209,7 +209,7 @@ class CacheStore:
         self._count(entry.stored, -1)
 
     def _shrink(self) -> None:
-        """Remove responses that weren't used since the last time, the oldest first."""
+        """Evict responses that weren't used since the last sweep, oldest first."""
         while self.size > self.size_max and self._entries:
             key = next(iter(self._entries))
             entries = self._entries.pop(key)
@@ -223,7 +223,7 @@ class CacheStore:
                 self._entries[key] = kept
 
     def drop(self, key: bytes, now: float) -> None:
-        """Forget the responses to a URL that has changed, here."""
+        """Invalidate the responses for a URL in this edge only."""
         for one in self._entries.pop(key, []):
             self._remove(one)
         self._dropped.pop(key, None)
@@ -233,9 +233,9 @@ class CacheStore:
             self._dropped_before = max(self._dropped_before, self._dropped.pop(oldest))
 
     def clear(self, app: str, path: bytes, now: float) -> int:
-        """Forget an app's responses; return how many there were.
+        """Remove an app's responses; return their number.
 
-        :param path: only those to this path and to all below it; empty for all.
+        :param path: only remove responses at or below this path; empty for all.
         """
         self._cleared[app] = now
         found = 0
@@ -248,17 +248,17 @@ class CacheStore:
         return found
 
     def has_space(self, size: int) -> bool:
-        """Whether a body of this size may be kept, beside those that are just coming."""
+        """Whether a body of this size fits, counting the bodies still being received."""
         return size * SHARE_MAX <= self.size_max and self.incoming <= self.size_max
 
     def resize(self, size_max: int) -> None:
         self.size_max = size_max
         self._shrink()
 
-    # Requests under way.
+    # Requests in flight.
 
     def passes(self, key: bytes, now: float) -> bool:
-        """Whether the answer to a request is probably for one visitor only."""
+        """Whether the response for ``key`` is probably private, and so not worth waiting for."""
         until = self._passed.get(key)
         return until is not None and now < until
 
@@ -276,7 +276,7 @@ class CacheStore:
         return flight
 
     def forget_flight(self, key: bytes, flight: Flight) -> None:
-        """Make no further requests wait for it."""
+        """Stop coalescing new requests onto ``flight``."""
         if self.flights.get(key) is flight:
             del self.flights[key]
 

@@ -1,4 +1,4 @@
-"""A request that ood itself makes, or whose client needs its answer no longer."""
+"""Background requests: started by ood itself, or abandoned by their client."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class Unattended:
     def abort(self) -> None:
         self._over()
 
-    # There is neither a log-in nor a tunnel, and no body.
+    # No authentication, tunnel or request body.
 
     def bind(self, upstream: UpstreamConnection) -> bool:  # noqa: ARG002
         return False
@@ -89,7 +89,7 @@ class Unattended:
 
     def resume_body(self) -> None: ...
 
-    # Time.
+    # Timeouts.
 
     def watch(self) -> None: ...
 
@@ -101,7 +101,7 @@ class Unattended:
             self.handler.expired()
 
     def drain(self) -> None:
-        """Abort, because no client waits for it."""
+        """Abort the request, since no client is waiting for it."""
         self.reset()
 
     def reset(self) -> None:

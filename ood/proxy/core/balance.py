@@ -22,7 +22,7 @@ def round_robin(servers: Sequence[S]) -> S:
 
 
 def least_busy(servers: Sequence[S]) -> S:
-    """Return the server with the fewest requests in relation to its weight, ties by round robin.
+    """Return the server with the fewest requests per weight; break ties by round robin.
 
     The new request counts, too, but an idle server always precedes a busy one of more weight: if
     requests come one by one, each server gets its share.
@@ -34,13 +34,13 @@ def least_busy(servers: Sequence[S]) -> S:
 
 
 def of_two(servers: Sequence[S], chance: float, second: float) -> S:
-    """Return the less busy one, in relation to its weight, of two random servers.
+    """Pick two servers at random, and return the one with fewer requests per weight.
 
     That is nearly as good as the least busy of all, and several proxies for the same servers, each
     of which only knows its own requests, don't all choose the same one.
 
     :param chance: a random number from 0 to 1.
-    :param second: another one.
+    :param second: a second random number.
     """
     one = at_random(servers, chance)
     other = at_random([it for it in servers if it is not one], second)

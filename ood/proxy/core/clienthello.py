@@ -37,7 +37,7 @@ _ADDRESS = re.compile(rb"[0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[?[0-9a-f.]*:[0-9a-f.:]+
 
 
 class HelloError(Exception):
-    """This isn't a supported version of TLS.
+    """The data isn't a ClientHello of a supported TLS version.
 
     :ivar alert: the number of the alert to send.
     """
@@ -48,9 +48,8 @@ class HelloError(Exception):
 
 
 class ClientHello(msgspec.Struct, frozen=True):
-    """:ivar server_name: the requested host, in lower case without a final dot; empty if missing,
-        or if it is an address, which
-        RFC 6066 forbids and some clients send nevertheless.
+    """:ivar server_name: the requested host, in lower case without a final dot; empty if missing or
+        an IP address, which RFC 6066 forbids but some clients send.
     :ivar protocols: in order of preference; may be empty.
     """
 
@@ -77,7 +76,7 @@ def read_hello(data: bytes) -> ClientHello | None:
 
 
 def _join_records(data: bytes) -> bytes | None:
-    """Return the first handshake message's body, which may be split to several records."""
+    """Return the first handshake message's body, which may span several records."""
     message = b""
     at = 0
     while len(data) >= at + _RECORD_HEADER_BYTES:

@@ -14,7 +14,7 @@ from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import BodyFilter
 
 LEAST_BYTES = 1024
-"""A shorter body fits into the first packet anyway."""
+"""Minimum size worth compressing: a shorter body fits in the first packet anyway."""
 GZIP_LEVEL = 4
 """Half the time of level 6 for a few percent more; other connections wait meanwhile."""
 BROTLI_QUALITY = 4
@@ -31,7 +31,7 @@ _UNTRUE = re.compile(
 _STRONG_TAG = re.compile(rb'\n((?i:etag):[ \t]*)"([^"\r]*)"')
 _CONDITION = re.compile(rb"\n(?i:if-(?:none-)?match):[^\r]*")
 _MARK = b'-ood"'
-"""Suffix of the ETags of compressed responses, by which the app's own ones are restored."""
+"""Suffix added to the ETags of compressed responses; removing it restores the app's ETag."""
 _MARKED_TAG = re.compile(rb'W/("[^"]*)-ood"')
 _TAG_OF_CODED = rb'\n\1W/"\2-ood"'
 _NO_TRANSFORM = re.compile(rb"(?:^|,)[ \t]*no-transform[ \t]*(?:,|$)", re.IGNORECASE)
@@ -70,7 +70,7 @@ class _Zstd:
 
 @cache
 def coders() -> dict[str, Callable[[], Any]]:
-    """Return constructors of encoders by the name of their coding, the best one first.
+    """Return encoder factories by content coding, best first.
 
     Brotli and zstd are available if the packages ``brotli`` and ``zstandard`` are installed.
     """
@@ -113,7 +113,7 @@ class CompressedBody:
 
 
 class Compression:
-    """Compresses the response to a request, if that is worth it."""
+    """Compresses the response to a request, if worthwhile."""
 
     def __init__(self, request: Request) -> None:
         values = _ASKED.findall(b"\n" + request.fields)
@@ -164,7 +164,7 @@ def own_tags(request: Request) -> Request:
 
 
 def _marked(fields: bytes) -> frozenset[bytes]:
-    """Return the app's own ETags for ours in a request's conditions."""
+    """Return the app's ETags that correspond to ours in a request's conditions."""
     conditions = b"".join(_CONDITION.findall(b"\n" + fields))
     return frozenset(tag + b'"' for tag in _MARKED_TAG.findall(conditions))
 
@@ -207,9 +207,9 @@ def accepted(value: bytes) -> dict[str, float]:
 
 
 def ranked(value: bytes | None, available: Sequence[str]) -> list[str]:
-    """Return the accepted codings that the client prefers to none, the best first.
+    """Return the codings that the client prefers to identity, best first.
 
-    :param value: of ``Accept-Encoding``; without it nothing is encoded.
+    :param value: the value of ``Accept-Encoding``; without it nothing is encoded.
     :param available: codings, in order of preference for equal weights.
     """
     if not value:

@@ -17,7 +17,7 @@ from ood.interfaces.backend import Backend
 
 NAME = b"ood-worker"
 PART_BYTES = 9
-"""Length of a part: too many values to guess one, and 12 characters."""
+"""Size of each part: large enough to be unguessable; encodes to 12 characters."""
 
 _PART_CHARACTERS = PART_BYTES * 4 // 3
 _FETCHED_BY = re.compile(rb"\n(?i:sec-fetch-site):[ \t]*([a-z-]+)")
@@ -54,12 +54,12 @@ def value(secret: bytes, worker: Backend) -> bytes:
 
 
 def place_of(wanted: bytes) -> bytes:
-    """Return the part of a cookie's value with the worker's place."""
+    """Return the part of a cookie's value that identifies the worker's place."""
     return wanted[:_PART_CHARACTERS]
 
 
 def places(secret: bytes, app: str, count: int) -> frozenset[bytes]:
-    """Return that part for each of an app's ``count`` workers."""
+    """Return the place part of the cookie for each of an app's ``count`` workers."""
     return frozenset(_part(secret, _place(app, b"%d" % number)) for number in range(count))
 
 
@@ -72,7 +72,7 @@ def _part(secret: bytes, text: bytes) -> bytes:
 
 
 def find(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Backend | None:
-    """Return a cookie's worker, or the present one in its place."""
+    """Return the worker that a cookie names, or its successor."""
     successor = None
     for worker in workers:
         own = value(secret, worker)
@@ -84,7 +84,7 @@ def find(secret: bytes, workers: Sequence[Backend], wanted: bytes) -> Backend | 
 
 
 def is_cross_site(fields: bytes, host: bytes) -> bool:
-    """Whether a page of another site makes a request.
+    """Whether a request was made by a page of another site.
 
     Browsers that don't say so, such as Safari before 16.4, send the page's origin.
     """
@@ -99,8 +99,8 @@ def is_cross_site(fields: bytes, host: bytes) -> bool:
 def set_field(value: bytes, *, secure: bool, cross_site: bool = False, name: bytes = NAME) -> bytes:
     """Return the Set-Cookie field.
 
-    :param cross_site: for requests by pages of other sites, with which browsers only send cookies
-        that allow it, are secure, and often only those that each site has for itself.
+    :param cross_site: whether the request is cross-site. Browsers then only send cookies that allow
+        it and are secure, and often only partitioned ones.
     """
     end = b"Lax; Secure" if secure else b"Lax"
     if secure and cross_site:

@@ -1,10 +1,10 @@
 """Translates heads between client and upstream: drops and sets fields.
 
-Hop-by-hop fields go (those that Connection names went when the head was read) but for ``TE:
-trailers``, since trailers pass, and everything by which a client could pretend to be a proxy: what
-trusted ones say was read before (:mod:`ood.proxy.core.rules.forwarded`). Each of them goes with
-``_`` in place of ``-``, too, since an app may read ``X_Forwarded_For`` as ``X-Forwarded-For``; so
-does ``Content_Length``. Other names with ``_`` are the app's own affair.
+Hop-by-hop fields are dropped, except ``TE: trailers``, since trailers are forwarded. (Fields named
+in Connection were dropped during parsing.) So is every field with which a client could pose as a
+proxy; the values from trusted proxies were read earlier (:mod:`ood.proxy.core.rules.forwarded`).
+The same names with ``_`` for ``-`` are dropped too, as is ``Content_Length``, since an app may read
+``X_Forwarded_For`` as ``X-Forwarded-For``. Other names with ``_`` are left to the app.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from ood.proxy.core.heads import Request, Response, parse_request, parse_respons
 MARK_BYTES = 12
 """Length of a loop mark's hash: enough to rule out collisions."""
 CACHED_MAX: Final = 128
-"""Maximum number of heads of one kind; then the cache is emptied."""
+"""Maximum number of cached heads of one kind; the cache is cleared when full."""
 CACHED_BYTES_MAX: Final = 2_048
 """Longest cached head: with their results, all take two megabytes at most."""
 
@@ -57,7 +57,7 @@ _PEER = re.compile(
     rb"(?: local)?[ \t]*\r\n"
 )
 NO_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - nothing is bound to it
-"""Address of an unknown client, which no host has."""
+"""Placeholder address for an unknown client; no real host has it."""
 
 _DESTINATION = re.compile(rb"(\n(?i:destination):[ \t]*)(?:(?i:https?)://([^/\r\n]*))?(/[^\r\n]*)")
 _LOCATION = re.compile(
@@ -65,13 +65,13 @@ _LOCATION = re.compile(
 )
 _MAX_FORWARDS = re.compile(rb"(\n(?i:max-forwards):[ \t]*)([0-9]{1,9})(?=[ \t]*\r)")
 _WITH_MAX_FORWARDS = frozenset((b"OPTIONS", b"TRACE"))
-"""Methods with which Max-Forwards counts (RFC 9110 7.6.2)."""
+"""Methods to which Max-Forwards applies (RFC 9110 7.6.2)."""
 _WITH_DESTINATION = frozenset((b"COPY", b"MOVE"))
 """Methods of WebDAV that name a second resource (RFC 4918 10.3)."""
 
 
 UNCERTIFIED = "!"
-"""Before an app's name: the client was asked for a certificate for it, and showed none."""
+"""Prefix of an app's name when the client was asked for a certificate and presented none."""
 
 
 class Peer(msgspec.Struct, frozen=True):
@@ -83,11 +83,11 @@ class Peer(msgspec.Struct, frozen=True):
     :ivar local_port: the port on which the request came in.
     :ivar told: whether a trusted proxy has reported it.
     :ivar host: the host that the client requested from that proxy; empty if unknown.
-    :ivar local: somebody on this machine asks at the app's own port, as another web server in front
-        of the app does: its information about clients is kept.
-    :ivar prefix: the path that routes, or that proxy, took away before the app sees it.
-    :ivar sender: the app whose worker says that this visitor asks, having its connection; empty if
-        the request came on that connection itself.
+    :ivar local: whether a local client, such as another web server in front of the app, connected
+        to the app's own port. Its forwarding headers are kept.
+    :ivar prefix: the path prefix stripped by routes or by that proxy.
+    :ivar sender: the app whose worker holds the visitor's connection and relayed the request; empty
+        if the request arrived directly.
     :ivar certified: the app for which the client has shown a certificate; see also
         :data:`UNCERTIFIED`.
     """
@@ -129,7 +129,7 @@ def _one_less(found: re.Match[bytes]) -> bytes:
 
 
 def tells_of_clients(request: Request, peer: Peer) -> bool:
-    """Whether another web server on this machine tells the app who its clients are."""
+    """Whether a local web server is passing the client's identity on to the app."""
     return peer.local and not peer.told and bool(_PROXY_TELLS.search(b"\n" + request.fields))
 
 
@@ -141,9 +141,9 @@ def request_fields(request: Request) -> bytes:
 def with_destination(
     fields: bytes, host: bytes, peer: Peer, scheme: bytes, own_host: bytes = b""
 ) -> bytes:
-    """Return a request's fields with Destination as the upstream knows that resource.
+    """Return a request's fields with Destination rewritten for the upstream.
 
-    Servers refuse another scheme than their own, and other hosts are not ood's affair.
+    Servers reject a scheme other than their own. URLs of other hosts are left alone.
 
     :param scheme: the upstream's scheme.
     :param own_host: the host for the upstream, if it isn't the client's.
@@ -176,11 +176,11 @@ def request_head(
 ) -> bytes:
     """Return the head for the upstream.
 
-    :param pipe: the upstream is a pipe into a worker, whose guard gives the connection the client's
-        address and sets the fields that tell it, as on a connection that was handed over; only what
-        a proxy in front of ood told is written here.
+    :param pipe: whether the upstream is a pipe into a worker. The guard then sets the client's
+        address and forwarding fields, as on a handed-off connection; only values from a proxy in
+        front of ood are written here.
     :param scheme: the upstream's scheme.
-    :param fields: what :func:`request_fields` returns, where that is known already.
+    :param fields: the result of :func:`request_fields`, if already known.
     :param loop_mark: see :func:`loop_mark`.
     :param own_host: the host for the upstream; empty for the client's.
     """
@@ -219,7 +219,7 @@ def request_head(
 
 
 def unchanged_head(request: Request, more: bytes) -> bytes:
-    """Return the head for another machine's proxy, which changes it as if it had read it itself.
+    """Return the head for another machine's proxy, which rewrites it like a client's.
 
     :param more: a field that only ood may set.
     """
@@ -230,7 +230,7 @@ def unchanged_head(request: Request, more: bytes) -> bytes:
 
 
 def _hop_fields(request: Request) -> bytes:
-    """Return the fields of a request that concern the connection to its upstream."""
+    """Return the hop-by-hop fields for the connection to the upstream."""
     fields = b"Transfer-Encoding: chunked\r\n" if request.length == CHUNKED else b""
     if request.upgrade:
         fields += b"Connection: Upgrade\r\nUpgrade: %b\r\n" % request.upgrade
@@ -238,7 +238,7 @@ def _hop_fields(request: Request) -> bytes:
 
 
 def with_location(response: Response, own_host: bytes, request: Request, peer: Peer) -> Response:
-    """Return a response with Location as the client knows that resource.
+    """Return a response with Location rewritten for the client.
 
     :param own_host: the host that the upstream got.
     """
@@ -260,7 +260,7 @@ def response_head(
 
     :param chunked: its body is sent in chunks.
     :param close: the connection ends after it.
-    :param fields: what :func:`response_fields` returns, where that is known already.
+    :param fields: the result of :func:`response_fields`, if already known.
     """
     return b"HTTP/1.1 %d %b\r\n%b%b%b\r\n" % (
         response.status,
@@ -272,7 +272,7 @@ def response_head(
 
 
 def response_fields(response: Response) -> bytes:
-    """Return a response's fields without those that concern its connection only."""
+    """Return a response's end-to-end fields."""
     fields = _drop(_RESPONSE_DROPPED, response.fields)
     return without_length(fields) if response.status < 200 or response.status == 204 else fields
 
@@ -286,7 +286,7 @@ def interim_head(response: Response) -> bytes:
 
 
 def trailer_fields(trailers: bytes) -> bytes:
-    """Return those of a chunked body's trailers that may be passed on."""
+    """Return the trailers that may be forwarded."""
     return _drop(_TRAILER_DROPPED, trailers) if trailers else trailers
 
 
@@ -306,15 +306,15 @@ def told_peer(request: Request) -> Peer | None:
 
 
 def _drop(pattern: re.Pattern[bytes], fields: bytes) -> bytes:
-    """Remove the lines that match; each begins after a line feed, so one is put before."""
+    """Remove matching lines. Patterns start at a line feed, so one is prepended."""
     return pattern.sub(b"", b"\n" + fields)[1:]
 
 
 class HeadCache:
-    """Heads of the last moments, because clients and apps often repeat them.
+    """Caches recent heads, because clients and apps often repeat them.
 
-    Reading and changing them anew for each short request would cost the proxy half as much again
-    as all the rest, and the result only depends on the data.
+    Parsing and rewriting them for each short request would add half to the proxy's cost, and the
+    result depends only on the data.
 
     The caller of :meth:`forget` limits their lifetime, because they may include passwords.
     """
@@ -344,7 +344,7 @@ class HeadCache:
         """
         requests = self._requests
         end = data.find(b"\r\n\r\n", 0, CACHED_BYTES_MAX) + 4
-        # Without the following body, whose hash would take longer than everything else.
+        # Exclude the body: hashing it would take longer than everything else.
         head = data[:end]
         known = requests.get(head)
         if known is not None:

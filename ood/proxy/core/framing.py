@@ -91,7 +91,7 @@ class ChunkedBody:
         self._left = 0
         self._extensions = 0
         self._out: list[bytes] = []
-        self._step = ChunkedBody._size  # not bound: an object that refers to itself lives longer
+        self._step = ChunkedBody._size  # unbound, to avoid a reference cycle
 
     def feed(self, data: bytes) -> tuple[bytes, bytes]:
         if self._held:

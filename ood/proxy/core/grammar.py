@@ -32,8 +32,9 @@ _NOT_REMOVABLE = frozenset(
     b" forwarded x-forwarded-for x-forwarded-proto x-forwarded-host x-forwarded-port"
     b" x-forwarded-server x-forwarded-prefix x-real-ip x-ood-peer x-ood-passed-on".split()
 )
-"""What Connection names and is no field to remove: its options, the framing, and what a proxy
-before ood says of its client, who may have written Connection."""
+"""Names in Connection that don't remove a field: connection options, framing fields, and a front
+proxy's forwarding fields, since the client may have written Connection.
+"""
 
 
 class MalformedError(Exception):
@@ -55,7 +56,7 @@ def collect(
     """Return fields by lower-case name; repeated ones are joined by commas.
 
     :param single: names that may occur only once.
-    :raises MalformedError: one of those is repeated.
+    :raises MalformedError: a name in ``single`` is repeated.
     """
     found: dict[bytes, bytes] = {}
     for name, text in pairs:
@@ -77,7 +78,7 @@ def tokens(value: bytes) -> list[bytes]:
 def binds_connection(value: bytes) -> bool:
     """Whether credentials or challenges authenticate a connection, not a request (RFC 4559 6).
 
-    :param value: of Authorization or WWW-Authenticate; several fields are joined by commas.
+    :param value: the value of Authorization or WWW-Authenticate, joined by commas if repeated.
     """
     return _OF_CONNECTION.search(value) is not None
 
@@ -85,8 +86,8 @@ def binds_connection(value: bytes) -> bool:
 def remove_named(fields: bytes, options: Iterable[bytes]) -> bytes:
     """Return ``fields`` without those that Connection names (RFC 9110 7.6.1).
 
-    It has to be done when a head is read: later there are fields that the peer did not send.
-    It is one pass, however many options there are: the peer chooses them.
+    This must happen during parsing, before fields are added that the peer did not send. It takes
+    one pass regardless of the number of options, which the peer controls.
     """
     unwanted = frozenset(options) - _NOT_REMOVABLE
     if not unwanted:
@@ -96,9 +97,7 @@ def remove_named(fields: bytes, options: Iterable[bytes]) -> bytes:
 
 
 def explain_fields(lines: bytes) -> str:
-    """Explain why ``lines`` (each with its CRLF) are invalid; return an empty string if they are
-    valid.
-    """
+    """Explain why ``lines`` (each with its CRLF) are invalid; return "" if they are valid."""
     for line in lines.split(b"\r\n")[:-1]:
         problem = _explain_line(line)
         if problem:

@@ -6,17 +6,16 @@ from collections import deque
 from collections.abc import Container
 
 PREFACE_BYTES = 24
-"""Length of the connection preface."""
 HEAD_BYTES = 9
-"""Length of a frame's head."""
+"""Length of a frame header."""
 GAPS_MAX = 16
-"""Number of gaps in the streams' numbers to remember: clients leave none."""
+"""Maximum number of gaps in stream IDs to remember; ordinary clients leave none."""
 
 _DATA, _HEADERS, _PRIORITY = 0, 1, 2
 
 
 class FrameReader:
-    """Reads the heads of frames.
+    """Parses frame headers.
 
     :ivar late: size of data for closed streams.
     """
@@ -33,9 +32,8 @@ class FrameReader:
     def read(self, data: bytes, streams: Container[int]) -> bool:
         """Check received data; return false if the connection has to be closed.
 
-        nghttp2 ignores new streams with a number that is too low, and PRIORITY for stream 0; both
-        are connection errors (5.1.1,
-        6.3).
+        nghttp2 ignores new streams whose ID is too low, and PRIORITY for stream 0; both are
+        connection errors (5.1.1, 6.3).
 
         :param streams: numbers of open streams.
         """

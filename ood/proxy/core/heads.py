@@ -83,19 +83,19 @@ _TLS_HANDSHAKE = 0x16
 
 @dataclass
 class Request:
-    """The head of a valid request; never changed.
+    """The head of a valid request. Treat it as immutable.
 
     :ivar target: in origin form (or ``*``).
     :ivar minor: the minor version.
     :ivar fields: the original fields, each with its line end, without those that Connection names.
-    :ivar host: the Host that counts (the target's, if that is a whole address).
+    :ivar host: the effective host; from the target if that is in absolute form.
     :ivar keep_alive: the client may send another request after this one.
     :ivar length: bytes of the body; 0 without one, :data:`CHUNKED` if in chunks.
     :ivar upgrade: the requested protocols, or empty; ignored in HTTP/1.0, in requests with a body,
         and for h2c.
-    :ivar plain: beyond doubt: any parser reads this head the same way.
+    :ivar plain: whether the head is unambiguous, so that any parser reads it the same way.
     :ivar end: length of the head.
-    :ivar grpc: it is a call of gRPC, which needs HTTP/2 and may be silent for long.
+    :ivar grpc: whether it is a gRPC call, which needs HTTP/2 and may stay idle for a long time.
     :ivar binds: whether it authenticates its upstream connection, so that only this client may use
         it.
     """
@@ -285,7 +285,7 @@ def _explain_request(head: bytes) -> tuple[int, str]:
 
 
 class Preface(enum.Enum):
-    """Beginnings that aren't an HTTP/1.1 request."""
+    """Opening bytes that aren't an HTTP/1.1 request."""
 
     INCOMPLETE = "more must come to tell"
     LONG = "a request whose head is longer than most apps take"
@@ -311,7 +311,7 @@ def classify(
 
 @dataclass
 class Response:
-    """The head of a valid response; never changed.
+    """The head of a valid response. Treat it as immutable.
 
     :ivar fields: the original fields, each with its line end, without those that Connection names.
     :ivar length: bytes of the body, :data:`CHUNKED` or :data:`UNTIL_CLOSE`.
@@ -320,7 +320,7 @@ class Response:
     :ivar event_stream: whether the body is an endless stream of events.
     :ivar upgrade: the protocol that a 101 switches to, or protocols that are offered.
     :ivar end: length of the head.
-    :ivar binds: it asks for a log-in that holds for the connection, or confirms one.
+    :ivar binds: whether it requests or confirms connection-based authentication.
     :ivar modern: it is HTTP/1.1, not 1.0.
     """
 
@@ -382,10 +382,10 @@ def parse_response(data: bytes, *, to_head: bool) -> Response | None:
 
 
 def _settle_length(found: dict[bytes, bytes], fields: bytes) -> bytes:
-    """Leave one word about the body's length in ``found``, and in the fields, which are returned.
+    """Leave a single body length in ``found`` and in the fields; return the fields.
 
-    An app that copies another server's fields says it twice.  Chunks overrule a length (RFC 9112
-    6.3), equal lengths are one (RFC 9110 8.6).
+    An app that copies another server's fields may state it twice. Chunked encoding overrides a
+    length (RFC 9112 6.3), and equal lengths are merged (RFC 9110 8.6).
 
     :raises MalformedError: there are two lengths.
     """

@@ -1,4 +1,4 @@
-"""Health of upstream servers, by checks and requests."""
+"""Health of upstream servers, from active checks and failed requests."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ class BackendHealth:
     """:ivar checked: result of the checks; None before the first one.
     :ivar streak: consecutive checks that contradict it.
     :ivar lost: consecutive failed requests.
-    :ivar out_until: it gets no requests before, because of failed requests.
+    :ivar out_until: time until which the server is ejected because of failed requests.
     :ivar reason: why the last check or request failed; normally empty.
-    :ivar needs_length: it has shown that it knows no chunked requests.
+    :ivar needs_length: whether the server has refused a chunked request.
     """
 
     checked: bool | None = None
@@ -51,7 +51,7 @@ class BackendHealth:
         """Return the health after a failed request.
 
         :param fails_max: consecutive failures after which it gets no requests.
-        :param seconds: for this time; the first failure after that renews it.
+        :param seconds: duration of the ejection; the first failure afterwards renews it.
         """
         lost = self.lost + 1
         until = now + seconds if lost >= fails_max else self.out_until

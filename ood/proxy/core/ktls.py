@@ -26,7 +26,7 @@ _NONCE_BYTES = 12
 class Cipher(msgspec.Struct, frozen=True):
     """A cipher in the kernel.
 
-    :ivar number: its number.
+    :ivar number: the kernel's constant for it.
     :ivar key: length of the key.
     :ivar salt: length of the nonce's fixed part.
     :ivar digest: the hash of the handshake.
@@ -52,7 +52,7 @@ CIPHERS: Mapping[str, Cipher] = {
     "ECDHE-ECDSA-CHACHA20-POLY1305": _CHACHA20,
     "ECDHE-RSA-CHACHA20-POLY1305": _CHACHA20,
 }
-"""By OpenSSL's name of the suite."""
+"""Ciphers by OpenSSL suite name."""
 _HASHES: Mapping[str, type[hashes.HashAlgorithm]] = {
     "sha256": hashes.SHA256,
     "sha384": hashes.SHA384,

@@ -51,7 +51,7 @@ _HTML_ACCEPTED = re.compile(rb"(?:^|,)[ \t]*(?:text/(?:html|\*)|\*/\*)")
 _OURS_LASTING = frozenset(("content-type", "date", "retry-after", "location", "www-authenticate"))
 """Fields of a page that a site's own headers don't replace."""
 _OURS = _OURS_LASTING | {"cache-control"}
-"""The same for a page that must not be stored."""
+"""Likewise for a page that must not be cached."""
 
 
 class LocalReply(msgspec.Struct, frozen=True):
@@ -87,8 +87,8 @@ class LocalReply(msgspec.Struct, frozen=True):
 def explained(page: LocalReply, address: str, fields: bytes) -> LocalReply:
     """Return ``page`` as the client may see it: with its reason if the client is on this machine.
 
-    :param address: the client's.
-    :param fields: of its request.
+    :param address: the client's address.
+    :param fields: the request's fields.
     """
     if not (page.reason or page.hint) or not _LOOPBACK.fullmatch(address):
         return page
@@ -98,12 +98,12 @@ def explained(page: LocalReply, address: str, fields: bytes) -> LocalReply:
 
 
 def asleep() -> LocalReply:
-    """Return the answer to a health check of an app that any visitor would wake."""
+    """Return the response to a health check of a sleeping app."""
     return LocalReply(200, "This site is asleep. The next visitor wakes it.")
 
 
 def redirect(status: int, location: bytes, *, lasting: bool = False) -> LocalReply:
-    """Return the answer that sends a browser elsewhere.
+    """Return a redirect response.
 
     :param lasting: browsers may remember it.
     """
@@ -122,7 +122,7 @@ def key_authorization(value: bytes) -> LocalReply:
 
 
 def https_only() -> LocalReply:
-    """Return the page for plain HTTP where only HTTPS is wanted and none is listened for."""
+    """Return the page for plain HTTP to an HTTPS-only site when no HTTPS port is open."""
     return LocalReply(
         403,
         "This site is only available over HTTPS.",
@@ -132,7 +132,7 @@ def https_only() -> LocalReply:
 
 
 def misdirected() -> LocalReply:
-    """Return the page for a site that wants connections of its own."""
+    """Return the page for a site that requires a separate connection."""
     return LocalReply(421, "This connection was opened for a different site.")
 
 
@@ -150,8 +150,8 @@ def forbidden() -> LocalReply:
 def no_client_certificate(*, asked: bool) -> LocalReply:
     """Return the page for a client without a certificate.
 
-    :param asked: it was asked for one; if not, it came on a connection of another site, or without
-        TLS, and 421 has browsers open a new one.
+    :param asked: whether a certificate was requested. If not, the client used another site's
+        connection or no TLS, and 421 makes browsers open a new connection.
     """
     return LocalReply(403 if asked else 421, "This site requires a client certificate.")
 
@@ -161,7 +161,7 @@ def rate_limited(seconds: int) -> LocalReply:
 
 
 def busy() -> LocalReply:
-    """Return the page for a moment in which too many passwords are being checked."""
+    """Return the page for when too many password checks are pending."""
     return LocalReply(
         503, "Too many people are signing in right now. Please try again shortly.", retry_after=1
     )
@@ -186,7 +186,7 @@ def not_tls() -> LocalReply:
 
 
 def too_large(longest: int) -> LocalReply:
-    """Return the page for a body that is longer than the site takes."""
+    """Return the page for a body that exceeds the site's limit."""
     size = re.sub(r"([KMG])$", r" \1B", format_size_bytes(longest))
     return LocalReply(413, f"This upload is too large. This site accepts at most {size}.")
 
@@ -199,7 +199,7 @@ def length_required(longest: int) -> LocalReply:
 
 
 def buffers_full() -> LocalReply:
-    """Return the page for an upload at a moment when others take all the memory."""
+    """Return the page for an upload while the buffer budget is exhausted."""
     text = "Too many uploads are arriving right now. Please try again shortly."
     return LocalReply(503, text, retry_after=RETRY_SECONDS)
 
@@ -215,7 +215,7 @@ def unknown_host(host: bytes | None) -> LocalReply:
 
 
 def bad_upstream(app: str, why: str) -> LocalReply:
-    """Return the page for an app that answered with something else than HTTP, or not at all."""
+    """Return the page for an app that sent an invalid response, or none."""
     reason = f"{app} sent no valid response: {why}."
     hint = f"See its log: ood log {quote(app)}"
     return LocalReply(502, _UNAVAILABLE, reason, hint, retry_after=RETRY_SECONDS)
@@ -263,7 +263,7 @@ def accepted(fields: bytes) -> bytes:
 def render(page: LocalReply, *, date: bytes, accept: bytes, to_head: bool, close: bool) -> bytes:
     """Return the whole response.
 
-    :param date: the present as HTTP has it.
+    :param date: the current time as an HTTP date.
     :param accept: the request's Accept: HTML, JSON, or else plain text.
     :param to_head: it answers a HEAD request and has no body.
     :param close: the connection ends after it.
@@ -275,7 +275,7 @@ def render(page: LocalReply, *, date: bytes, accept: bytes, to_head: bool, close
 
 
 def parts(page: LocalReply, accept: bytes) -> tuple[bytes, bytes]:
-    """Return the fields of a response that is ``page``, each with its line end, and its body."""
+    """Return the header fields of ``page``, each with its line end, and its body."""
     kind, body = _body(page, accept)
     text = f"Content-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
     if not page.lasting:

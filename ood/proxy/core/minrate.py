@@ -17,28 +17,27 @@ allowed.
 DIGESTED_BYTES_PER_SECOND = 16_384
 """Rate at which a client is assumed to process data that it received quickly."""
 DIGESTING_SECONDS_MAX = 600.0
-"""Maximum time for that, which is just enough for curl's window of 10 MB."""
+"""Upper limit of that processing time: just enough for curl's 10 MB window."""
 
 
 FRAMING_BYTES_MAX = 262_144
-"""Frames without requests and bodies that an HTTP/2 client may send at once: 15,000 pings."""
+"""Burst of overhead frames that an HTTP/2 client may send: 15,000 pings."""
 FRAMING_BYTES_PER_SECOND = 1_024
-"""The same per second: 60 pings."""
+"""Sustained rate of overhead frames: 60 pings a second."""
 HEAD_WORTH_BYTES = 32_768
-"""Frames that a request justifies: no head is longer."""
+"""Overhead allowance for each request; no head is longer."""
 BODY_WORTH = 8
-"""Frames that each byte of a body, in either direction, justifies: small frames are allowed,
-empty ones aren't.
+"""Overhead allowance per body byte in either direction: small frames pass, empty ones don't.
 """
 
 
 class FrameFlood:
-    """Detects HTTP/2 clients that send many frames without a purpose.
+    """Detects HTTP/2 clients that flood the connection with overhead frames.
 
     Pings, settings, small window updates and empty frames cost us time and the client next to
     nothing; each library only counts some of them.
 
-    :ivar worth: justified bytes since the last call of :meth:`flood`.
+    :ivar worth: allowance earned since the last call of :meth:`flood`.
     """
 
     __slots__ = ("_bytes", "_since", "worth")
@@ -49,7 +48,7 @@ class FrameFlood:
         self.worth = 0
 
     def flood(self, size: int, now: float) -> bool:
-        """Count ``size`` received bytes; return whether too many had no purpose."""
+        """Count ``size`` received bytes; return whether the allowance is exceeded."""
         reason = self.worth + (now - self._since) * FRAMING_BYTES_PER_SECOND
         self._bytes = max(0.0, self._bytes + size - reason)
         self._since, self.worth = now, 0
@@ -104,11 +103,11 @@ class ReadPatience:
 
     @property
     def until(self) -> float:
-        """When it must have read more."""
+        """Deadline for the client to read more."""
         return max(self._idle, self._busy)
 
     def begin(self, now: float) -> None:
-        """Start again: there was nothing to read."""
+        """Restart the measurement, because the client had nothing to read."""
         self._idle = now + WINDOW_SECONDS
 
     def took(self, size: int, now: float) -> None:
@@ -120,7 +119,7 @@ class ReadPatience:
 
 
 class BodyRate:
-    """Checks a request's body.
+    """Enforces the size limit and minimum rate of a request's body.
 
     :param longest: maximum size; None: unlimited.
     :ivar pace: its rate.

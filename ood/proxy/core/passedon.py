@@ -19,7 +19,7 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
 
 BODY_WANTED = 102
-"""Interim status that requests a request's body, because there is a worker for it."""
+"""Interim status that asks for the request's body once a worker is found."""
 BODY_WANTED_HEAD = b"HTTP/1.1 102 Processing\r\n\r\n"
 
 _FIELD = re.compile(rb"\n(?i:x-ood-passed-on):[ \t]*([A-Za-z0-9_=-]+)[ \t]*\r\n")
@@ -27,7 +27,7 @@ _DECLINED = b"X-Ood-Declined: 1\r\n"
 
 
 class _Told(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The transferred format; another version of ood may have fewer or more fields."""
+    """The wire format; another version of ood may have fewer or more fields."""
 
     app: str
     address: str

@@ -14,9 +14,9 @@ _Key = tuple[str, bytes, bytes]
 class RetryPolicy:
     """Remembers requests after which two workers died in a row.
 
-    Such a request is probably the cause: somebody who repeats it should end one worker each time,
-    not two. A response to it shows that it wasn't, or that the app was repaired, and it is
-    forgotten.
+    Such a request is probably the cause, so it isn't retried: each repetition then kills one
+    worker, not two. A response shows that it was harmless or that the app was fixed, and the
+    request is forgotten.
 
     :ivar deadly: those requests.
     """

@@ -58,7 +58,7 @@ class RoutedRequest(msgspec.Struct, frozen=True):
     :ivar changes: changes of the final response, in order.
     :ivar body_bytes_max: longest body; None: unlimited.
     :ivar response_seconds: timeout of the response's head.
-    :ivar buffered: the app gets it when its whole body is there.
+    :ivar buffered: whether the whole body is buffered before the app gets the request.
     :ivar site: the app whose rules were applied; empty if it is ``app``, and has none.
     :ivar below: the path that a route removed from the target.
     :ivar user: the authenticated user; empty if no password was required.

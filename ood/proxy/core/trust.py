@@ -27,11 +27,11 @@ _REASONS = (
     ("unsupported protocol", "it only supports TLS versions older than 1.2"),
     ("alert protocol version", "it only supports TLS versions older than 1.2"),
 )
-"""Explanations of OpenSSL's messages, by a part of them."""
+"""Explanations of OpenSSL's messages, by substring."""
 
 
 def mismatch(names: Sequence[str], wanted: str) -> str:
-    """Return the error for a certificate with other names."""
+    """Return the error message for a host name mismatch."""
     if not names:
         return f"its certificate names no host, so it is not for {wanted}"
     shown = ", ".join(names[:NAMES_SHOWN])

@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
 
 EVENT = "health"
-"""The kind of event when an upstream goes or comes back."""
+"""Kind of the event published when an upstream goes down or recovers."""
 LOOK_UP_SECONDS = 30.0
 """Interval of name resolution, as recommended by most cloud providers."""
 
 LOST_SECONDS = 10.0
-"""The log reports a server's lost requests no more often: of many, one shows the reason."""
+"""Minimum interval between log messages about lost requests; one shows the reason."""
 LOOP_SHOWN_SECONDS = 60.0
-"""Time for which the status reports that requests returned from a server."""
+"""How long the status reports a request loop through a server."""
 
 
 class ExternalBackend(Backend):
@@ -69,19 +69,19 @@ class ExternalBackend(Backend):
         self.health = BackendHealth()
         self.requests = 0
         self.failures = 0
-        self._missed = False  # the log says that it gets no requests
+        self._missed = False  # the log has reported it as unavailable
         self.loop_mark = loop_mark(shared.secret, owner.name, server.address)
         self._looped = -math.inf
         self._told = Throttle(shared.clock, LOST_SECONDS)
 
     @property
     def place(self) -> bytes:
-        """Distinguishes it from the app's other servers."""
+        """Identifier that distinguishes this server from the app's others."""
         return self.server.address.encode()
 
     @property
     def state(self) -> str:
-        """Whether it works, for people."""
+        """Human-readable health of the server."""
         if self.health.checked is None and not self.health.lost:
             return "launching"
         well = self.health.usable(self._clock.seconds())
@@ -99,7 +99,7 @@ class ExternalBackend(Backend):
             self._become(self.health.after_answer())
 
     def failed(self, why: str) -> None:
-        """It could not be reached, or a request to it was lost."""
+        """Record a failed connection or a lost request."""
         self.failures += 1
         app, now = self._owner.app, self._clock.seconds()
         seconds = app.fail_timeout / 1000
@@ -119,7 +119,7 @@ class ExternalBackend(Backend):
         self._shared.tell(m.Remark(self.app, text))
 
     def looped(self) -> None:
-        """A request came back.  A client may pretend that, so the server stays in use."""
+        """Record a request loop. A client can fake one, so the server stays in use."""
         self._looped = self._clock.seconds()
         self.lost(f"it leads back to {self.app}")
 
@@ -129,7 +129,7 @@ class ExternalBackend(Backend):
 
     @property
     def loops(self) -> bool:
-        """Requests came back recently."""
+        """Whether a request loop was detected recently."""
         return self._clock.seconds() - self._looped < LOOP_SHOWN_SECONDS
 
     def connect(self) -> BackendConnection | None:
@@ -145,7 +145,7 @@ class ExternalBackend(Backend):
         return BackendConnection(sock=sock, worker=self, pipe=False, handshake=self.handshake())
 
     def begin(self) -> socket.socket:
-        """Return a socket that connects to it, or has connected.
+        """Return a socket that is connecting or connected to the server.
 
         :raises OSError: the attempt failed at once.
         """
@@ -163,7 +163,7 @@ class ExternalBackend(Backend):
             self._look_ups.run("looking a name up", self._follow_name())
 
     async def _follow_name(self) -> None:
-        """Look its name up regularly; if that fails, the last good addresses hold."""
+        """Resolve the server's name periodically; on failure, keep the last good addresses."""
         while True:
             before = self.addresses
             self.addresses = await look_up(self._shared.reactor, self.where) or before
@@ -176,7 +176,7 @@ class ExternalBackend(Backend):
             await deferLater(self._clock, LOOK_UP_SECONDS)
 
     def start_checks(self) -> None:
-        """Start over with the app's present interval."""
+        """Restart health checks with the app's current interval."""
         _ = self._checks.stop()
         if self._owner.app.health_interval:
             self._checks.run("checking an upstream", self._check_regularly())
@@ -187,7 +187,7 @@ class ExternalBackend(Backend):
     async def _check_regularly(self) -> None:
         while True:
             seconds = self._owner.app.health_interval / 1000
-            if self._shared.checks:  # may change: the edge that does it may exit
+            if self._shared.checks:  # may change: the checking edge may exit
                 first = self.health.checked is None
                 self._checked(await self._check())
                 if first:
@@ -233,7 +233,7 @@ class ExternalBackend(Backend):
     # Derived state.
 
     def look(self) -> None:
-        """Decide whether it gets requests now, and log a change; look again when a pause ends."""
+        """Update the server's availability and log any change; repeat when an ejection ends."""
         now, health = self._clock.seconds(), self.health
         self.accepting = bool(self.addresses) and self._owner.app.running and health.usable(now)
         self.needs_length = health.needs_length
@@ -281,7 +281,7 @@ def _availability(health: BackendHealth) -> tuple[bool | None, float, bool]:
 def _why(lost: NoAnswerError) -> str:
     error = lost.error
     if error is not None and error.errno == errno.EPROTO:
-        return told(str(error.strerror))  # TLS was not agreed on
+        return told(str(error.strerror))  # the TLS handshake failed
     if error is None or lost.reached:
         return str(lost)
     return f"it can't be reached: {error.strerror}"

@@ -1,4 +1,4 @@
-"""Apps with external servers: which of those work, and which gets the next request."""
+"""Health tracking and load balancing for apps with external servers."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class LoadBalancer:
     # Called by the proxy.
 
     def hand_off(self, sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:  # noqa: ARG002
-        """Take nothing: a socket can't leave this machine."""
+        """Return False: a socket can't be handed to another machine."""
         return False
 
     def takes_sockets(self) -> bool:
@@ -135,7 +135,7 @@ class LoadBalancer:
 
     @property
     def state(self) -> str:
-        """Whether it answers, for people."""
+        """Human-readable health of the app."""
         if not self.app.running:
             return "stopped"
         states = {one.state for one in self._servers.values()}

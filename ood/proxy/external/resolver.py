@@ -1,4 +1,4 @@
-"""Addresses of servers elsewhere; names are looked up in a thread."""
+"""Addresses of external servers; names are resolved in a thread."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def begin(address: Address, opener: Opener | None = None) -> socket.socket:
 
 
 def known(place: UpstreamAddress) -> tuple[Address, ...]:
-    """Return the address of a place that needs no look-up; nothing for a name."""
+    """Return the address of ``place`` if it needs no lookup; empty for a host name."""
     if place.path:
         return (Address(socket.AF_UNIX, place.path),)
     if not place.literal:
@@ -57,7 +57,7 @@ def _address(host: str, port: int) -> Address:
 
 
 def look_up(reactor: Any, place: UpstreamAddress) -> Deferred[tuple[Address, ...]]:
-    """Fire with the addresses of a name; with none if it has none or the look-up fails."""
+    """Resolve a name; fire with its addresses, or an empty tuple on failure."""
 
     def resolve() -> tuple[Address, ...]:
         try:

@@ -19,7 +19,7 @@ class BufferHolder(Protocol):
 
 
 class BufferBudget:
-    """Keeps the sum below a limit by resetting the holder that has most.
+    """Keeps total buffer size below a limit by resetting the largest holder.
 
     Each has its own limit, but a client can have many.
 

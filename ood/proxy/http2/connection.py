@@ -260,7 +260,7 @@ class Http2Connection(ClientStream):
         handle(self.context, stream, self._entry, request, self.peer)
 
     def _repeat(self, number: int, request: Request) -> bool:
-        """Answer a request as the same one just before; return False if that can't be done at once.
+        """Resend the response to a recent identical request; return whether it was sent.
 
         Such a stream has no timeout, so few bytes may wait for the client's windows.
         """
@@ -320,7 +320,7 @@ class Http2Connection(ClientStream):
         self._resets_at = now
         return self._resets > RESET_BURST
 
-    # The end.
+    # Closing.
 
     def expired(self) -> None:
         """Close an idle connection, and one with a client that reads too slowly."""
@@ -337,7 +337,7 @@ class Http2Connection(ClientStream):
             self._finish()
 
     def _await_room(self) -> None:
-        """Check how fast the kernel's full buffer empties."""
+        """Start measuring how fast the kernel's full send buffer drains."""
         self.backed_up()
         self.deadline = self.live.now + limits.BODY_IDLE_SECONDS
 
@@ -356,7 +356,7 @@ class Http2Connection(ClientStream):
     def patience(self, stream: Http2Stream) -> float:
         """Return the deadline for a client that reads nothing of a stream."""
         if not stream.unsent or self.session.room(stream.number) > 0:
-            if self.backlog or self._writing:  # it's the network: the connection answers for it
+            if self.backlog or self._writing:  # a slow network: the connection handles it
                 if not self._behind:
                     self._await_room()
                 return self.live.now + limits.BODY_IDLE_SECONDS

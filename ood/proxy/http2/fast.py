@@ -39,7 +39,7 @@ _GONE = (ngh2.StreamProtocolError, ngh2.ConnectionStateError)
 
 
 class Session:
-    """Common parts of both sides.
+    """Base of client and server sessions.
 
     :param connection: new, without any data sent.
     """
@@ -58,7 +58,7 @@ class Session:
         return self._events()
 
     def take(self) -> tuple[bytes, list[SessionEvent]]:
-        """Return the data to send, and events from creating it."""
+        """Return the data to send, and the events raised while producing it."""
         if self._failed:
             return b"", []
         data = self._connection.data_to_send()

@@ -1,7 +1,7 @@
 """HTTP/2 framing without I/O, as the connection sees it.
 
-ngh2 provides it (:mod:`ood.proxy.http2.fast`), and in tests also hyper-h2.  Nothing else of ood
-knows either of them.
+It is implemented with ngh2 (:mod:`ood.proxy.http2.fast`), and in tests also with hyper-h2. No other
+part of ood depends on either library.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Data(msgspec.Struct, frozen=True):
 
 
 class Trailers(msgspec.Struct, frozen=True):
-    """The end of a body with these fields."""
+    """Trailer fields that end a body."""
 
     stream: int
     fields: Sequence[Field]
@@ -106,7 +106,7 @@ class Http2Session(Protocol):
         """
 
     def take(self) -> tuple[bytes, list[SessionEvent]]:
-        """Return the data to send, and events from creating it."""
+        """Return the data to send, and the events raised while producing it."""
 
     def interim(self, stream: int, fields: Sequence[Field]) -> None:
         """Send a 1xx response; ``fields`` include ``:status``."""

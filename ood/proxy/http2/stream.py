@@ -25,9 +25,7 @@ if TYPE_CHECKING:
     from ood.proxy.upstream import UpstreamConnection
 
 UNSENT_HIGH_BYTES = 65_536
-"""A stream with more data waiting for the client's window is full: a connection may have 128
-streams.
-"""
+"""High-water mark of a stream's unsent data; low, as a connection may have 128 streams."""
 
 NO_ERROR, PROTOCOL_ERROR, INTERNAL_ERROR, CANCEL = 0, 1, 2, 8
 _FOR_HTTP1_ONLY = frozenset((b"sec-websocket-accept",))
@@ -96,7 +94,7 @@ class Http2Stream:
 
     @property
     def held(self) -> tuple[int, int]:
-        """Size of data that waits for the client, and for the app."""
+        """Bytes buffered for the client, and bytes buffered for the app."""
         return self.unsent, len(self._pending)
 
     @property
@@ -134,7 +132,7 @@ class Http2Stream:
         return None
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
-        """End the body; in a tunnel, close the direction to the client."""
+        """End the body; in a tunnel, half-close the stream."""
         if self.counted is not None:
             self.counted.size += len(payload)
         self._send(payload, end=True, trailers=trailers)
@@ -186,20 +184,20 @@ class Http2Stream:
             self._connection.wrote(self)
 
     def _count(self) -> None:
-        """Count the request, which has ended."""
+        """Record the finished request in the statistics."""
         self.handler = None
         if self.counted is not None:
             self.counted.end()
             self.counted = None
 
-    # A log-in that holds for a connection is for one request at a time: browsers use HTTP/1.1.
+    # Connection-based authentication needs one request at a time, so browsers use HTTP/1.1.
 
     def bind(self, upstream: UpstreamConnection) -> bool:  # noqa: ARG002
         """Do nothing, because connection-based authentication doesn't exist in HTTP/2."""
         return False
 
     def bound(self, app: str) -> UpstreamConnection | None:  # noqa: ARG002
-        """Return None, for the same reason."""
+        """Return None: HTTP/2 has no connection-based authentication."""
         return None
 
     # A tunnel (RFC 8441).
@@ -223,7 +221,7 @@ class Http2Stream:
             self._send(b"", end=True)
         self._over()
 
-    # The request's body, and time.
+    # Request body and timeouts.
 
     def pause_body(self) -> None:
         """Stop enlarging the stream's window: the client stops when it is full."""
@@ -258,7 +256,7 @@ class Http2Stream:
     # Called by the connection.
 
     def received(self, data: bytes, *, ended: bool) -> None:
-        # the library checks it, too; a second look is cheap
+        # the library checks this too; checking again is cheap
         if self._request.length >= 0 and not self._request.upgrade:
             self._left -= len(data)
             if self._left < 0 or (ended and self._left):

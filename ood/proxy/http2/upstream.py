@@ -13,7 +13,7 @@ from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, Sessi
 from ood.proxy.upstream import AppConnections, UpstreamConnection, UpstreamPool
 
 _OWN_FIELDS_BYTES = 4_096
-"""ood's additions to a request's head are shorter."""
+"""Upper bound of the fields that ood adds to a request's head."""
 _SETTINGS = b"\x04"
 """The type of a server's first frame (RFC 9113 3.4)."""
 

@@ -1,6 +1,6 @@
 """Requests that one machine of a cluster forwards to another one.
 
-Not imported on a machine that stands alone.
+Not imported on a standalone machine.
 
 The machine that receives a request applies all rules of the site, once: limits, passwords,
 maintenance, the access log. If it has no worker for the app, or the client has a session with a
@@ -9,7 +9,6 @@ worker of another machine, it forwards the request to that machine (chosen by
 it again. The first machine's data about the client is sent along (:mod:`ood.proxy.core.passedon`).
 
 TLS authenticates the machines: both sides use the same certificate, whose key only members of the
-cluster have, and trust no other one. It isn't the certificate for
-the machines' APIs: proxies process data from anybody, and somebody who took one over would control
-every machine.
+cluster have, and trust no other. It differs from the certificate of the machines' APIs, because
+proxies handle untrusted data, and compromising one must not give control of every machine.
 """

@@ -69,7 +69,7 @@ class MachineConnection(ClientConnection):
         handler.start()
 
     def resume_body(self) -> None:
-        """Request the body the first time."""
+        """Ask the other machine for the body, on the first call."""
         if not self._asked:
             self._asked = True
             self.write(BODY_WANTED_HEAD)

@@ -21,7 +21,7 @@ from ood.proxy.tls.socket import TlsSocket, as_raw
 from ood.proxy.tls.upstream import UpstreamTls, UpstreamTlsContexts, trust_only
 
 SERVER_NAME = "machines.ood.internal"
-"""SNI for connections between machines, without a meaning."""
+"""Placeholder SNI for connections between machines."""
 
 
 class MachineAcceptor(TlsServer):

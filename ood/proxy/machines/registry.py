@@ -30,7 +30,7 @@ just gone.
 
 
 class MachineBackend(Backend):
-    """A machine that serves an app, for the proxy.
+    """Another machine, as a backend of one app.
 
     :ivar machine: the same for all apps.
     :ivar until: it gets no request of the app before that, on the monotonic clock.
@@ -43,7 +43,6 @@ class MachineBackend(Backend):
 
     @property
     def place(self) -> bytes:
-        """Identifies the machine."""
         return self.machine.name.encode()
 
     def connect(self) -> BackendConnection | None:
@@ -59,14 +58,14 @@ class MachineBackend(Backend):
         return BackendConnection(sock=sock, worker=self, pipe=False, handshake=handshake)
 
     def vanished(self) -> None:
-        """Record that its machine doesn't respond."""
+        """Record that the machine is not responding."""
         self.machine.until = self.machine.clock.seconds() + VANISHED_SECONDS
 
     def refused(self) -> None:
         self.machine.until = self.machine.clock.seconds() + REFUSED_SECONDS
 
     def declined(self, why: str) -> None:  # noqa: ARG002 - it is always the same
-        """Record that it has no worker for the app now."""
+        """Record that the machine has no worker for the app now."""
         self.until = self.machine.clock.seconds() + DECLINED_SECONDS
 
 
@@ -150,16 +149,14 @@ class Machines:
         return any(True for _ in self._ready(app))
 
     def choose(self, app: str, tried: Collection[Backend]) -> MachineBackend | None:
-        """Return the machine with the fewest requests from here in relation to its workers;
-        None: none.
-        """
+        """Return the machine with the fewest requests from here per worker, or None."""
         ready = [*self._ready(app, tried)]
         return balance.least_busy(ready) if ready else None
 
     def by_cookie(
         self, app: str, wanted: bytes, tried: Collection[Backend]
     ) -> MachineBackend | None:
-        """Return the machine with the worker in a cookie."""
+        """Return the machine that runs the worker named in a cookie."""
         for backend in self._ready(app, tried):
             if backend.machine.has_place(app, wanted):
                 return backend
@@ -207,14 +204,14 @@ class Machines:
         self._look_later()
 
     def look(self) -> None:
-        """Resume requests for whose app there is a machine now."""
+        """Resume waiting requests whose app now has a machine."""
         for waiting, app in [*self._waiting.items()]:
             if waiting in self._waiting and self.have(app):
                 waiting.cancel()
 
 
 class Here(NamedTuple):
-    """This machine, among those for a client's address."""
+    """Stands for this machine when hashing a client's address over the machines."""
 
     place: bytes
     weight: int

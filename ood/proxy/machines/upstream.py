@@ -53,4 +53,4 @@ class MachineUpstream(UpstreamConnection):
         return cast(MachineBackend, self.worker)
 
     def blame(self, why: str) -> None:
-        """Do nothing, for the reason above."""
+        """Do nothing: a failed request says nothing about the machine."""

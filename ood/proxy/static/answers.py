@@ -33,14 +33,14 @@ CHARSET = "; charset=utf-8"
 """Added to text types that don't specify another encoding."""
 
 ASK_AGAIN = b"no-cache"
-"""Without a word browsers keep pages for a tenth of their age, and miss new releases.  Asking costs
-a short answer each time.
+"""Without Cache-Control, browsers keep pages for a tenth of their age and miss new releases.
+Revalidation costs only a short response.
 """
 FRONT_PAGE = "index.html"
-"""The page of a front end that has a router in the browser."""
+"""Entry page of a front end with client-side routing."""
 
 _NAVIGATION = re.compile(rb"\n(?i:sec-fetch-mode):[ \t]*navigate[ \t]*\r")
-"""How browsers mark a request for a page, not for a script or picture of one."""
+"""Matches a browser's navigation request, as opposed to one for a script or image."""
 _REQUEST_HEADERS = re.compile(rb"\n(?i:access-control-request-headers):[ \t]*([^\r\n]+)")
 _MISSING = LocalReply(404, "This page does not exist.")
 _UNREADABLE = LocalReply(
@@ -56,9 +56,9 @@ _METHOD = LocalReply(
 
 
 class StaticSite(msgspec.Struct, frozen=True):
-    """An app that is just files; its keys of the same names.
+    """A static app. Attributes mirror the app's keys of the same names.
 
-    :ivar root: the directory that they are in.
+    :ivar root: the document root.
     :ivar indexes: the names of a directory's page, the best one first.
     :ivar private_fallback: a password protects the fallback, whatever path it is shown for.
     :ivar running: whether the app is started.
@@ -177,7 +177,7 @@ class _Search(msgspec.Struct, frozen=True):
         return self._instead(place) if file is None else self._answer(path, file)
 
     def _directory(self, place: StaticPath) -> Answer | LocalReply:
-        """Answer for a directory asked for without a slash: a page may have the same name."""
+        """Serve a directory requested without a slash; a page may have the same name."""
         try:
             _, index = self._index(place)
         except FileNotFoundError:
@@ -191,7 +191,7 @@ class _Search(msgspec.Struct, frozen=True):
         return LocalReply(301, "This page's address ends in a slash.", fields=location)
 
     def _page(self, place: StaticPath) -> Answer | None:
-        """Answer with the page that is asked for without its extension, if there is one."""
+        """Serve the page requested without its extension, if it exists."""
         if place.directory or not place.names:
             return None
         path = place.path + PAGE_SUFFIX
@@ -210,7 +210,7 @@ class _Search(msgspec.Struct, frozen=True):
         return paths[-1], self.root.open(paths[-1])
 
     def _instead(self, place: StaticPath) -> Answer | LocalReply:
-        """Return the response for a missing file, which may be a route in the browser."""
+        """Return the response for a missing file, which may be a client-side route."""
         page, fallback = self._page(place), self.site.fallback
         if page is not None:
             return page

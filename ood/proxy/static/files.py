@@ -19,18 +19,18 @@ from collections.abc import Callable, Sequence
 from ood.common.clock import REAL_TIMES_BEGIN
 
 ABSENT = frozenset((errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG))
-"""Errors of missing files; others are the machine's."""
+"""Errors that mean a missing file; any other is a server error."""
 READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
 Ask = Callable[[bytes], int]
 
 
 class UnreadableError(OSError):
-    """The file exists, but isn't readable for everybody."""
+    """The file exists, but isn't world-readable."""
 
 
 class File:
-    """A regular file that is open.
+    """An open regular file.
 
     :ivar descriptor: to read from; -1 once it is closed.
     :ivar size: its length in bytes when it was opened.
@@ -58,7 +58,7 @@ class File:
         return data
 
     def close(self) -> None:
-        """Close it; a second call does nothing."""
+        """Close the file; idempotent."""
         descriptor, self.descriptor = self.descriptor, -1
         if descriptor >= 0:
             os.close(descriptor)
@@ -182,7 +182,7 @@ def open_to_all(path: str, real: bytes) -> bool:
 def _enterable(top: bytes, directory: bytes) -> bool:
     """Whether everybody may enter ``directory`` from its parent ``top``."""
     if os.geteuid() != 0:
-        return True  # then the kernel has reported it
+        return True  # the kernel has already checked
     while len(directory) > max(len(top), 1):
         if not os.stat(directory).st_mode & stat.S_IXOTH:
             return False

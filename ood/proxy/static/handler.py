@@ -29,7 +29,7 @@ CHUNK_BYTES = 65_536
 
 
 PAGE_BYTES_MAX = 4 << 20
-"""Size of a page that is kept in memory while it is sent: usual ones have some kilobytes."""
+"""Maximum size of a page held in memory while it is sent; most are a few kilobytes."""
 
 _WANTS_PAGE = re.compile(rb"\n(?i:accept):[^\r\n]*text/html")
 
@@ -58,7 +58,7 @@ def from_frontend(routed: RoutedRequest, site: StaticSite) -> Answer | RoutedReq
 
 
 class _PageOfRouter:
-    """Shows the front end where the app has no page: its router in the browser may have one."""
+    """Serves the front end when the app has no such page, which may be a client-side route."""
 
     def __init__(self, request: Request, site: StaticSite) -> None:
         self._request = request

@@ -1,4 +1,4 @@
-"""New connections on the HTTPS port: which certificate, protocol and app they get."""
+"""Selects the certificate, protocol and app for new connections on the HTTPS port."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class TlsAcceptor(TlsServer):
 
     @cached_property
     def _kernel(self) -> Support | None:
-        """The ciphers that the kernel supports; finding out takes some connections."""
+        """The kernel's supported ciphers; probing them takes a few connections."""
         support = probe()
         self.log.info("{text}", text=describe(support))
         return support if support.ciphers else None
@@ -86,7 +86,7 @@ class TlsAcceptor(TlsServer):
         super().accepted(incoming)
 
     def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:
-        """Choose the certificate, and begin; or refuse."""
+        """Choose a certificate and start the handshake, or refuse it."""
         validation = ACME in hello.protocols and self._certificates.challenge(hello.server_name)
         app = self.context.routes[hello.server_name.encode("ascii") or None]
         if app is not None and app in self._passing and not validation:
@@ -139,7 +139,7 @@ class TlsAcceptor(TlsServer):
         return self._kernel if self._dispatcher.takers(app, b"/", incoming) is not None else None
 
     def sealed(self, incoming: UnreadConnection) -> None:
-        """Route a connection that reads as plain text."""
+        """Route a kTLS connection, which reads as plain text."""
         self._dispatcher.greeted(incoming)
 
     def _pass(self, handshake: TlsHandshake, app: str) -> None:
@@ -178,7 +178,7 @@ KeyLog = Callable[[SSL.Connection, bytes], None]
 
 
 class Contexts:
-    """Contexts in order of their last use.
+    """An LRU cache of TLS contexts.
 
     :param protocols: supported by ALPN, in order of preference.
     :param keylog: gets each connection's secrets.

@@ -26,7 +26,6 @@ GROUPS = (b"X25519MLKEM768:X25519:P-256:P-384", b"X25519:P-256:P-384")
 """Key exchange groups: the first list that this OpenSSL supports."""
 HTTP1 = b"http/1.1"
 HTTP2 = b"h2"
-"""ALPN's name of HTTP/2."""
 ACME = b"acme-tls/1"
 """The protocol of a validation (RFC 8737): a handshake, and nothing after it."""
 
@@ -41,7 +40,7 @@ _ALIKE = b"ood"
 _ENABLE_PARTIAL_WRITE, _ACCEPT_MOVING_WRITE_BUFFER, _NO_AUTO_CHAIN = 1, 2, 8
 _MODES = (
     _ENABLE_PARTIAL_WRITE  # reports partial writes
-    | _ACCEPT_MOVING_WRITE_BUFFER  # the rest is sent from where it then is
+    | _ACCEPT_MOVING_WRITE_BUFFER  # a retry may pass the data at another address
     | SSL.MODE_RELEASE_BUFFERS  # some 34 KB of each idle connection
     | _NO_AUTO_CHAIN  # sends the given chain instead of searching for one
 )
@@ -60,7 +59,7 @@ def make_context(certificate: Certificate, choose: Chooser, client_ca: bytes = b
     # An end without close_notify is accepted: HTTP detects itself whether data is missing.
     context.set_options(SSL.OP_IGNORE_UNEXPECTED_EOF)
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)  # tickets need no memory here
-    # A session is of one certificate: another one's would be resumed without showing its own.
+    # Tie sessions to the certificate: a resumed session doesn't present one.
     # The same goes for clients' certificates and their CAs.
     alike = _ALIKE + certificate.fingerprint.encode() + client_ca
     context.set_session_id(hashlib.sha256(alike).digest())

@@ -41,8 +41,7 @@ from ood.proxy.tls.kernel import KernelHandshake, Support
 from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, hold
 
 TURN_SECONDS = 0.002
-"""Maximum duration of handshakes in a turn: requests then wait no longer for them than for each
-other.
+"""Time budget for handshakes per turn, so that they delay requests no more than other requests do.
 """
 STEPS_PER_TURN_MAX = 16
 """Maximum number of steps in a turn, whatever the time."""
@@ -116,7 +115,7 @@ class TlsServer:
         TlsHandshake(self, incoming).start()
 
     def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:
-        """Begin the handshake, or do something else with the connection."""
+        """Start the handshake, or dispose of the connection otherwise."""
         raise NotImplementedError
 
     def on_handshake_done(self, sock: TlsSocket, incoming: UnreadConnection, data: bytes) -> None:
@@ -189,7 +188,7 @@ class TlsHandshake:
         if self._state is _State.HELLO:  # most first messages are there already
             self._server.context.reactor.addReader(self)
 
-    # The first message.
+    # The ClientHello.
 
     def _look(self) -> None:
         data = peek(self._sock, HELLO_BYTES_MAX)
@@ -223,7 +222,7 @@ class TlsHandshake:
             self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked + 1)
 
     def wait(self, sought: Deferred[None]) -> None:
-        """Examine the first message again once ``sought`` fires."""
+        """Process the ClientHello again once ``sought`` fires."""
         self._server.context.reactor.removeReader(self)
         _ = sought.addCallback(self._look_again)
 
@@ -234,14 +233,14 @@ class TlsHandshake:
             self._server.context.reactor.addReader(self)
 
     def refuse(self, alert: int, why: str) -> None:
-        """Answer the first message with an alert."""
+        """Answer the ClientHello with an alert."""
         self._empty()
         with suppress(OSError):  # it is gone
             self._sock.send(alert_record(alert), _DONTWAIT)
         self._lose(why)
 
     def _empty(self) -> None:
-        """Read the received data.
+        """Read and discard the received data.
 
         Closing with unread data resets the connection, and the client wouldn't see the alert.
         """

@@ -45,7 +45,7 @@ _PROBED: Mapping[str, str] = {
 
 
 class Support:
-    """The kernel's support.
+    """The kernel's kTLS capabilities.
 
     :ivar ciphers: numbers of the supported ciphers.
     :ivar why_not: why there are none; empty if there are some.
@@ -93,7 +93,7 @@ def _knows(cipher: Cipher) -> bool:
 
 
 def describe(support: Support) -> str:
-    """Describe the support for people."""
+    """Return a human-readable summary of ``support``."""
     if not support:
         return f"the kernel can't do TLS: {support.why_not} (modprobe tls); ood encrypts by itself"
     names = ", ".join(

@@ -14,7 +14,7 @@ from ood.proxy.upstream import UpstreamConnection
 
 
 class TlsPassthrough(Stream):
-    """A client's connection, whose first message is still unread, and the one to the app.
+    """Relays between a client, whose ClientHello is still unread, and the app.
 
     :ivar deadline: idle timeout; none while both sides are open.
     """
@@ -34,7 +34,7 @@ class TlsPassthrough(Stream):
         context.live.add(self)
 
     def start(self) -> None:
-        """Find a worker; a connection that came from here already would go round without end."""
+        """Find a worker, unless the connection came from ood itself and would loop."""
         looping = self._context.passed_through.get(self._client)
         if looping is not None:
             looping.looped()
@@ -77,7 +77,7 @@ class TlsPassthrough(Stream):
         self._moved()
 
     def ended(self) -> None:
-        """Close the direction to the app; the other one remains."""
+        """Half-close the connection to the app."""
         if self._upstream is not None:
             self._upstream.end_writing()
         self._half_closed()
@@ -113,7 +113,7 @@ class TlsPassthrough(Stream):
         self._moved()
 
     def upstream_ended(self) -> None:
-        """Close the direction to the client; the other one remains."""
+        """Half-close the connection to the client."""
         self.end_writing()
         self._half_closed()
 
@@ -125,7 +125,7 @@ class TlsPassthrough(Stream):
         self._upstream = None
         self.reset()
 
-    # Ends.
+    # Closing.
 
     def _half_closed(self) -> None:
         self._ended += 1
@@ -139,7 +139,7 @@ class TlsPassthrough(Stream):
             self.deadline = self._context.live.now + limits.BODY_IDLE_SECONDS
 
     def expired(self) -> None:
-        """Close a half-closed connection that was idle for long."""
+        """Close a half-closed connection after its idle timeout."""
         self.close()
 
     def drain(self) -> None:

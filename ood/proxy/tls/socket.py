@@ -54,7 +54,7 @@ def hold(sock: RawSocket, *, back: bool) -> None:
 class TlsSocket:
     """A TLS connection after its handshake.
 
-    :param connection: OpenSSL's, on ``sock``.
+    :param connection: OpenSSL's connection on ``sock``.
     :param unsaid: called instead of closing when close_notify can't be sent yet, because the
         kernel's buffer is full; it calls :meth:`try_to_end` and :meth:`abandon`.
     :param held: the kernel holds back written data: see :func:`hold`.
@@ -116,7 +116,7 @@ class TlsSocket:
             raise self._broken(error) from None
 
     def send(self, data: bytes | memoryview, flags: int = 0) -> int:
-        """Send as much of ``data`` as possible; return its size.
+        """Send as much of ``data`` as possible; return the number of bytes sent.
 
         :param flags: with ``MSG_MORE``, close_notify follows in the same packet.
         """
@@ -232,7 +232,7 @@ def as_raw(sock: TlsSocket) -> RawSocket:
 
 
 def explain(error: SSL.Error) -> str:
-    """Return OpenSSL's own description."""
+    """Return OpenSSL's description of ``error``."""
     if isinstance(error, SSL.SysCallError):
         return str(error.args[1]) if len(error.args) > 1 else "the connection broke"
     reasons = error.args[0] if error.args and isinstance(error.args[0], list) else []
@@ -281,7 +281,7 @@ class PendingCloseNotify:
         self.reset()
 
     def drain(self) -> None:
-        """Continue: the client gets its close_notify."""
+        """Do nothing, so that the client still gets its close_notify."""
 
     def reset(self) -> None:
         self._context.reactor.removeWriter(self)

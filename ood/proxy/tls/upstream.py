@@ -31,7 +31,7 @@ from ood.proxy.tls.socket import TlsSocket, as_raw, explain
 from ood.text.certificates import read_certificates, read_key
 
 CONTEXT_SECONDS = 43_200.0
-"""Lifetime of a context with the system's CAs; users' own files are followed at once."""
+"""Lifetime of a context with the system's CAs; changes to users' own files apply at once."""
 SESSION_SECONDS = 3600.0
 """Maximum age of a resumed session, because the certificate isn't verified then."""
 
@@ -42,7 +42,7 @@ _UNREADABLE = (
     x509.InvalidVersion,
     x509.UnsupportedGeneralNameType,
 )
-"""Errors of libraries about certificates that OpenSSL accepts."""
+"""Errors that libraries raise for some certificates that OpenSSL accepts."""
 
 T = TypeVar("T")
 _Stamp = tuple[tuple[int, int, int], ...]
@@ -321,7 +321,7 @@ class NamedFiles:
         self._opener = opener
 
     def status(self, path: str) -> os.stat_result:
-        """Return a value that changes with the file.
+        """Return the file's status, to detect changes.
 
         :raises OSError: the file can't be opened, as in :meth:`read`.
         """

@@ -1,4 +1,4 @@
-"""Header fields that concern caches, read as tolerantly as RFC 9110 and 9111 ask for."""
+"""Parsers for caching header fields, as lenient as RFC 9110 and 9111 require."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta, timezone
 
 SECONDS_MAX = 1 << 31
-"""Longer times count as this one (RFC 9111 1.2.2)."""
+"""Longer durations are clamped to this (RFC 9111 1.2.2)."""
 RFC850_AHEAD = timedelta(days=50 * 365.25)
-"""A date with a two-digit year that is further ahead is a past one (RFC 9110 5.6.7)."""
+"""A two-digit year further ahead than this is read as a past year (RFC 9110 5.6.7)."""
 
 _FIELD = re.compile(rb"([^:\r\n]+):[ \t]*([^\r\n]*)\r\n")
 _MEMBER = re.compile(rb'(?:[^,"]|"(?:[^"\\]|\\.)*"?)+')
@@ -19,7 +19,7 @@ _TARGETED = re.compile(
     rb"[a-z*][a-z0-9_.*-]*(?:=(?:[0-9]{1,15}|\?[01]|[A-Za-z*][!#$%&'*+.^_`|~0-9A-Za-z:/-]*"
     rb'|"[ -!#-\[\]-~]*"))?(?:;[ ]*[a-z*][a-z0-9_.*-]*(?:=[^;,]*)?)*'
 )
-"""A member of a dictionary of structured fields, with those types that directives have."""
+"""A member of a structured-field dictionary, limited to the types that directives use."""
 _WITH_NUMBERS = frozenset((b"max-age", b"s-maxage", b"stale-while-revalidate", b"stale-if-error"))
 
 _MONTHS = {
@@ -35,7 +35,7 @@ _ASCTIME = re.compile(rb"[a-z]{3} ([a-z]{3}) ([0-9 ][0-9]) " + _TIME + rb" ([0-9
 
 
 def named(fields: bytes) -> dict[bytes, bytes]:
-    """Return fields by their names in lower case; those with several lines are joined."""
+    """Return fields by lower-case name, joining repeated ones."""
     found: dict[bytes, bytes] = {}
     for name, value in _FIELD.findall(fields):
         key, one = name.lower(), value.rstrip(b" \t")
@@ -44,7 +44,7 @@ def named(fields: bytes) -> dict[bytes, bytes]:
 
 
 def members(value: bytes) -> Iterator[bytes]:
-    """Yield the members of a list, without those that are empty."""
+    """Yield the non-empty members of a list."""
     for one in _MEMBER.findall(value):
         stripped = one.strip(b" \t")
         if stripped:
@@ -52,9 +52,9 @@ def members(value: bytes) -> Iterator[bytes]:
 
 
 def directives(value: bytes) -> dict[bytes, bytes]:
-    """Parse Cache-Control to the directives' arguments by their names in lower case.
+    """Parse Cache-Control into a mapping of lower-case directive names to arguments.
 
-    Of a directive that is there twice the shorter time counts.
+    If a directive is repeated, the shorter time wins.
     """
     found: dict[bytes, bytes] = {}
     for one in members(value):

@@ -13,7 +13,7 @@ from ood.proxy.core.localreply import TITLES
 from ood.proxy.core.static import conditional
 
 NOT_FROM_304 = frozenset((b"content-length", b"content-encoding", b"content-range", b"age"))
-"""Fields of a 304 that don't concern the stored response (RFC 9111 3.2)."""
+"""Fields of a 304 that don't update the stored response (RFC 9111 3.2)."""
 _CONDITIONS = re.compile(
     rb"\n(?i:if-(?:(?:none-)?match|(?:un)?modified-since|range)|range):[^\n]*(?=\n)"
 )
@@ -34,7 +34,7 @@ class State(Enum):
 
 
 def fitting(variants: Iterable[Stored], asked: Mapping[bytes, bytes]) -> Stored | None:
-    """Return the stored response that was selected by fields like these, and is for this visitor.
+    """Return the stored variant that matches the request and may be shown to this visitor.
 
     :param asked: the request's fields by their names in lower case.
     """
@@ -65,7 +65,7 @@ def state(stored: Stored, now: float) -> State:
 
 
 def helps(stored: Stored, now: float, *, answered: bool) -> bool:
-    """Whether a stale response is better than an error.
+    """Whether a stale response may be served instead of an error.
 
     :param answered: the app itself sent the error; otherwise it didn't answer.
     """
@@ -77,9 +77,9 @@ def helps(stored: Stored, now: float, *, answered: bool) -> bool:
 def answer(
     stored: Stored, asked: Mapping[bytes, bytes], now: float, *, get: bool, status: bytes
 ) -> tuple[Response, int, int]:
-    """Return the response to a request, and begin and end of its part of the stored body.
+    """Return the response to a request, with the start and end offsets in the stored body.
 
-    :param status: of the cache, for Cache-Status.
+    :param status: the value for Cache-Status.
     """
     fields, size = stored.fields, len(stored.body)
     piece = conditional.Piece(stored.status, 0, size)
@@ -110,7 +110,7 @@ def _is_conditional(asked: Mapping[bytes, bytes]) -> bool:
 
 
 def _piece(stored: Stored, asked: Mapping[bytes, bytes], *, get: bool) -> conditional.Piece:
-    """Evaluate those conditions that are for caches (RFC 9111 4.3.2)."""
+    """Evaluate the preconditions that apply to caches (RFC 9111 4.3.2)."""
     told = read.named(stored.fields)
     tag = _TAG.fullmatch(told.get(b"etag", b""))
     now = read.http_time(told.get(b"date"), 0) or 0
@@ -133,9 +133,9 @@ def _without(pattern: re.Pattern[bytes], fields: bytes) -> bytes:
 
 
 def conditions(stored: Stored, asked: Mapping[bytes, bytes]) -> bytes:
-    """Return the fields for asking the app whether ``stored`` is still valid.
+    """Return the conditional fields that revalidate ``stored``.
 
-    They include the client's own stored response.
+    They also cover the client's own cached copy.
     """
     told = read.named(stored.fields)
     tag, changed = told.get(b"etag"), told.get(b"last-modified")
@@ -148,12 +148,12 @@ def conditions(stored: Stored, asked: Mapping[bytes, bytes]) -> bytes:
 
 
 def with_conditions(fields: bytes, new: bytes) -> bytes:
-    """Return a request's fields with these conditions in place of its own, and for the whole."""
+    """Replace a request's conditional and range fields with ``new``."""
     return _without(_CONDITIONS, fields) + new
 
 
 def confirms(stored: Stored, told: Mapping[bytes, bytes], asked: Mapping[bytes, bytes]) -> bool:
-    """Whether a 304 is about the stored response, not about another one that the client has."""
+    """Whether a 304 validates the stored response rather than the client's own copy."""
     tag = _TAG.fullmatch(told.get(b"etag", b""))
     known = _TAG.fullmatch(read.named(stored.fields).get(b"etag", b""))
     return tag is None or known is None or tag[1] == known[1] or not _is_conditional(asked)
@@ -170,7 +170,7 @@ def updated(fields: bytes, told: bytes) -> bytes:
 
 
 def complete(fields: bytes, status: int, size: int) -> bytes:
-    """Return the fields of a response whose whole body has come."""
+    """Return the fields of a response whose body was received in full."""
     fields = re.sub(rb"\n(?i:age|trailer):[^\n]*(?=\n)", b"", b"\n" + fields)[1:]
     if status == 204:
         return fields

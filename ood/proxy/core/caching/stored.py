@@ -10,7 +10,7 @@ from ood.proxy.core.caching import fields as read
 from ood.proxy.core.caching.storing import Usage, vary_names
 
 OVERHEAD_BYTES = 1_000
-"""Memory of a stored response's Python objects, beside its data."""
+"""Memory used by a stored response's Python objects, excluding its data."""
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -18,7 +18,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     :ivar path: the target that a visitor asked for, without its query.
     :ivar selecting: the request's fields that Vary names, with their normalised values.
-    :ivar fields: without those that concern one connection, and without Age.
+    :ivar fields: header fields, without hop-by-hop fields and Age.
     :ivar made: when its age was 0, by the monotonic clock.
     """
 
@@ -50,9 +50,9 @@ def selecting(
 
 
 def selected(name: bytes, asked: Mapping[bytes, bytes]) -> bytes:
-    """Return a field's value such that those that mean the same are equal.
+    """Return a field's value, normalised so that equivalent values compare equal.
 
-    A missing one differs from an empty one.
+    A missing field differs from an empty one.
 
     :param name: in lower case, or one of :data:`IMPLIED`.
     """
@@ -81,7 +81,7 @@ def _format(asked: Mapping[bytes, bytes]) -> bytes:
 
 
 def _script(asked: Mapping[bytes, bytes]) -> bytes:
-    """Return the fields by which scripts ask for a part of a page."""
+    """Return the fields that scripts send to request a page fragment."""
     return b",".join(one + b"=" + asked[one] for one in PARTIAL if one in asked)
 
 
@@ -92,4 +92,4 @@ IMPLIED: Mapping[bytes, Callable[[Mapping[bytes, bytes]], bytes]] = {
     b"*script": _script,
     b"*origin": lambda asked: asked.get(b"origin", b""),
 }
-"""Fields on which pages often depend, although their apps don't say so."""
+"""Fields that pages often depend on without listing them in Vary."""

@@ -9,18 +9,18 @@ import msgspec
 from ood.proxy.core.caching import fields as read
 
 HEURISTIC_SHARE = 0.1
-"""A page that has not changed for so long hardly changes in a tenth of that (RFC 9111 4.2.2)."""
+"""Heuristic lifetime, as a fraction of the time since the last change (RFC 9111 4.2.2)."""
 HEURISTIC_SECONDS_MAX = 86_400
-"""Longest time for which a guess counts."""
+"""Upper limit of a heuristic lifetime."""
 OUTAGE_SECONDS = 86_400
-"""For so long after its time a page is shown while its app can't be reached."""
+"""How long past its expiry a page is served while the app is unreachable."""
 
 BY_DEFAULT = frozenset((200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501))
-"""Statuses whose responses can be stored although they don't say so (RFC 9110 15.1)."""
+"""Statuses that are cacheable by default (RFC 9110 15.1)."""
 UNDERSTOOD = BY_DEFAULT | {302, 303, 307, 400, 401, 403, 500, 502, 503, 504}
-"""Statuses that mean the same with ``must-understand`` (RFC 9111 5.2.2.3)."""
+"""Statuses that count as understood for ``must-understand`` (RFC 9111 5.2.2.3)."""
 NEVER = frozenset((206, 304))
-"""Statuses of responses that are no whole ones."""
+"""Statuses of responses that lack a complete body."""
 
 _LIFETIMES = (b"max-age", b"no-cache")
 
@@ -28,14 +28,14 @@ _LIFETIMES = (b"max-age", b"no-cache")
 class Usage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """How a stored response may be used. Times are in seconds.
 
-    :ivar age: when it arrived.
-    :ivar lifetime: until this age it is fresh.
+    :ivar age: its age on arrival.
+    :ivar lifetime: its freshness lifetime.
     :ivar while_revalidate: how much longer it may be used while a new one is fetched.
     :ivar if_error: how much longer it may be used if the app answers with an error.
     :ivar outage: how much longer it may be used if the app doesn't answer.
     :ivar unsaid: whether the response has no such fields.
-    :ivar personal: the app has not said that it is for everybody, so it may not have thought of a
-        cache that all visitors share, and those with cookies or credentials get pages of their own.
+    :ivar personal: the app didn't mark it as public, so may not expect a shared cache; visitors
+        with cookies or credentials get their own pages.
     """
 
     age: float
@@ -48,7 +48,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Arrival(msgspec.Struct, frozen=True):
-    """When a response came.
+    """Timing of a response.
 
     :ivar now: in seconds since the epoch.
     :ivar delay: how long the app took.
@@ -69,7 +69,7 @@ def usage(
     """Return how a response to GET may be used, or why it must not be stored.
 
     :param asked: the request's fields, as :func:`~ood.proxy.core.caching.fields.named` has them.
-    :param told: those of the response.
+    :param told: the response's fields, in the same form.
     :param unsaid: the lifetime if the response specifies none.
     """
     targeted = read.targeted(told[b"cdn-cache-control"]) if b"cdn-cache-control" in told else None
@@ -93,7 +93,7 @@ def usage(
         able = status in BY_DEFAULT or b"public" in said
         lifetime = (unsaid or _guessed(told, arrival.now)) if able else 0.0
     if not lifetime and status not in BY_DEFAULT:
-        return f"status-{status}"  # it must not take the place of a good one
+        return f"status-{status}"  # an error must not replace a good response
     strict = b"must-revalidate" in said or b"proxy-revalidate" in said
     return Usage(
         age,
@@ -163,12 +163,12 @@ def _guessed(told: Mapping[bytes, bytes], now: float) -> float:
 
 
 def _allows_stale(said: Mapping[bytes, bytes]) -> bool:
-    """Whether a response allows what ``s-maxage`` forbids by default (RFC 9111 5.2.2.10)."""
+    """Whether a response allows serving stale despite ``s-maxage`` (RFC 9111 5.2.2.10)."""
     return b"stale-if-error" in said or b"stale-while-revalidate" in said
 
 
 def _if_error(said: Mapping[bytes, bytes], *, explicit: bool, unsaid: float) -> float:
-    """Return how long an old response is better than an error of the app.
+    """Return how long a stale response may replace an error from the app.
 
     If the administrator has set the lifetime, it is as long as for an outage.
     """

@@ -1,1 +1,1 @@
-"""Each kind of a site's rules; :mod:`ood.proxy.siterules` applies them in order."""
+"""The kinds of site rules; :mod:`ood.proxy.siterules` applies them in order."""

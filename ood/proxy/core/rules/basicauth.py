@@ -29,7 +29,7 @@ class Credentials(msgspec.Struct, frozen=True):
 
 
 class PasswordCheck(msgspec.Struct, frozen=True):
-    """A password to compare with a hash, which takes long on purpose.
+    """A pending comparison of a password with a deliberately slow hash.
 
     :ivar stored: the hash.
     :ivar key: the result's key in the cache.
@@ -40,7 +40,7 @@ class PasswordCheck(msgspec.Struct, frozen=True):
     key: bytes
 
     def verify(self) -> bool:
-        """Check the password; takes a processor for some 50 ms."""
+        """Check the password, which takes about 50 ms of CPU time."""
         return verify(self.stored, self.password)
 
 
@@ -87,7 +87,7 @@ class PasswordCache:
         """Return a result; None if there is none yet."""
         verdict = self._known.pop(key, None)
         if verdict is not None:
-            self._known[key] = verdict  # used last
+            self._known[key] = verdict  # now the most recently used
         return verdict
 
     def remember(self, key: bytes, verdict: bool) -> None:
@@ -126,7 +126,7 @@ class BasicAuth:
         )
 
     def check(self, given: Credentials, verdicts: PasswordCache) -> bool | PasswordCheck:
-        """Check ``given``, or return the necessary calculation."""
+        """Return the cached verdict on ``given``, or the check that has to be run."""
         stored = self._users.get(given.user, self._nobody)
         key = verdicts.key(stored, given)
         verdict = verdicts.find(key)

@@ -1,4 +1,4 @@
-"""Rules that only hold below a path, or for files with an extension."""
+"""Rules scoped to a path prefix or a file extension."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.proxy.core.rules.headers import HeaderChange
 V = TypeVar("V")
 
 PAGES = frozenset((b"*.html", b"*.htm"))
-"""Rules for these also hold for pages whose address has no extension."""
+"""Rules for these patterns also apply to pages whose URL has no extension."""
 
 
 class ByPath(Generic[V]):

@@ -34,7 +34,7 @@ class FieldChange:
 class HeaderChange:
     """Changes the fields of a site's responses.
 
-    What lets browsers and caches keep a page is not for errors: they would be shown for as long.
+    Fields that allow caching aren't added to errors, which would be cached just as long.
     """
 
     def __init__(self, fields: Mapping[str, str]) -> None:
@@ -49,7 +49,7 @@ class HeaderChange:
 
 
 def _keeps(name: str, value: str) -> bool:
-    """Whether a field lets others keep a response."""
+    """Whether a field allows a response to be cached."""
     if name.lower() == "expires":
         return True
     return name.lower() == "cache-control" and not _FRESH.search(value)
@@ -65,19 +65,18 @@ _COOKIE_PATH = re.compile(rb"(?<=;)([ \t]*(?i:path)[ \t]*=[ \t]*)(/[^;]*)")
 
 
 class PathRestore(msgspec.Struct, frozen=True):
-    """Adds a path that a route removed to ``Location`` and the cookies' ``Path``.
+    """Restores a prefix that a route stripped, in ``Location`` and in cookies' ``Path``.
 
     Values with that path are left unchanged: the app uses ``X-Forwarded-Prefix``.
 
     :ivar path: the removed path, without a final slash.
-    :ivar host: the request's; URLs of other hosts are left unchanged.
+    :ivar host: the request's host; URLs of other hosts are left unchanged.
     """
 
     path: bytes
     host: bytes
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
-        """Return the response with the paths for the client."""
         fields = _LOCATION.sub(self._location, b"\n" + response.fields)
         fields = _COOKIE.sub(lambda found: _COOKIE_PATH.sub(self._cookie, found[0]), fields)
         return response.changed(fields[1:]), None
@@ -129,7 +128,7 @@ def named(fields: bytes, *, trusted: bool, fresh: Fresh) -> bytes:
 
 
 def _valid(value: bytes) -> bool:
-    """Whether it is a valid traceparent; only versions after 00 may be longer."""
+    """Whether ``value`` is a valid traceparent; only versions after 00 may be longer."""
     return _VALID_PARENT.fullmatch(value) is not None and (value[:2] != b"00" or len(value) == 55)
 
 

@@ -1,4 +1,4 @@
-"""Clients by their addresses: which networks may enter, and how often each client may ask."""
+"""Access control and rate limits by client address."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ def read_address(text: str) -> Address | None:
 
 
 class Networks:
-    """Networks with a decision; the longest match wins.
+    """Maps networks to a boolean; the longest match wins.
 
-    :param said: the decision of each network; for duplicates, no wins.
+    :param said: the value of each network; among duplicates, False wins.
     :ivar find: returns the decision for an address; None if no network matches.
     """
 
@@ -84,7 +84,7 @@ _ROUNDING_SECONDS = 1e-9
 
 
 def client_key(address: str) -> str | int:
-    """Return the key of a client: its address, for IPv6 the /64 of a customer."""
+    """Return a client's key: its address, or its /64 network for IPv6."""
     if ":" not in address:
         return address
     read = read_address(address)

@@ -19,7 +19,7 @@ _PORT = re.compile(rb":[0-9]{1,5}$")
 
 
 class Patterns(Generic[V]):
-    """Values for single paths, or for all below one; the longest match wins.
+    """Maps exact paths and path prefixes to values; the longest match wins.
 
     :param said: by ``/path``, or ``/path/*``.
     """
@@ -49,8 +49,7 @@ class Patterns(Generic[V]):
     def find_below(self, path: bytes) -> tuple[V, bytes] | None:
         """As :meth:`find` for patterns that end in ``/*``.
 
-        It takes one step for each length in segments that the patterns have, however many there
-        are.
+        The cost is one lookup per distinct pattern depth, regardless of the number of patterns.
         """
         if not self._below:
             return None
@@ -200,7 +199,7 @@ class ListedRedirects:
 
 
 class Rewrites:
-    """Changes the path for the app."""
+    """Rewrites request paths before the app sees them."""
 
     def __init__(self, rewrites: Mapping[str, str]) -> None:
         self._paths = Patterns((source, _target(to)) for source, to in rewrites.items())
@@ -246,5 +245,5 @@ class Routes:
         if not route.strip:
             return RouteMatch(route.app, path.sent + path.rest)
         taken = path.exact[: len(path.exact) - len(rest)]
-        below = rest.replace(b"\\", b"%5C") or b"/"  # at the start, new URL() finds a host after it
+        below = rest.replace(b"\\", b"%5C") or b"/"  # new URL() reads a leading one as a host
         return RouteMatch(route.app, below + path.rest, taken, route.restore)

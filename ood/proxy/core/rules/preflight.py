@@ -43,7 +43,7 @@ class PreflightAnswer:
 
 
 class GrantedPreflight:
-    """Allows a preflight to which the app has no response.
+    """Grants a preflight that the app doesn't handle.
 
     Many apps only know GET and POST; which requests are allowed is in the site's ``headers``.
     """

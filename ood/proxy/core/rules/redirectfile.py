@@ -1,8 +1,8 @@
 """Parses files with redirects.
 
-Supported are tables (CSV with commas, semicolons or tabs, as spreadsheets and shops export them),
-Netlify's ``_redirects``, the lines of an nginx ``map``, and Apache's ``Redirect``.  What a line
-asks for is done, or the line is reported: without its condition it would hold for everybody.
+Supports tables (CSV with commas, semicolons or tabs, as exported by spreadsheets and shops),
+Netlify's ``_redirects``, the lines of an nginx ``map``, and Apache's ``Redirect``. A line is either
+honoured in full or reported: ignoring its condition would redirect everybody.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from ood.model.urlpath import parse_path
 STATUS_DEFAULT = 301
 """Such files are written when a site has moved permanently, and most programs have this default."""
 TROUBLES_MAX = 5
-"""Maximum number of reported errors: with more, all have the same cause."""
+"""Maximum number of reported errors; more than that usually share one cause."""
 
 _TABLE = re.compile(
     r"([,;\t])[ \t]*\"?(?:/|https?:)|^\"?(?:/|https?:)[^,;\t ]*([,;\t])(?!$)", re.IGNORECASE
 )
-"""A cell beside another one that begins like an address; other formats have spaces there."""
+"""Matches a table's separator next to a URL or path; the other formats use spaces there."""
 _DIRECTIVE = re.compile(r"\s*\"?(?:/|https?:)[^\s,;\"]*\"? +\"?(?:/|https?:)", re.IGNORECASE)
-"""A line of Netlify or nginx: its target stands behind a space."""
+"""Matches a Netlify or nginx line, where a space precedes the target."""
 _WORD = re.compile(r"\"([^\"]*)\"|(\S+)")
 _ADDRESS = re.compile(r"https?://([^/?#:]+)(?::\d+)?", re.IGNORECASE)
 _STATUS = re.compile(r"(\d{3})(?:!|[.,]0+| .*)?")
@@ -62,8 +62,8 @@ class Row(msgspec.Struct, frozen=True):
 def read_redirects(text: str) -> tuple[dict[str, Redirect], list[str]]:
     """Return redirects, and the errors in the file.
 
-    They are by path, some with a query.  A host stands before the path if the file distinguishes
-    hosts.  The first of two for the same address counts.
+    Redirects are keyed by path, some with a query, and prefixed with the host if the file
+    distinguishes hosts. Among duplicates the first wins.
     """
     found: dict[tuple[str, str], Redirect] = {}
     troubles: list[str] = []
@@ -87,7 +87,7 @@ def read_redirects(text: str) -> tuple[dict[str, Redirect], list[str]]:
 
 
 def _addressed(found: Mapping[tuple[str, str], Redirect]) -> dict[str, Redirect]:
-    """Leave out the host where it is always the same, unless all of that host has moved."""
+    """Key redirects by path; include the host if there are several, or a whole host has moved."""
     several = len({host for host, _ in found if host}) > 1
     whole = any(host and source == "/*" for host, source in found)
     kept: dict[str, Redirect] = {}
@@ -100,7 +100,7 @@ def _addressed(found: Mapping[tuple[str, str], Redirect]) -> dict[str, Redirect]
 
 
 def _rows(lines: list[str]) -> Iterator[tuple[int, Row | ValueError]]:
-    """Yield the rows that ask for something, with their numbers."""
+    """Yield the rows that define a redirect, with their line numbers."""
     delimiter = next((found[1] or found[2] for found in map(_TABLE.search, lines) if found), "")
     columns: Mapping[str, int] = {"source": 0, "target": 1}
     first = True
@@ -187,7 +187,7 @@ def _of_apache(words: list[str], status: str) -> Row:
 
 
 def _redirect(row: Row) -> tuple[str, str, Redirect]:
-    """Return host, path and redirect; without a host for all."""
+    """Return host, path and redirect; an empty host matches any."""
     status = _status(row.rest)
     if not row.target and status != GONE:
         raise ValueError("it names no target")

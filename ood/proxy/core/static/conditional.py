@@ -63,7 +63,7 @@ def entity_tag(modified_ns: int, size: int, coding: str = "") -> bytes:
     return f'"{modified_ns:x}-{size:x}{suffix}"'.encode("ascii")
 
 
-@lru_cache(maxsize=256)  # the present, and the times of popular files, recur
+@lru_cache(maxsize=256)  # the current time and popular files' times recur
 def http_date(seconds: float) -> bytes:
     return formatdate(seconds, usegmt=True).encode("ascii")
 
@@ -146,7 +146,7 @@ def _piece(value: bytes, size: int) -> Piece | None:
 
 
 def _span(first: bytes, last: bytes, size: int) -> tuple[int, int] | None:
-    """Return begin and end (exclusive) of a range; None if it is empty."""
+    """Return the start and end (exclusive) of a range; None if it is empty."""
     if not first:
         begin, end = max(size - int(last), 0), size
     else:

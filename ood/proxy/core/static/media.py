@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from ood.text.encoding import TextError, encoding_of
 
 UNKNOWN = "application/octet-stream"
-"""Browsers save this instead of showing it."""
+"""Fallback type, which browsers download instead of displaying."""
 
 _TEXTS = {
     "text/css": "css",
@@ -109,7 +109,7 @@ def media_type(name: bytes) -> str:
 
 
 SNIFFED_BYTES = 16_384
-"""Size of the examined beginning: a page with accents has one by then."""
+"""Bytes examined to detect the encoding; a page with accents has one by then."""
 UTF_8 = "utf-8"
 
 _DECLARED = re.compile(

@@ -11,7 +11,7 @@ import msgspec
 WELL_KNOWN = b".well-known"
 """The only public name that begins with a dot (RFC 8615)."""
 PAGE_SUFFIX = b".html"
-"""Links to pages may leave it out, as those that many site generators make."""
+"""Suffix that links may omit, as those of many site generators do."""
 SEGMENTS_MAX = 64
 """Maximum depth, because each level takes the kernel time."""
 SEGMENT_BYTES_MAX = 255
@@ -54,7 +54,7 @@ class StaticPath(msgspec.Struct, frozen=True):
 
 
 def place_of(target: bytes) -> StaticPath | None:
-    """Return the place of the file for ``target``; None if there can be none.
+    """Return the file path for ``target``; None if it can't name a file.
 
     No name in it is ``.`` or ``..``, hidden (except ``.well-known``), or contains a slash or NUL,
     even escaped.
