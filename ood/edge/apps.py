@@ -1,4 +1,4 @@
-"""Apps without programs, for which only edges answer: files, and servers elsewhere."""
+"""Apps without a program, served by the edges alone: static sites and external servers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Settled = Callable[[str], "Deferred[None]"]
 
 
 class _AppWithoutProgram:
-    """Shared by both kinds: there is no program to start, notify or connect to."""
+    """Base of static and proxy apps, which have no program to start, notify or connect to."""
 
     def __init__(self, name: str, document: Document, traffic: Traffic) -> None:
         self._name = name
@@ -70,7 +70,7 @@ class _AppWithoutProgram:
 
 @implementer(IApp)
 class ProxyApp(_AppWithoutProgram):
-    """An app with external servers, as the edges describe it."""
+    """An app with external servers, whose status comes from the edges' reports."""
 
     def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
         super().__init__(name, document, traffic)
@@ -89,7 +89,7 @@ class ProxyApp(_AppWithoutProgram):
         return self.settled()
 
     def status(self) -> AppStatus:
-        """Return its live state: as the first edge sees it, with the requests of all."""
+        """Return the status as the first edge sees it, with request counts from all edges."""
         told = [self.reports[edge] for edge in sorted(self.reports)]
         if not told:
             return self._status("launching")

@@ -1,4 +1,4 @@
-"""The edges' caches: statistics of their use, and emptying them."""
+"""Statistics and clearing of the edges' caches."""
 
 from __future__ import annotations
 
@@ -36,15 +36,13 @@ class EdgeCaches:
                 self._ended[app] = hits + use.hits, misses + use.misses
 
     def keep(self, apps: Iterable[str]) -> None:
-        """Forget all other apps."""
+        """Drop the statistics of apps not in ``apps``."""
         for name in [*self._uses.keys() - set(apps)]:
             del self._uses[name]
             self._ended.pop(name, None)
 
     def status(self, app: str) -> CacheStatus:
-        """Return how an app's cache was used since the service began.  Each edge has a copy of
-        everything.
-        """
+        """Return an app's cache statistics since startup. Each edge holds a full copy."""
         uses = [*self._uses[app].values()]
         hits, misses = self._ended[app]
         return CacheStatus(
@@ -55,12 +53,12 @@ class EdgeCaches:
         )
 
     async def clear(self, app: str, path: str = "") -> None:
-        """Drop an app's responses in all edges; return when that is done.
+        """Remove an app's responses from all edges, and wait for completion.
 
-        :param path: only those to this path and all below it.
+        :param path: only remove responses at or below this path.
         """
         asked = [edge.ask(m.ClearCache, app, path) for edge in self._edges()]
-        await DeferredList(asked, consumeErrors=True)  # one that has ended has no cache
+        await DeferredList(asked, consumeErrors=True)  # an edge that has exited has no cache
 
     def follow(self, event: Event) -> None:
         """Clear an app's responses after a restart or a deployment."""

@@ -14,10 +14,10 @@ from ood.traffic.traffic import AppTraffic, RequestCounts, Traffic
 
 
 class EdgeCounts:
-    """Takes the edges' reports about requests.
+    """Aggregates the edges' request counts.
 
     :ivar traffic: where all requests are counted.
-    :param access: where they are logged.
+    :param access: where requests are logged.
     """
 
     def __init__(self, traffic: Traffic, access: AccessLogs) -> None:

@@ -1,4 +1,4 @@
-"""The edges as a part of the service, which sends them their state and takes their reports."""
+"""The service's side of the edges: sends them their state and handles their reports."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ from ood.proxy.state import MACHINES, SIGNED, ClusterState, EdgeState, Update
 SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
 END_SLACK_SECONDS = 5.0
-"""How much longer than its own limit an edge may take to end."""
+"""Grace period for an edge to exit, beyond its own limit."""
 SETTINGS_SHOWN = (
     "http_port",
     "https_port",
@@ -87,7 +87,7 @@ class Parts(msgspec.Struct, frozen=True):
 
 @implementer(IEdge)
 class Edges(Service):
-    """All edges.
+    """Manages all edges.
 
     :param launch: starts an edge.
     :param http: listening sockets for HTTP; like those for HTTPS, they are closed at the end.
@@ -157,7 +157,7 @@ class Edges(Service):
             self._pass_on(m.MisroutedRequests(app) if app else m.Adopt(0), sock)
 
     async def settle(self) -> None:
-        """Accept no more connections; return when the earlier ones are served."""
+        """Stop accepting; return once the existing connections have been served."""
         self._probes.stop()
         shared = [] if self._machines is None else [self._machines]
         for sock in (*self._visitors, *shared):
@@ -170,7 +170,7 @@ class Edges(Service):
         await DeferredList(asked, consumeErrors=True)
 
     def stopService(self) -> Deferred[None]:
-        """Fire when all exchanges are done, or were cut off at the drain limit."""
+        """Fire when all exchanges have finished or hit the drain timeout."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         self._probes.stop()
         self._files.stop()
@@ -191,13 +191,13 @@ class Edges(Service):
         self._edges.retire()
 
     def listening(self) -> tuple[int, ...]:
-        """Return the sockets for visitors."""
+        """Return the public listening sockets."""
         return tuple(sock.fileno() for sock in self._visitors)
 
     async def close(self) -> None:
         self._edges.close()
 
-    # -- the wanted state
+    # -- desired state
 
     def converge(self, document: Document) -> None:
         self._count = document.settings.edges
@@ -248,8 +248,7 @@ class Edges(Service):
     def join(
         self, state: ClusterState, absent: Collection[str], sock: socket.socket | None
     ) -> None:
-        """Pass requests on to other machines of a cluster, and take theirs; called again with each
-        change.
+        """Exchange requests with the cluster's other machines; called on every change.
 
         :param absent: apps whose files or servers this machine doesn't have.
         :param sock: where other machines connect; it is closed at the end.
@@ -278,7 +277,7 @@ class Edges(Service):
     # -- changes
 
     def _certificates_changed(self) -> None:
-        """Send them to the edges, which drop earlier signatures."""
+        """Send the certificates to the edges, which drop those signed earlier."""
         self._signer += 1
         self._show_certificates()
         self._validating()
@@ -290,7 +289,7 @@ class Edges(Service):
     # -- IEdge
 
     def reserved(self, app: str) -> ReservedRequests:
-        """Return which of an app's requests edges have to see, though no rule of it does."""
+        """Return the requests that edges must see regardless of the app's rules."""
         return self._https_policy.reserved(app)
 
     def workers_changed(self, app: str) -> None:
@@ -328,7 +327,7 @@ class Edges(Service):
         self._lead()
 
     def _lead(self) -> None:
-        """Select one edge for tasks that only one has to do."""
+        """Elect the edge that runs the tasks needed only once."""
         first = self._edges.first()
         if first is not None:
             first.send(m.RunHealthChecks())
@@ -339,7 +338,7 @@ class Edges(Service):
             case m.AccessLines() | m.Remark() | m.ServerHealth() | m.CacheUse() if (
                 message.app not in known
             ):
-                pass  # it was deleted; a name that an edge makes up is no path either
+                pass  # deleted app; also keeps made-up names out of paths
             case m.Counted():
                 apps = tuple(one for one in message.apps if not one.app or one.app in known)
                 parts.counts.take(number, msgspec.structs.replace(message, apps=apps))
@@ -380,7 +379,7 @@ class Edges(Service):
 
 
 def served(part: CertificatesPart) -> dict[str, dict[str, Any]]:
-    """Return the sections that hold the certificates, each once however many names it serves."""
+    """Return the state sections for certificates, with each certificate included once."""
     served, local = part.served()
     names = {name: one.fingerprint for name, one in served.items()}
     return {
@@ -417,5 +416,5 @@ class ShownSites:
 
 
 def _only(value: S, names: Iterable[str]) -> S:
-    """Return ``value`` with these fields; the others have their defaults."""
+    """Return a copy of ``value`` with only the named fields; the rest have their defaults."""
     return type(value)(**{name: getattr(value, name) for name in names})

@@ -1,12 +1,12 @@
-"""The helper: one process beside the service, which does next to nothing.
+"""The helper: a mostly idle process that runs beside the service.
 
-* It has loaded all that edges need, and forks them.  An edge therefore takes a few milliseconds,
-  and only the memory that it changes.
-* As root it has things opened that edges may not open (:mod:`ood.edge.opener`).
+* It preloads the modules that edges need, and forks the edges. An edge therefore starts in a few
+  milliseconds, and uses only the memory that it modifies.
+* As root, it arranges to open files and sockets that edges may not (:mod:`ood.edge.opener`).
 * It keeps workers' descriptors, and outlives a service that is killed (:mod:`ood.procmon.fdstore`).
 
-It is forked itself before there are a reactor, threads, keys or settings, and never reads what it
-keeps while it forks, so that no edge contains any secret.
+It is forked before any reactor, thread, key or setting exists, and doesn't read its stored data
+while it still forks edges, so no edge inherits a secret.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ BEGIN_BYTES_MAX = 4096
 """Length of an edge's first message."""
 OOM_SCORE = Path("/proc/self/oom_score_adj")
 OOM_SCORE_ADJUSTMENT = "-900"
-"""When memory is short, the kernel should kill nearly anything else first: this takes none."""
+"""The OOM killer should pick almost anything else first: the helper uses little memory."""
 
 PRELOADED = (
     "brotli",
@@ -59,7 +59,7 @@ _decode_openable = msgspec.msgpack.Decoder(Openable).decode
 
 
 def start_helper() -> tuple[ForkServer, FdStore]:
-    """Start the helper; return the service's sides of its two jobs.
+    """Start the helper; return clients for its fork server and descriptor store.
 
     Call it before importing the reactor.
     """
@@ -124,7 +124,7 @@ class ForkServer:
 
 
 class _Killer:
-    """Kills one process, and never another one that has got its number."""
+    """Kills one process, and never another that has reused its PID."""
 
     def __init__(self, process: int) -> None:
         self._process = process
@@ -146,7 +146,7 @@ def _serve(launching: socket.socket, keeping: socket.socket) -> None:
     setproctitle("ood helper")
     close_others(launching.fileno(), keeping.fileno())  # systemd may have passed sockets
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)  # it and the edges end when the service says so
+        signal.signal(number, signal.SIG_IGN)  # only the service stops it and the edges
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # edges needn't be reaped
     forking, store = _Forking(launching), StoreProcess()
     keeping.setblocking(False)
@@ -162,7 +162,7 @@ def _serve(launching: socket.socket, keeping: socket.socket) -> None:
 
 
 class _Forking:
-    """Forks edges, and has things opened for them."""
+    """Forks edges, and serves their requests to open files."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
@@ -173,7 +173,7 @@ class _Forking:
             OOM_SCORE.write_text(OOM_SCORE_ADJUSTMENT, "utf-8")
 
     def turn(self, other: socket.socket) -> None:
-        """Wait for requests, and for anything on ``other``; handle the requests."""
+        """Wait for requests or for data on ``other``; handle the requests."""
         control = () if self._control.fileno() < 0 else (self._control,)
         asked = self._opener.wait(other, *control)
         while self._hear():
@@ -205,7 +205,7 @@ class _Forking:
         return True
 
     def _fork(self, sock: socket.socket, begin: m.Begin) -> int:
-        """Start an edge; return its number."""
+        """Start an edge; return its PID."""
         asking = self._opener.admit() if os.geteuid() == 0 else None
         with sock, asking or nullcontext():
             pid = os.fork()
@@ -235,6 +235,6 @@ class _Forking:
             os._exit(status)
 
     def close(self) -> bool:
-        """Do nothing more for edges; return whether opening something for them still hangs."""
+        """Stop serving edges; return whether a request to open a file is still hanging."""
         self._control.close()
         return not self._opener.close()

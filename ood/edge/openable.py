@@ -1,4 +1,4 @@
-"""Which files are opened for edges."""
+"""The allowlist of files that may be opened for edges."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ still need it.
 
 
 def openable(document: Document) -> Openable:
-    """Return the files that edges need for ``document``, readable for them or not."""
+    """Return the files that edges need for ``document``, whether or not they can read them."""
     found: dict[Kind, set[str]] = {"site": set(), "socket": set(), "tls": set()}
     for kind, place in _needed(document):
         found[kind].add(place)
@@ -52,9 +52,7 @@ class AllowedFiles:
         self._timer: IDelayedCall | None = None
 
     def converge(self, document: Document) -> None:
-        """Allow the files and sockets that ``document`` needs; call it before edges get the
-        document.
-        """
+        """Allow the files and sockets that ``document`` needs; call before sending it to edges."""
         wanted = openable(document)
         if wanted == self._wanted:
             return

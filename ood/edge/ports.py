@@ -87,7 +87,7 @@ class AppPorts:
         self, name: str, port: int, before: int = 0, why: StartupError | None = None
     ) -> None:
         if why is not None and port == before and not port_is_free(port, LOOPBACK):
-            self._occupied[name] = port, why  # looking for the port's user again takes long
+            self._occupied[name] = port, why  # cached: finding the owner is slow
             return
         try:
             sock = bind(LOOPBACK, port, what=f"app {name} (port)")

@@ -1,7 +1,7 @@
 """Whether each edge serves visitors on every port.
 
-All edges accept from the same sockets.  So one asks itself for something while the others rest,
-which takes a few milliseconds.
+All edges accept from the same sockets, so one edge sends a request to itself while the others
+pause. This takes a few milliseconds.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from ood.proxy import limits
 from ood.proxy import messages as m
 
 PROBE_INTERVAL_SECONDS = 10.0
-"""Visitors on a port that an edge has ceased to serve fare ill for so long at most."""
+"""Interval between probes, which bounds how long an unserved port goes unnoticed."""
 ANSWER_SECONDS = limits.SELF_PROBE_SECONDS + 1.0
-"""An edge that takes longer to answer hangs, which is detected elsewhere."""
+"""Timeout of an edge's answer. A slower edge is hung, which is detected elsewhere."""
 
 
 class EdgeProbes:
-    """Probes the edges again and again.
+    """Probes the edges periodically.
 
-    :param edges: returns those that take visitors.
-    :param replace: called with an edge that has ceased to serve on some port.
+    :param edges: returns the edges that accept connections.
+    :param replace: called with an edge that has stopped serving a port.
     """
 
     log = Logger()
@@ -63,9 +63,9 @@ class EdgeProbes:
             self._probing = False
 
     async def _look_at(self, edge: EdgeProcess) -> None:
-        """Probe an edge, twice if need be: a busy machine may have been too slow.
+        """Probe an edge, and retry once, since a busy machine may just have been slow.
 
-        One that never served is not replaced: the next one would not do better.
+        An edge that has never served is not replaced: its successor would do no better.
         """
         edge.silence = await self._probe(edge) and await self._probe(edge)
         if not edge.silence:
@@ -75,7 +75,7 @@ class EdgeProbes:
             self._replace(edge)
 
     async def _probe(self, edge: EdgeProcess) -> str:
-        """Return where an edge does not serve; nothing if it does, or can't be asked."""
+        """Return the probe's error; empty if the edge serves all ports, or can't be asked."""
         others = [one for one in self._edges() if one is not edge]
         resting = [one.ask(m.Rest).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
         try:

@@ -1,4 +1,4 @@
-"""The edges' processes: as many as are wanted, and a new one for each that ends or hangs."""
+"""Keeps the desired number of edge processes running, replacing any that exit or hang."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from ood.proxy.state import EdgeState, Update
 LOOK_SECONDS = 1.0
 """Interval between hang checks; an edge reports something each second."""
 SILENT_LOOKS_MAX = 10
-"""Checks in a row that may find an edge silent.
+"""Consecutive silent checks after which an edge counts as hung.
 
 Not a duration: a service that was stalled itself, by a slow disk for example, hasn't read what its
 edges sent meanwhile.
 """
 YOUNG_SECONDS = 5.0
-"""An edge that ends younger than this can't start properly, so the next one waits."""
+"""An edge that exits sooner than this has failed to start, so its successor is delayed."""
 PAUSE_SECONDS = 1.0
-"""How long the next one waits."""
+"""Delay before an edge that died young is replaced."""
 USUAL_MAX = 4
 """Default limit for the number of edges: most sites' workers need the other processors more."""
 ROOMY_BYTES = 1_000_000_000
@@ -40,7 +40,7 @@ ROOMY_BYTES = 1_000_000_000
 
 
 class EdgeProcess:
-    """One edge.
+    """The service's handle on one edge process.
 
     :ivar number: unique number, also among earlier edges.
     :ivar send: sends it a message.
@@ -69,7 +69,7 @@ class EdgeProcess:
         self._numbers = itertools.count(1)
 
     def ask(self, request: Callable[..., m.ToEdge], *more: str) -> Deferred[None]:
-        """Send a request that it answers; fire, or fail, when it does.
+        """Send a request; return a Deferred for the edge's answer.
 
         :param request: makes the message from a number and ``more``.
         """
@@ -88,7 +88,7 @@ class EdgeProcess:
                 waiting.callback(None)
 
     def gone(self) -> None:
-        """The edge has exited."""
+        """Handle the edge's exit."""
         for number in [*self._asked]:
             self.answered(m.Done(number, "the process for connections has ended"))
         self.ended.callback(None)
@@ -105,7 +105,7 @@ class EdgeOwner(Protocol):
 
 
 class EdgeProcesses:
-    """All edges.
+    """Supervises the edge processes.
 
     :ivar begin: initial message to each edge, except its number.
     """
@@ -137,7 +137,7 @@ class EdgeProcesses:
         return iter([*self._edges.values()])
 
     def next(self) -> EdgeProcess | None:
-        """Return the next edge for a task that any edge can do, by turns."""
+        """Return the next edge in round-robin order."""
         edges = self.staying()
         return edges[next(self._turns) % len(edges)] if edges else None
 
@@ -146,7 +146,7 @@ class EdgeProcesses:
         return next(iter(self._edges.values()), None)
 
     def staying(self) -> list[EdgeProcess]:
-        """Return those that take visitors."""
+        """Return the edges that accept connections."""
         return [edge for edge in self if not edge.leaving]
 
     def obstacle(self) -> str:
@@ -158,7 +158,7 @@ class EdgeProcesses:
         return "the processes that take connections are starting"
 
     def trouble(self) -> tuple[str, ...]:
-        """Return the same, but not while they start for the first time, and silent ports."""
+        """Return the obstacle, except during the first start, and any unresponsive ports."""
         obstacle = self.obstacle() if self._failed else ""
         silent = sorted({edge.silence for edge in self.staying() if edge.silence})
         return (f"no connections: {obstacle}", *silent) if obstacle else tuple(silent)
@@ -250,7 +250,7 @@ class EdgeProcesses:
         self._have_enough()
 
     def retire(self) -> None:
-        """Stop all once their clients have left."""
+        """Stop all edges once their clients have left."""
         self._wanted = 0
         self._cancel()
         for edge in self:
@@ -263,7 +263,7 @@ class EdgeProcesses:
             self._pause.cancel()
 
     async def stop(self, seconds: float) -> None:
-        """End all, those that take longer than ``seconds`` by force."""
+        """Stop all edges; kill those that take longer than ``seconds``."""
         self._cancel()
         edges = [*self]
         for edge in edges:
@@ -290,7 +290,7 @@ def _introduce(one: EdgeProcess, other: EdgeProcess) -> None:
 
 
 def usual_count() -> int:
-    """Return how many edges fit this machine."""
+    """Return the default number of edges for this machine."""
     if psutil.virtual_memory().total < ROOMY_BYTES:
         return 1
     return min(len(os.sched_getaffinity(0)), USUAL_MAX)

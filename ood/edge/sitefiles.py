@@ -24,7 +24,7 @@ from ood.text.encoding import TextError, decode
 LOOK_SECONDS = 5.0
 """How often files are checked for changes: one system call each, in a thread."""
 CLIENT_CA_BYTES_MAX = 1 << 20
-"""Maximum size of a file with CAs of clients: the system's own has a fifth of that."""
+"""Maximum size of a client CA file: five times the system's bundle."""
 _Stamp = tuple[int, int, int] | None
 
 
@@ -61,7 +61,7 @@ def _stamp(path: str) -> _Stamp:
         found = userfiles.status(path)
     except OSError:
         return None
-    return found.st_ctime_ns, found.st_size, found.st_ino  # ctime: rights may have changed, too
+    return found.st_ctime_ns, found.st_size, found.st_ino  # ctime also reflects permissions
 
 
 def read_files(
@@ -128,8 +128,8 @@ class SiteFilesWatch:
     def converge(self, document: Document) -> None:
         """Read the files that ``document`` names.
 
-        The first call waits for it: the first visitors of a new service must find the same rules as
-        the last ones before.
+        The first call blocks until they are read, so that a new service's first visitors get the
+        same rules as the old one's last.
         """
         wanted = {
             name: NamedFiles(app.cwd, app.error_pages, app.redirects_file or "", app.client_ca)

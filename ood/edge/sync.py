@@ -13,9 +13,9 @@ from ood.proxy.state import EdgeState, Port, Update, difference
 
 
 class Receiver(Protocol):
-    """An edge.
+    """An edge, as a receiver of state.
 
-    :ivar number: no other edge has it, nor had it.
+    :ivar number: unique, and never reused.
     """
 
     number: int
@@ -41,9 +41,9 @@ class EdgeSync:
         return bool(update.sections())
 
     def send(self, update: Update, but: Receiver | None = None) -> None:
-        """Change the state.
+        """Apply an update, and send it to the edges.
 
-        :param but: an edge that knows already.
+        :param but: an edge to skip, because it already has the update.
         """
         self.state.apply(update)
         if update.sections():
@@ -52,9 +52,7 @@ class EdgeSync:
                     edge.send(update)
 
     def listen(self, sock: socket.socket, app: str = "", scheme: str = "http") -> None:
-        """Let edges accept connections on ``sock``, which stays open here until
-        :meth:`unlisten`.
-        """
+        """Let edges accept on ``sock``, which stays open here until :meth:`unlisten`."""
         port = Port(sock.getsockname()[1], app, scheme)
         self.state.ports[sock.fileno()] = port
         for edge in self.edges():
@@ -64,7 +62,7 @@ class EdgeSync:
         self.send(Update(removed={"ports": (sock.fileno(),)}))
 
     def greet(self, edge: Receiver) -> None:
-        """Send everything to a new edge, but for what :meth:`open_ports` does."""
+        """Send a new edge the whole state, except the ports (see :meth:`open_ports`)."""
         edge.send(Update(msgspec.structs.replace(self.state, ports={})))
 
     def open_ports(self, edge: Receiver) -> None:

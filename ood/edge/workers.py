@@ -22,9 +22,9 @@ from ood.proxy import messages as m
 from ood.proxy.state import Availability, EdgeState, Key, Update, WorkerState
 
 LOADS_SECONDS = 1.0
-"""Interval at which edges get the numbers of open connections, which processes report as often."""
+"""Interval at which edges get the connection counts; processes report them just as often."""
 BACKLOG = 511
-"""Connections that wait for a process on Node's cluster channel."""
+"""Listen backlog for a process on Node's cluster channel."""
 
 
 class ClusterPort:
@@ -51,7 +51,7 @@ class ClusterPort:
 
 
 class SentWorker:
-    """A process known to the edges, and its use by them."""
+    """A process known to the edges, and their load on it."""
 
     def __init__(self, endpoint: Endpoint, port: ClusterPort | None) -> None:
         self.endpoint = endpoint
@@ -61,12 +61,12 @@ class SentWorker:
         self._givers: set[int] = set()
 
     def may_be_given(self, edge: int) -> None:
-        """Start giving it connections."""
+        """Record that ``edge`` may give the process connections."""
         self._givers.add(edge)
         self.worker.givers = len(self._givers)
 
     def is_left(self, edge: int) -> None:
-        """The edge has stopped giving it connections, and it has received all."""
+        """Record that ``edge`` gives the process no more connections, and none is in transit."""
         self._givers.discard(edge)
         self.worker.givers = len(self._givers)
 
@@ -204,13 +204,13 @@ class WorkerSync:
         )
 
     def _note_giver(self, edge: Receiver, states: Mapping[int, WorkerState]) -> None:
-        """Note to which of these processes an edge may give connections when it knows of them."""
+        """Record which of these processes an edge may give connections to."""
         for number, state in states.items():
             if state.accepting or state.lingers:
                 self._sent[number].may_be_given(edge.number)
 
     def _open_way(self, edge: Receiver, endpoint: Endpoint) -> None:
-        """Open a socket channel between a process and an edge, if the process uses such."""
+        """Open a socket channel between a process and an edge, if the process uses channels."""
         if isinstance(endpoint, JoinedEndpoint):
             opened = partial(self._opened, edge, endpoint.worker.number)
             endpoint.open_way(next(self._ways), opened)
@@ -222,7 +222,7 @@ class WorkerSync:
         sock.close()
 
     def greet(self, edge: Receiver) -> None:
-        """Open the ways into all processes for an edge that knows of them."""
+        """Open channels to all processes for an edge that already knows of them."""
         self._note_giver(edge, self._sync.state.workers)
         for sent in self._sent.values():
             self._open_way(edge, sent.endpoint)

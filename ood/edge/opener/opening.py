@@ -17,7 +17,7 @@ from ood.proxy.static.files import Root
 
 def serve(sock: socket.socket) -> None:
     """Handle requests on ``sock`` until the other end is closed."""
-    give_up_privileges(None)  # it needs them to read and to connect, not to write
+    give_up_privileges(None)  # needs privileges to read and connect, not to write
     while data := sock.recv(REQUEST_BYTES_MAX):
         request = decode_request(data)
         try:
@@ -35,7 +35,7 @@ def _number(error: OSError) -> int:
 
 
 def _site_file(request: Request) -> int:
-    """Open a file that is readable for everybody.
+    """Open a world-readable file.
 
     Links are safe, because the opened file must be in the site, and accessible to everybody.
     """

@@ -26,9 +26,9 @@ from ood.proxy.opener import (
 OPEN_SECONDS = 1.0
 """Timeout of opening a file: a disk that isn't in standby takes several hundredths of a second."""
 STUCK_MAX = 4
-"""Processes that may hang on disks; after that nothing is opened until one is free again.
+"""Maximum number of processes stuck on a disk; then nothing is opened until one recovers.
 
-Each has cost that second, in which neither the edge that asked nor the helper did anything.
+Each has blocked both the requesting edge and the helper for :data:`OPEN_SECONDS`.
 """
 
 
@@ -45,16 +45,16 @@ class OpenerServer:
         self._stuck: dict[str, socket.socket] = {}
 
     def admit(self) -> socket.socket:
-        """Return the socket on which a new edge asks."""
+        """Return the socket on which a new edge sends its requests."""
         ours, theirs = _pair()
         ours.setblocking(False)
         self._edges.append(ours)
         return theirs
 
     def wait(self, *others: socket.socket) -> list[tuple[socket.socket, bytes]]:
-        """Wait for requests of edges; return at most one of each.
+        """Wait for requests from edges; return at most one per edge.
 
-        :param others: return also when something arrives on these.
+        :param others: also return when any of these becomes readable.
         """
         stuck = {sock.fileno(): place for place, sock in self._stuck.items()}
         edges = {edge.fileno(): edge for edge in self._edges}
@@ -64,7 +64,7 @@ class OpenerServer:
         found = []
         for number, _ in poll.poll():
             if number in stuck:
-                self._stuck.pop(stuck[number]).close()  # it got through, and ends
+                self._stuck.pop(stuck[number]).close()  # it has recovered, and will exit
             elif number in edges:
                 found.append((edges[number], _received(edges[number])))
         return found
@@ -113,7 +113,7 @@ class OpenerServer:
         return data, descriptors
 
     def close(self) -> bool:
-        """Open nothing more; return whether all processes that open end now."""
+        """Stop opening files; return whether all opener processes will exit now."""
         for sock in (*self._edges, *self._stuck.values(), self._opening):
             if sock is not None:
                 sock.close()
