@@ -1,4 +1,4 @@
-"""Accepting connections where there are few: sockets that processes join, further ports."""
+"""Accepts connections on low-traffic sockets: join sockets and additional ports."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from zope.interface import implementer
 from ood.net.closing import close_held
 
 ACCEPTS_PER_TURN = 64
-"""Connections taken in one turn of the reactor, so that others get theirs, too."""
+"""Maximum connections accepted per reactor turn, so that other sockets aren't starved."""
 PAUSE_SECONDS = 0.5
-"""Without free descriptors the reactor would call again at once, forever."""
+"""Pause after running out of descriptors; without it the reactor would spin."""
 
 EXHAUSTED = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
-"""Errors of the system, not of one connection."""
+"""Errors of resource exhaustion, as opposed to those of a single connection."""
 
 
 @implementer(IReadDescriptor)
 class Acceptor:
     """A listening socket on the reactor.
 
-    :param sock: listens already; it belongs to the acceptor.
+    :param sock: a listening socket; the acceptor takes ownership.
     :param accepted: called with each connection, which belongs to the callee.
     """
 
@@ -63,7 +63,7 @@ class Acceptor:
                 return
             try:
                 self._accepted(sock)
-            except Exception:  # the reactor would take the listening socket for broken
+            except Exception:  # or the reactor would drop the listening socket
                 self.log.failure("a connection failed")
                 sock.close()
 

@@ -19,7 +19,7 @@ from threading import Thread, get_ident
 from ood.net.listen import RawSocket
 
 THREADS_MAX = 8
-"""Threads that close; one is enough while no site plays tricks."""
+"""Maximum number of closing threads; one is enough unless a site misbehaves."""
 WAKE_SIGNAL = signal.SIGURG
 """Ends the wait for a lingering socket, whose data the kernel then delivers by itself.  It has no
 other use here, and a process without a handler ignores it."""
@@ -31,7 +31,7 @@ _NO_LINGER = _linger.pack(0, 0)
 def _close(descriptor: int) -> None:
     try:
         sock = RawSocket(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)
-    except OSError:  # it is no socket
+    except OSError:  # not a socket
         os.close(descriptor)
         return
     on, seconds = _linger.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _linger.size))
@@ -86,16 +86,16 @@ _closer = _Closer()
 
 
 def close_held(descriptors: Iterable[int]) -> None:
-    """Close descriptors soon, without waiting for it."""
+    """Close descriptors in the background."""
     if found := tuple(descriptors):
         _closer.close(found)
 
 
 class HeldSocket(RawSocket):
-    """A socket that a site's process has, or had, a copy of."""
+    """A socket of which a site's process has, or had, a copy."""
 
     def close(self) -> None:
-        """Close it soon, without waiting for it."""
+        """Close the socket in the background."""
         descriptor = self.detach()
         if descriptor >= 0:
             _closer.close((descriptor,))

@@ -61,7 +61,7 @@ def _connect(
         sock = connecting_socket(family, (address, port))
     except OSError:
         return None
-    # Checked after the connection: the present listener has it, or nobody has.
+    # Checked after connecting: the connection belongs to the current listener, or to nobody.
     if owner is not None and not _refused(sock) and not _is_of(owner, family, address, port):
         sock.close()
         return _connect(family, address, NOBODY, None)
@@ -81,7 +81,7 @@ def _refused(sock: socket.socket) -> bool:
 
 
 def accepts(port: int, owner: int | None = None) -> bool:
-    """Whether someone, or ``owner``, listens on ``port``; on loopback the answer is immediate."""
+    """Whether ``owner``, or anyone, listens on ``port``; loopback answers immediately."""
     sock = connect_local(port, owner)
     if sock is None:
         return False
@@ -114,5 +114,5 @@ def keep_alive(sock: socket.socket, seconds: int | None = None) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, QUESTIONS)
         if seconds is not None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
-    except OSError:  # a unix socket, whose peer is this machine's, or one that is closed
+    except OSError:  # a Unix socket, whose peer is local, or a closed socket
         return

@@ -21,20 +21,21 @@ from zope.interface import implementer
 from ood.net.closing import close_held
 
 READ_BYTES = 65_536
-"""Bytes of one read: what libuv reads at once, and the longest message."""
+"""Read size: the same as libuv's, and as the longest message."""
 MESSAGE_DESCRIPTORS_MAX = 16
-"""Descriptors of one read; peers send one a message, the kernel never joins two such."""
+"""Maximum descriptors per read. Peers send one per message, and the kernel never merges those."""
 QUEUE_BYTES_MAX = 1 << 20
-"""Bytes that may wait.  A peer with more unread is not going to read."""
+"""Maximum queued bytes; a peer that falls further behind has stopped reading."""
 QUEUE_MESSAGES_MAX = 1024
-"""Messages that may wait.  Each can hold a descriptor, and a process has only a few thousand."""
+"""Maximum queued messages; each can hold one of the process's few thousand descriptors."""
 RETRY_SECONDS = 0.02
 """Pause after the kernel refused a descriptor because too many are in flight."""
 
 _RETRIED = frozenset({errno.ETOOMANYREFS, errno.ENOBUFS, errno.ENOMEM})
 ANCILLARY_BYTES = socket.CMSG_SPACE(253 * 4)
-"""Room for as many descriptors as the kernel takes (SCM_MAX_FD): it would close the others itself,
-and have this process wait for sockets that linger."""
+"""Room for the kernel's maximum number of descriptors (SCM_MAX_FD). The kernel would close any that
+don't fit, blocking this process on lingering sockets.
+"""
 _RIGHTS = (socket.SOL_SOCKET, socket.SCM_RIGHTS)
 _pack = struct.Struct("i").pack
 
@@ -57,7 +58,7 @@ def close_all(descriptors: list[int]) -> None:
 
 @implementer(IReadWriteDescriptor)
 class FdChannel:
-    """One end of such a stream, on the reactor.
+    """One end of a descriptor-passing stream, driven by the reactor.
 
     :ivar received: called with bytes and the descriptors that came with them, which then belong
         to the callee.  May be replaced at any time.
@@ -102,7 +103,7 @@ class FdChannel:
 
     @property
     def blocked(self) -> bool:
-        """Messages wait because the peer does not read."""
+        """Whether messages are queued because the peer isn't reading."""
         return bool(self._queue)
 
     def fileno(self) -> int:
@@ -217,7 +218,7 @@ class FdChannel:
         return sock
 
     def close(self) -> None:
-        """Close the socket and drop what waits; ``lost`` is not called."""
+        """Close the socket and drop queued messages; ``lost`` is not called."""
         if not self.open:
             return
         self.open = False

@@ -26,13 +26,13 @@ from ood.net.messagecost import MessageCost, metered
 from ood.net.sifted import only_bytes
 
 LOOSE_DESCRIPTORS_MAX = 32
-"""Descriptors without their message.  They come with its first byte, so there are never many."""
+"""Maximum descriptors awaiting their message. They arrive with its first byte, so are few."""
 TRIES_MAX = 5
-"""How often one connection is handed over: if all workers of an app refuse, more is no help."""
+"""Maximum hand-off attempts per connection; more won't help if all workers refuse."""
 UNACKNOWLEDGED = 1 << 20
 """Load of one unacknowledged connection: more than any number of open ones."""
 REST_SECONDS = 1.0
-"""How long a process without free descriptors gets nothing: meanwhile some connections end."""
+"""Pause in hand-offs to a process that is out of descriptors, so that connections can end."""
 BLOCKED = 1 << 50
 """Load of a process that stopped reading: any other one is preferred."""
 
@@ -45,7 +45,7 @@ closes it), and the number of earlier attempts.
 class Handoffs:
     """The connections that were handed to a process.
 
-    :ivar load: smallest for the process that should get the next connection.
+    :ivar load: the process with the lowest load gets the next connection.
     :ivar pending: unacknowledged connections by number, oldest first.
     """
 
@@ -58,7 +58,7 @@ class Handoffs:
         self.load += UNACKNOWLEDGED + 1
 
     def settle(self, numbers: Iterable[int]) -> None:
-        """These connections are the process's own now: close our copies."""
+        """Close our copies of connections that the process has acknowledged."""
         entries = [self.pending.pop(one) for one in numbers if one in self.pending]
         self.load -= UNACKNOWLEDGED * len(entries)
         close_held(sock.detach() for sock, _, _ in entries)
@@ -79,11 +79,11 @@ class Handoffs:
         return entries
 
     def blocked_changed(self, blocked: bool) -> None:
-        """The process stopped reading, or resumed."""
+        """Record that the process stopped or resumed reading."""
         self.load += BLOCKED if blocked else -BLOCKED
 
     def count_open(self, connections: int) -> None:
-        """The process reports how many connections it has open."""
+        """Record the number of open connections that the process reports."""
         self.load += connections - self.load % UNACKNOWLEDGED
 
 
@@ -96,7 +96,7 @@ class ChannelOwner(Protocol):
     """Owner of a :class:`HandoffChannel`."""
 
     def line_received(self, line: bytes) -> None:
-        """Take a message; :meth:`HandoffChannel.take` does those about connections.
+        """Handle a message; pass those about connections to :meth:`HandoffChannel.take`.
 
         :raises InvalidMessageError: it violates the protocol.
         """
@@ -118,12 +118,12 @@ class ChannelOwner(Protocol):
 
 
 class HandoffChannel(Handoffs):
-    """A socket into a process with the guard.
+    """A channel to a process that runs the guard.
 
-    :param cost: of the messages of all processes of its worker.
+    :param cost: the message cost shared by all processes of the worker.
     :ivar given: number of the last connection.
     :ivar settled: number up to which they are acknowledged.
-    :ivar descriptors: those that came without their message yet.
+    :ivar descriptors: received descriptors whose message hasn't arrived yet.
     """
 
     def __init__(
@@ -184,7 +184,7 @@ class HandoffChannel(Handoffs):
 
     @property
     def idle(self) -> bool:
-        """Nothing is on its way in either direction."""
+        """Whether nothing is in transit in either direction."""
         return not (self.pending or self._channel.blocked or self.descriptors)
 
     def fileno(self) -> int:
@@ -219,7 +219,7 @@ class HandoffChannel(Handoffs):
             self._misbehaved("it sent descriptors without a message")
 
     def take(self, message: msgspec.Struct | None) -> bool:
-        """Take a message about connections; return False if it is about something else."""
+        """Handle a message about connections; return False for any other message."""
         match message:
             case Ack(n=number):
                 check(self.settled <= number <= self.given, "acknowledges what it did not get")

@@ -1,5 +1,5 @@
-"""Messages about connections that a process is handed: the part of the join protocol
-(``docs/join-protocol.md``) that the service and its edges share.
+"""Hand-off messages: the part of the join protocol (``docs/join-protocol.md``) that the service and
+its edges share.
 """
 
 from __future__ import annotations
@@ -53,15 +53,15 @@ def decode(line: bytes, kinds: Mapping[str, type[msgspec.Struct]] = KINDS) -> ms
 def connection(server: int, *, sealed: bool = False) -> bytes:
     """Return the two bytes that announce a connection for server ``server``.
 
-    :param sealed: the kernel does the connection's TLS.
+    :param sealed: whether the connection uses kernel TLS.
     """
     return bytes((ord("T" if sealed else "C"), 64 + server))
 
 
 def check(right: bool, problem: str) -> None:
-    """Hold a process to the protocol.
+    """Check a requirement of the protocol.
 
-    :raises InvalidMessageError: it is not ``right``.
+    :raises InvalidMessageError: ``right`` is false.
     """
     if not right:
         raise InvalidMessageError(problem)

@@ -1,4 +1,4 @@
-"""For HTTPS clients: persistent connections, the bodies of responses, and URLs for treq."""
+"""HTTPS client helpers: persistent connections, response bodies, and URLs for treq."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ class _Connection(BufferingTLSTransport):
     """
 
     def loseConnection(self) -> None:
-        if self.connected:  # the pool drops connections that have gone while they were kept
+        if self.connected:  # the pool also drops connections that were already lost
             self.abortConnection()  # type: ignore[no-untyped-call]
 
 
@@ -174,7 +174,7 @@ class HttpsConnections:
                 connection.abortConnection()
 
     async def close(self) -> None:
-        """Abort all connections; return when that is done."""
+        """Abort all connections, and wait until they are closed."""
         _ = self._pool.closeCachedConnections()
         for connection in tuple(self._hosts):
             connection.abortConnection()
@@ -251,7 +251,7 @@ async def whole_body(response: Any, bytes_max: int) -> bytes:
 
 class _AddressUrl(URL):
     def to_uri(self) -> URL:
-        """Return this URL: hyperlink refuses an IPv6 address, which is no host name."""
+        """Return this URL unchanged: hyperlink would reject an IPv6 address as a host name."""
         return self
 
 

@@ -1,4 +1,4 @@
-"""Addresses of this machine's network interfaces, and when they change."""
+"""Lists and watches the addresses of this machine's network interfaces."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zope.interface import implementer
 
 
 def interface_address(name: str) -> str | None:
-    """Return the first address of an interface that others reach: IPv4, or else IPv6."""
+    """Return an interface's first externally reachable address, preferring IPv4."""
     found = psutil.net_if_addrs().get(name, ())
     for family in (socket.AF_INET, socket.AF_INET6):
         for one in found:
@@ -31,13 +31,13 @@ def addresses() -> Iterator[str]:
 
 
 GROUPS = 0x10 | 0x100
-"""Changes of IPv4 and IPv6 addresses: rtnetlink(7)."""
+"""Multicast groups for IPv4 and IPv6 address changes; see rtnetlink(7)."""
 MESSAGE_BYTES_MAX = 1 << 16
 
 
 @implementer(IReadDescriptor)
 class AddressWatch:
-    """Calls ``changed`` after a change, and sometimes without one.
+    """Calls ``changed`` after an address changes, and sometimes spuriously.
 
     :raises OSError: the kernel doesn't support it here.
     """

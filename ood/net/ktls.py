@@ -1,4 +1,4 @@
-"""Sockets whose TLS the kernel does (kTLS): who holds one reads and writes plain text."""
+"""Sockets with kernel TLS (kTLS), whose holder reads and writes plain text."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class KtlsSocket(HeldSocket):
 
 
 def sealed(sock: RawSocket) -> KtlsSocket:
-    """Return the same connection as a :class:`KtlsSocket`; ``sock`` is empty then."""
+    """Convert ``sock`` to a :class:`KtlsSocket`, detaching the original."""
     family, kind, protocol = int(sock.family), int(sock.type), sock.proto
     same = KtlsSocket(family, kind, protocol, sock.detach())
     same.heir = getattr(sock, "heir", None)
@@ -46,7 +46,7 @@ def say_end(sock: RawSocket) -> None:
 
 
 class KtlsEnd:
-    """The end of a :class:`KtlsSocket`'s connection, if it is in this process.
+    """Wraps a :class:`KtlsSocket` whose connection terminates in this process.
 
     Anything but data (the peer's end, a warning, new keys) reads as an input/output error, after
     which nothing more can be read.
@@ -74,7 +74,7 @@ class KtlsEnd:
         self._sock.shutdown(how)
 
     def close(self) -> None:
-        """Close; the peer learns that nothing is missing."""
+        """Close cleanly, so that the peer knows that nothing was truncated."""
         self._say_end()
         self._sock.close()
 
@@ -85,7 +85,7 @@ class KtlsEnd:
                 say_end(self._sock)
 
     def setsockopt(self, level: int, option: int, value: int | bytes) -> None:
-        """Set an option; a reset on close is not preceded by an orderly end."""
+        """Set a socket option; a reset on close suppresses close_notify."""
         if (level, option) == (socket.SOL_SOCKET, socket.SO_LINGER):
             self._mute = True
         self._sock.setsockopt(level, option, value)

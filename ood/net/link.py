@@ -17,12 +17,12 @@ from ood.net.fdchannel import FdChannel
 QUEUE_BYTES_MAX = 256 << 20
 """Limit of data queued for an edge that doesn't read: more than the largest configuration."""
 QUEUE_MESSAGES_MAX = 100_000
-"""Messages that may wait: a thousand apps have several each when an edge begins."""
+"""Maximum queued messages: a new edge gets several for each of perhaps a thousand apps."""
 FRAME_BYTES_MAX = QUEUE_BYTES_MAX
 """Longest message; a header that announces more is invalid."""
 
 _HEADER = struct.Struct(">IB")
-"""Bytes that follow, and whether a descriptor came with the first one."""
+"""Frame header: the payload's length, and whether a descriptor is attached."""
 
 Sent = TypeVar("Sent", bound=msgspec.Struct)
 Received = TypeVar("Received", bound=msgspec.Struct)
@@ -114,7 +114,7 @@ class Link(Generic[Sent, Received]):
         self._lost()
 
     def close(self) -> None:
-        """Close it; ``lost`` is not called."""
+        """Close the link; ``lost`` is not called."""
         self._channel.close()
         close_held(self._descriptors)
         self._descriptors.clear()

@@ -1,4 +1,4 @@
-"""Listening sockets, bound before anything else starts, with errors that help."""
+"""Binds listening sockets early in startup, with helpful error messages."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ else:
     """The socket type without Python's wrapper, which costs 1 us for each connection."""
 
 BACKLOG_CONNECTIONS = 4096
-"""Connections the kernel keeps between two looks; it caps this at net.core.somaxconn."""
+"""Listen backlog; the kernel caps it at net.core.somaxconn."""
 DEFER_ACCEPT_SECONDS = 5
 """For about this long, the kernel holds a connection back until its first bytes arrive."""
 IP_FREEBIND = 15

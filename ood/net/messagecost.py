@@ -1,4 +1,4 @@
-"""Limits the cost of a worker's messages, whose number and content it chooses."""
+"""Limits the cost of a worker's messages, whose number and content the worker controls."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from twisted.internet.interfaces import IReactorTime
 from ood.net.fdchannel import Received
 
 WINDOW_SECONDS = 5.0
-"""Period over which costs are summed: a worker that reports much at once is no flood."""
+"""Period over which costs are summed, so that a single burst doesn't count as a flood."""
 TIME_SECONDS_MAX = 3.0
 """Processor time in a window; 50,000 requests a second for the access log take 2.5 s."""
 BYTES_MAX = 256 << 20
-"""Bytes in a window: five times as much as those lines have."""
+"""Bytes in a window: five times the size of those access log lines."""
 DESCRIPTORS_MAX = 65_536
 """Descriptors in a window: a process that drains gives back all idle connections at once."""
 DESCRIPTOR_SECONDS = 0.0001
-"""Time that each descriptor may take beyond that: the connection is passed on."""
+"""Extra time allowed per descriptor, for passing its connection on."""
 
 
 class MessageCost:
@@ -50,9 +50,9 @@ class MessageCost:
 def metered(
     received: Received, cost: MessageCost, clock: IReactorTime, exceeded: Callable[[str], None]
 ) -> Received:
-    """Return ``received`` with its cost added to ``cost``.
+    """Wrap ``received`` so that its cost is added to ``cost``.
 
-    :param exceeded: called with the reason, after messages that make it too much.
+    :param exceeded: called with the reason when a limit is exceeded.
     """
 
     def receive(data: bytes, descriptors: list[int]) -> None:

@@ -1,4 +1,4 @@
-"""Passes data on between two connections."""
+"""Relays data between two connections."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Side(Protocol):
         self._early: list[bytes] = []
 
     def join(self, other: Side) -> None:
-        """Begin to pass data on, in both directions."""
+        """Start relaying data in both directions."""
         for one, to in ((self, other), (other, self)):
             one._use(to)
 
@@ -65,7 +65,7 @@ class Side(Protocol):
 class WaitingSide(Side):
     """A connection from which nothing is read until it has joined another one.
 
-    :param all_open: has it while it is open.
+    :param all_open: contains this side while it is open.
     """
 
     def __init__(self, all_open: set[Side]) -> None:

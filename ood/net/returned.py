@@ -1,4 +1,4 @@
-"""Client connections that come back from workers: whose they are, and what was read from them.
+"""Verifies the origin and read position of client connections that workers return.
 
 A site's process could lie about both, so the kernel is asked.
 """
@@ -21,7 +21,7 @@ RECEIVED_OFFSET = 128
 """Offset of ``tcpi_bytes_received`` in the kernel's ``struct tcp_info`` (Linux 4.1)."""
 _INFO_BYTES = RECEIVED_OFFSET + 8
 _FIONREAD = 0x541B
-"""Linux's number of the request for the number of bytes that wait to be read."""
+"""Linux's ioctl for the number of unread bytes."""
 FIN = 1
 """The kernel counts a client's FIN as one byte received that is never read."""
 
@@ -74,7 +74,7 @@ def untouched(sock: socket.socket) -> bool:
 def returned_socket(sock: socket.socket, ports: Collection[int]) -> ReturnedSocket | None:
     """Return ``sock`` if it is a client's connection to one of ``ports``, else None.
 
-    In the first case ``sock`` itself is used up.
+    On success ``sock`` itself is detached.
     """
     try:
         internet = sock.family in (socket.AF_INET, socket.AF_INET6)
@@ -121,9 +121,9 @@ def visitor_of(sock: RawSocket) -> Visitor | None:
 
 
 def receive_visitor(stream: RawSocket) -> tuple[bytes, Visitor | None]:
-    """Read one byte, and whose connection came with it.
+    """Read one byte, and identify the visitor whose socket came with it.
 
-    :raises OSError: nothing can be read now, or ever.
+    :raises OSError: the read would block, or failed.
     """
     data, ancillary, _, _ = stream.recvmsg(1, ANCILLARY_BYTES, _FLAGS)
     descriptors = descriptors_in(ancillary)
@@ -137,7 +137,7 @@ def _shown(descriptor: int) -> Visitor | None:
     try:
         sock = socket.socket(fileno=descriptor)
     except OSError:
-        return None  # it is no socket
+        return None  # not a socket
     try:
         return visitor_of(sock)
     finally:

@@ -17,7 +17,7 @@ SO_PASSRIGHTS = 83
 
 
 class SiftedSocket(HeldSocket):
-    """Such a stream, of which only the bytes are read."""
+    """A Unix stream that yields only bytes, and discards descriptors."""
 
     def recv(self, bufsize: int, flags: int = 0, /) -> bytes:
         flags |= socket.MSG_CMSG_CLOEXEC
@@ -28,7 +28,7 @@ class SiftedSocket(HeldSocket):
 
 
 def sifted(sock: RawSocket) -> SiftedSocket:
-    """Return the same stream as a :class:`SiftedSocket`; ``sock`` is empty then."""
+    """Convert ``sock`` to a :class:`SiftedSocket`, detaching the original."""
     timeout = sock.gettimeout()
     same = SiftedSocket(int(sock.family), int(sock.type), sock.proto, sock.detach())
     same.settimeout(timeout)
@@ -36,7 +36,7 @@ def sifted(sock: RawSocket) -> SiftedSocket:
 
 
 def only_bytes(sock: RawSocket) -> RawSocket:
-    """Return a stream to which no descriptors can be sent, before its other end is given away."""
+    """Return a stream that is safe from descriptors; call before giving away its other end."""
     try:
         sock.setsockopt(socket.SOL_SOCKET, SO_PASSRIGHTS, 0)
     except OSError:

@@ -1,4 +1,4 @@
-"""Asks the kernel which user has a TCP socket of this machine: sock_diag(7)."""
+"""Asks the kernel which user owns a local TCP socket; see sock_diag(7)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LISTENING, ANY_STATE = 1 << 10, 0xFFFFFFFF
 ANY_COOKIE = b"\xff" * 8
 ANSWER_BYTES = 8192
 ANSWER_SECONDS = 1.0
-"""The kernel answers at once; if it doesn't know such questions, ood must not hang."""
+"""Timeout of a query, so that ood doesn't hang on a kernel that ignores it."""
 
 HEADER = Struct("=IHHII")
 REQUEST = Struct("=BBBxI")
@@ -22,7 +22,7 @@ ADDRESS_BYTES = 16
 ANY_INTERFACE = bytes(4)
 UID = Struct("=I")
 UID_AT = 80
-"""Where an answer has the socket's user: behind the headers, the addresses and the queues."""
+"""Offset of the socket's UID in a reply, after the headers, addresses and queues."""
 
 Place = tuple[str, int]
 """Address and port."""
@@ -30,7 +30,7 @@ Place = tuple[str, int]
 
 @cache
 def are_known() -> bool:
-    """Whether this kernel answers."""
+    """Whether this kernel reports socket owners."""
     try:
         with socket.socket() as sock:
             sock.bind(("127.0.0.1", 0))
@@ -43,17 +43,17 @@ def are_known() -> bool:
 def listening_user(family: socket.AddressFamily, address: str, port: int) -> int | None:
     """Return the user whose program listens on a port; None if there is none.
 
-    :raises OSError: the kernel doesn't tell.
+    :raises OSError: the query failed.
     """
     nowhere = socket.inet_ntop(family, bytes(4 if family == socket.AF_INET else ADDRESS_BYTES))
     return _user(family, (address, port), (nowhere, 0), LISTENING)
 
 
 def connected_user(peer: Place, own: Place) -> int | None:
-    """Return the user who has opened a connection; None if the kernel doesn't tell.
+    """Return the user who opened a connection; None if the kernel doesn't report it.
 
-    :param peer: the IPv4 address where it comes from.
-    :param own: where it arrives.
+    :param peer: the connection's IPv4 source.
+    :param own: its destination.
     """
     try:
         return _user(socket.AF_INET, peer, own, ANY_STATE)

@@ -1,4 +1,4 @@
-"""A connected stream socket on an own reactor descriptor.
+"""A connected stream socket that is its own reactor descriptor.
 
 Twisted's transports cost about twice as much for each event. A :class:`Stream` reads and writes
 immediately if possible, uses the reactor only if necessary, and notifies its owner by overridden
@@ -26,25 +26,25 @@ from ood.net.closing import HeldSocket
 from ood.net.listen import RawSocket
 
 READ_BYTES: Final = 16_384
-"""Bytes of a read until much comes: most messages are shorter."""
+"""Initial read size; most messages are shorter."""
 READ_BYTES_MAX: Final = 122_880
-"""Bytes of a read where much comes, which is a quarter less work for large bodies than half as
-many. From 128 KiB on, glibc maps memory anew for each read, which costs more than it saves.
+"""Read size for bulk data: a quarter less work for large bodies than half this size. From 128 KiB
+on, glibc maps new memory for each read, which costs more than it saves.
 """
 WRITE_HIGH_BYTES: Final = 262_144
-"""With more than this unsent, producers should stop: it bounds a stream's memory."""
+"""High-water mark at which producers should pause; it bounds a stream's memory."""
 WRITE_LOW_BYTES: Final = 65_536
-"""At this backlog production resumes: enough to keep the socket busy meanwhile."""
+"""Low-water mark at which producers resume: enough to keep the socket busy meanwhile."""
 
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 DONTWAIT: Final = int(socket.MSG_DONTWAIT)  # the enumeration's own operators take a microsecond
 SEND_LAST: Final = DONTWAIT | int(socket.MSG_MORE)
-"""For what is sent right before the socket is closed: data and end then share a packet."""
+"""Flags for the last write before closing, so that data and FIN share a packet."""
 
 
 SEND_BYTES_MAX = 1 << 20
-"""Size of one call: data outside of the page cache blocks, and other connections have to wait."""
+"""Maximum size of one sendfile call: reading uncached data blocks all other connections."""
 
 
 class OpenFile(Protocol):
@@ -53,11 +53,11 @@ class OpenFile(Protocol):
     descriptor: int
 
     def close(self) -> None:
-        """Close it; a second call does nothing."""
+        """Close the file; idempotent."""
 
 
 class FilePart:
-    """The unsent rest of a part of a file.
+    """A range of a file that remains to be sent.
 
     :ivar left: its size.
     """
@@ -70,7 +70,7 @@ class FilePart:
         self.left = length
 
     def send(self, descriptor: int) -> int:
-        """Send as much as possible; return its size.
+        """Send as much as possible; return the number of bytes sent.
 
         :raises BlockingIOError: the socket's buffer is full.
         :raises OSError: the connection is broken, or the file was truncated.
@@ -95,11 +95,11 @@ class Stream:
     :meth:`received`, :meth:`ended`, :meth:`backed_up`, :meth:`drained`, :meth:`flushed`,
     :meth:`handshaking`, :meth:`connected`, :meth:`failed` and :meth:`gone`.
 
-    :param handshake: what both sides have to do before anything is said on the connection.
+    :param handshake: a handshake to complete before any data is exchanged.
     :ivar sock: the socket.
     :ivar backlog: bytes accepted by :meth:`write` that the kernel has not taken yet.
     :ivar connecting: the connection is not established yet; writes are kept.
-    :ivar broken: the peer can no longer be written to; nobody was called.
+    :ivar broken: whether a write has failed; no callback was called for it.
     :ivar error: why the connection failed, if the socket said so.
     :ivar closed: the socket is closed; nothing is called after that.
     """
@@ -148,7 +148,7 @@ class Stream:
         self._writing = False
         self._finishing = False
         self._shutting = False
-        self._owing = False  # reading waits until the socket takes something
+        self._owing = False  # reading waits until the socket is writable
         if connecting:
             self._start_writing()
 
@@ -169,7 +169,7 @@ class Stream:
         """Some of the backlog was sent."""
 
     def handshaking(self) -> None:
-        """The peer is there, and the handshake begins."""
+        """The connection is established, and the handshake begins."""
 
     def connected(self) -> None: ...
 
@@ -193,7 +193,7 @@ class Stream:
             self._reactor.removeReader(self)
 
     def write(self, data: bytes, *, last: bool = False) -> None:
-        """Send ``data``, at once if nothing waits before it.
+        """Send ``data``, immediately if nothing is queued.
 
         :param last: the stream is closed right after it: data and end then share a packet.
         """
@@ -220,10 +220,10 @@ class Stream:
         return self.backlog + int.from_bytes(left, sys.byteorder)
 
     def write_file(self, file: OpenFile, start: int, length: int) -> FilePart | None:
-        """Send a part of a file with the kernel's help, after earlier writes.
+        """Send part of a file with sendfile, after earlier writes.
 
-        Return None if it can't on this socket; nothing has happened then.  Otherwise the file
-        belongs to the stream, which closes it, and the result knows how much of it is left to send.
+        Return None, with no effect, if this socket doesn't support it. Otherwise the stream owns
+        and closes the file, and the result tracks how much is left to send.
         """
         sock: object = self.sock
         if not isinstance(sock, RawSocket) or isinstance(sock, HeldSocket):
@@ -329,7 +329,7 @@ class Stream:
             self._fail(self._pending_error())
 
     def _pending_error(self) -> OSError | None:
-        """Return the kernel's error for the connection, once."""
+        """Return and clear the socket's pending error."""
         number = self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         return OSError(number, os.strerror(int(number))) if number else None
 
@@ -346,7 +346,7 @@ class Stream:
         return not self.closed
 
     def _queue_handshake(self) -> None:
-        """Wait for this connection's turn to shake hands."""
+        """Queue the next step of the handshake."""
         assert self._unfinished_handshake is not None
         self._leave_reactor()
         if not self._unfinished_handshake.begun:
@@ -375,7 +375,7 @@ class Stream:
         self._fail()
 
     def _pay(self) -> bool:
-        """Read once more, so that the socket sends what it owes; return False if that closed it."""
+        """Retry a read that had to write first; return False if that closed the stream."""
         self._owing = False
         if self._reading:
             self._reactor.addReader(self)
@@ -406,7 +406,7 @@ class Stream:
         self._sent(sent)
 
     def _send_first(self) -> int:
-        """Send what the socket takes of the first item in the queue."""
+        """Send as much of the first queued item as the socket accepts."""
         first = self._out[0]
         if isinstance(first, FilePart):
             sent = first.send(self._fd)

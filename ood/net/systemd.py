@@ -110,12 +110,12 @@ def _listening(passed: Iterable[int]) -> dict[tuple[str, int], socket.socket]:
             os.set_inheritable(descriptor, False)
             sock = socket.socket(fileno=descriptor)
         except OSError:
-            continue  # it is closed, or no socket
+            continue  # closed, or not a socket
         if sock.type == socket.SOCK_STREAM and sock.family in (socket.AF_INET, socket.AF_INET6):
             address, port, *_ = sock.getsockname()
             other = found.setdefault((address, port), sock)
             if other is not sock:
-                sock.close()  # it is the same, kept twice
+                sock.close()  # a duplicate
         else:
             sock.close()
     return found
