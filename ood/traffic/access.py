@@ -99,7 +99,7 @@ class AccessLogs:
 
     All writers must have stopped before :meth:`close` is called.
 
-    :param in_thread: runs the writing.
+    :param in_thread: runs the blocking writes.
     """
 
     log = Logger()
@@ -179,7 +179,7 @@ class AccessLogs:
         return self._in_thread(_last, raw, min(lines, TAIL_LINES_MAX))
 
     def follow(self, app: str, callback: Follower) -> Callable[[], None]:
-        """Call ``callback`` with every new line; return a function that ends that."""
+        """Call ``callback`` with every new line; return a function that unsubscribes."""
         return follow(self.of(app).followers, callback)
 
     def purge(self, app: str) -> Deferred[None]:
@@ -191,4 +191,4 @@ class AccessLogs:
         if log is not None:
             self._due.discard(log)
             self._failing.discard(log)
-        await self._written  # a line that is just being written would bring the directory back
+        await self._written  # a write in progress would recreate the directory

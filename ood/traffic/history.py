@@ -125,7 +125,7 @@ class HistoryKeeper(Service):
         return (self._row(one, begin) for one in [*self._counted.values()])
 
     def _row(self, before: _Counted, begin: int) -> Row | None:
-        """Return the record of an app since the last one; None if nothing happened."""
+        """Return an app's row for the time since its last one; None if nothing happened."""
         entry = before.entry
         counts = entry.tallies.values()
         errors = sum(one.classes[5] for one in counts)

@@ -33,7 +33,7 @@ CREATE TABLE IF NOT EXISTS past (app TEXT, seconds INTEGER, time INTEGER, reques
     PRIMARY KEY (app, seconds, time)) WITHOUT ROWID
 """
 ADD = "INSERT OR REPLACE INTO past VALUES (?, 60, ?, ?, ?, ?, ?, ?, ?)"
-# Several rows as one: the median as their mean, of p95 and of memory the worst.
+# Aggregates rows: the mean of the medians, and the maximum of p95 and of memory.
 SUM_UP = """
 INSERT OR REPLACE INTO past
 SELECT app, 900, time / 900 * 900 AS begin, sum(requests), sum(errors),

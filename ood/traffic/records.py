@@ -14,7 +14,7 @@ from functools import lru_cache
 import msgspec
 
 OFF = "off"
-"""Value of the key ``accessLog`` without a log; other values are keys of :data:`WRITERS`."""
+"""Value of ``accessLog`` that disables the log; other values are keys of :data:`WRITERS`."""
 
 _UNSAFE = re.compile(r"[^ !#-\[\]-~]")
 _MOMENT = re.compile(rb"\[(\d\d)/([A-Z][a-z]{2})/(\d{4}):(\d\d:\d\d:\d\d) \+0000\]")

@@ -19,15 +19,15 @@ from ood.traffic.records import OFF, RequestRecord
 HANDED = "handoff"
 """Value of ``via`` for requests that workers answer directly; the guard counts them."""
 PIPE = "pipe"
-"""The same for requests that go into a worker itself."""
+"""Value of ``via`` for requests proxied over a pipe into a worker."""
 TCP = "tcp"
-"""The same for requests to a port of the app's own."""
+"""Value of ``via`` for requests proxied to an app's port."""
 MACHINE = "machine"
-"""The same for requests that another machine of the cluster answers, and counts."""
+"""Value of ``via`` for requests that another machine of the cluster answers and counts."""
 PAGE = "page"
-"""The same for answers by ood itself."""
+"""Value of ``via`` for ood's own responses."""
 CACHE = "cache"
-"""The same for an app's answers that were stored."""
+"""Value of ``via`` for responses from the cache."""
 CLIENT_LEFT = 499
 """Status of a request whose client left before an answer began, as in nginx."""
 WINDOW_SECONDS: Final = 10.0
@@ -35,7 +35,7 @@ WINDOW_SECONDS: Final = 10.0
 soon.
 """
 SLOT_SECONDS: Final = 1.0
-"""The window moves in steps of this."""
+"""Step by which the window advances."""
 CLASSES: Final = 6
 """Number of counters for statuses, which are counted by their first digit, 1 to 5."""
 
@@ -59,7 +59,7 @@ class Lately(msgspec.Struct, frozen=True, kw_only=True):
     p99_ms: float | None = None
 
     def shown(self) -> dict[str, Any]:
-        """Return the fields of apps' and workers' status."""
+        """Return the fields for an app's or worker's status."""
         return {
             "errors_per_second": self.errors_per_second,
             "latency_p50_ms": self.p50_ms,
@@ -98,7 +98,7 @@ class RequestCounts:
             self._begin_slot(now)
         self.classes[min(status // 100, CLASSES - 1)] += 1  # beyond 599 is an error (RFC 9110 15)
         milliseconds, index = seconds * 1000, 0
-        for bound in _BOUNDS_MS:  # most take little; compiled, it is faster than bisecting
+        for bound in _BOUNDS_MS:  # most are fast; compiled, this beats bisecting
             if milliseconds <= bound:
                 break
             index += 1
@@ -226,7 +226,7 @@ class AppTraffic:
 
 
 class RequestHead(Protocol):
-    """The part of a request that access logs have."""
+    """The parts of a request that appear in access logs."""
 
     @property
     def method(self) -> bytes: ...
@@ -247,13 +247,13 @@ class OpenRequest:
     :param client: the client's address.
     :param logged: False if another machine logs it.
     :ivar app: the app's name; empty without one.
-    :ivar fields: the request's for its app, with the ``X-Request-Id`` that it got here.
+    :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
     :ivar user: name given for the site's password.
     :ivar way: the value of ``via``; empty until it is known.
     :ivar worker: the number of the worker that got the request.
-    :ivar status: of the response; 0 before it.
+    :ivar status: the response's status; 0 until it is known.
     :ivar size: bytes of the response's body.
-    :ivar part: of a file, at the end of the body; the client may leave in its midst.
+    :ivar part: the file range that ends the body; the client may disconnect partway through.
     """
 
     __slots__ = (
@@ -359,7 +359,7 @@ class Traffic:
     """Statistics of all apps.
 
     :param access: returns an app's access log.
-    :ivar touched: apps whose counts may have changed; whoever reports those removes them.
+    :ivar touched: apps whose counts may have changed; the reporter removes them.
     """
 
     def __init__(
@@ -371,7 +371,7 @@ class Traffic:
         self.now = clock.seconds
 
     def of(self, app: str) -> AppTraffic:
-        """Return the statistics of ``app``, which may be new."""
+        """Return the statistics of ``app``, creating them if necessary."""
         self.touched.add(app)
         entry = self._apps.get(app)
         if entry is None:
