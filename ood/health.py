@@ -1,4 +1,4 @@
-"""Requests for servers' health, for the process monitor, the proxy and the balancer."""
+"""Health check requests, used by the process monitor, the proxy and the balancer."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from ood.common.handshake import Handshake
 from ood.net.stream import Stream
 
 HEALTHY = range(200, 400)
-"""Statuses of a healthy server, unless other ones were set."""
+"""Statuses that count as healthy by default."""
 HEAD_BYTES_MAX = 4096
-"""The status line comes first; a server that sends more before it doesn't speak HTTP."""
+"""Maximum bytes up to the end of the status line; a server that sends more isn't speaking HTTP."""
 MONITORS = (
     *("uptimerobot", "uptime-kuma", "betteruptime", "better uptime", "better stack", "pingdom"),
     *("statuscake", "site24x7", "hetrixtools", "updown.io", "freshping", "checkly", "uptime.com"),
@@ -34,7 +34,7 @@ _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
 
 
 PEER = "\r\nX-Ood-Peer: 127.0.0.1 1 80"
-"""Has the guard show a client's address for a pipe: programs that limit rates fail without one."""
+"""Makes the guard report a client address on a pipe: rate limiters fail without one."""
 
 
 def health_request(path: str, host: str, *, piped: bool = False) -> bytes:
@@ -46,7 +46,7 @@ def health_request(path: str, host: str, *, piped: bool = False) -> bytes:
 def is_check(target: bytes, fields: bytes, health_path: str | None) -> bool:
     """Whether a request comes from a monitoring program, not from a visitor.
 
-    :param fields: the request's, each with its line end.
+    :param fields: the request's fields, each with its line end.
     :param health_path: path that only such programs request.
     """
     if health_path is not None and target.partition(b"?")[0] == health_path.encode():

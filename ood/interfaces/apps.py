@@ -21,20 +21,20 @@ class IApp(Interface):
     """One app of any type."""
 
     def settled() -> Deferred[None]:
-        """Fire when the app is in the state that the last document wants: online, or stopped.
+        """Fire when the app has reached the state that the document specifies: online or stopped.
 
         Fails with :class:`~ood.errors.WorkerError` as soon as a worker that was started since the
         last change can't start; it includes the last log lines.
         """
 
     def retry() -> None:
-        """Start workers now that wait for a restart, or were left stopped."""
+        """Immediately start workers that are waiting for a restart, or were left stopped."""
 
     def run_now() -> None:
         """Run a job now; does nothing for other types."""
 
     def notify(signal: Signals) -> Awaitable[None]:
-        """Send a signal to the program of each worker, past the launchers above it.
+        """Send a signal to each worker's program, bypassing any launchers.
 
         Fails with :class:`~ood.errors.ConflictError` if the signal would end it, because it has no
         handler, and if there is no worker.
@@ -55,10 +55,10 @@ class IApp(Interface):
         """Open a connection to one of its workers; None if there is none."""
 
     def status() -> AppStatus:
-        """Return its present state."""
+        """Return the app's current status."""
 
     def deaths() -> DeathList:
-        """Return the last deaths of its workers."""
+        """Return the most recent deaths of the app's workers."""
 
 
 class IApps(Interface):
@@ -88,7 +88,7 @@ class ILogs(Interface):
         """Fire with the last ``lines`` lines; ``stream`` selects one of out, err, ood."""
 
     def follow(app: str, callback: Callable[[LogLine], None]) -> Callable[[], None]:
-        """Call ``callback`` with every new line; return a function that ends that."""
+        """Call ``callback`` with every new line; return a function that unsubscribes."""
 
     def purge(app: str) -> Deferred[None]:
         """Remove all lines of an app."""
@@ -111,7 +111,7 @@ class IReleases(Interface):
     ) -> Deferred[str]:
         """Create a release; fire with its name.
 
-        If cancelled or failed, it leaves no release, but what the next build can go on with.
+        A cancelled or failed build leaves no release, only files that the next build can reuse.
 
         :param told: called with each step and an empty line when it begins, then with each line of
             output.
@@ -129,10 +129,10 @@ class IReleases(Interface):
         """Remove the oldest releases, never the current one."""
 
     def purge(name: str) -> Deferred[None]:
-        """Remove everything of an app."""
+        """Remove all of an app's files."""
 
     def abandon(name: str) -> Deferred[None]:
-        """Remove everything of an app that couldn't be made but what the next try can use."""
+        """Clean up after a failed creation of an app, keeping files that a retry can reuse."""
 
 
 class INodeVersions(Interface):
@@ -201,6 +201,6 @@ class IAppData(Interface):
         Paths in the setting ``shared`` are moved to the data directory, where both releases find
         them.
 
-        :param app: with the new release; ``before`` is with the present one, if any.
+        :param app: the app with the new release; ``before`` has the current one, if any.
         :param along: more files to copy to the new release.
         """

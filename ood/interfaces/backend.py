@@ -23,8 +23,8 @@ class Backend:
     :ivar number: unique number of the worker.
     :ivar weight: its share of the requests.
     :ivar elsewhere: whether it represents another machine of the cluster, with the workers there.
-    :ivar remote: whether it is no process of ood, so that lost requests may be repeated with
-        another one at once. A worker of ood may have died because of the request.
+    :ivar remote: whether it is not a process of ood, so that lost requests may be retried elsewhere
+        at once. A worker of ood may have died because of the request.
     :ivar turn: its credit in weighted round robin.
     :ivar head_bytes: maximum size of a request's head, by default Node's limit.
     :ivar http2: whether it only speaks HTTP/2, without TLS; None if unknown.
@@ -56,24 +56,24 @@ class Backend:
 
     @property
     def place(self) -> bytes:
-        """Its place within the app, which its successor takes over."""
+        """The backend's slot within the app, which its successor inherits."""
         return b"%d" % self.instance
 
     def answered(self) -> None:
-        """Record that it has started a response."""
+        """Record that the backend has started a response."""
 
     def failed(self, why: str) -> None:
-        """Record that it couldn't be reached, or that a request to it was lost."""
+        """Record a failed connection or a lost request."""
 
     def lost(self, why: str) -> None:
-        """Record that it lost a request, which may not be its fault."""
+        """Record a lost request that may not be the backend's fault."""
 
     def looped(self) -> None:
-        """Record that a request returned which had been sent to it before."""
+        """Record that a request sent to this backend looped back to ood."""
 
     def refuses_chunks(self) -> None:
-        """Record that it doesn't support chunked requests."""
+        """Record that the backend doesn't support chunked requests."""
         self.needs_length = True
 
     def declined(self, why: str) -> None:
-        """Record that it refuses requests of this kind, although it may be healthy."""
+        """Record that the backend refuses this kind of request, although it may be healthy."""

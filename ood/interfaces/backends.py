@@ -83,7 +83,7 @@ class IBackends(Interface):
 
 
 class IBackendsByApp(Interface):
-    """Where the proxy finds an app."""
+    """Looks up an app's backends for the proxy."""
 
     def backends(name: str) -> IBackends:
         """Return the workers or servers of an app; none if there is no such app."""
@@ -91,7 +91,7 @@ class IBackendsByApp(Interface):
 
 @dataclass(frozen=True)
 class ReservedRequests:
-    """Requests that workers must return on their connections, whatever their Host.
+    """Requests that workers must send back to the proxy, regardless of their Host.
 
     :ivar schemes: ``http`` or ``https``, if all requests with this scheme are reserved.
     :ivar paths: prefixes of the targets of other reserved requests.
@@ -108,9 +108,7 @@ class IEdge(Interface):
         """Return which of an app's requests the proxy has to see, apart from those with rules."""
 
     def workers_changed(app: str) -> None:
-        """Update the workers of ``app``: one has started, stopped, or changed which requests it
-        accepts.
-        """
+        """Note that a worker of ``app`` has started, stopped, or changed what it accepts."""
 
     def adopt(app: str, sock: socket.socket) -> None:
         """Take a client's idle connection back from a worker.
@@ -120,7 +118,7 @@ class IEdge(Interface):
         """
 
     def misrouted_requests(app: str, sock: socket.socket) -> None:
-        """Serve a stream of requests that a worker of ``app`` got, and that are not for it.
+        """Serve a stream of misrouted requests that a worker of ``app`` sends back.
 
         The client's own socket comes first (:mod:`ood.proxy.handedback`).
         """

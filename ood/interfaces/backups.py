@@ -26,7 +26,7 @@ class IBackups(Interface):
         """Return the state of the backups."""
 
     def use(place: str, key: str) -> Deferred[BackupStatus]:
-        """Keep backups in ``place`` from now on; create the repository if there is none.
+        """Set ``place`` as the backup location; create the repository if there is none.
 
         :param place: empty for the present one.
         :param key: recovery key of existing backups; may be empty.

@@ -36,8 +36,8 @@ class Certificate:
 def serving(table: Mapping[str, Certificate], name: str, now: datetime) -> Certificate | None:
     """Return the certificate in ``table`` that serves ``name``; None if there is none.
 
-    Valid ones are preferred to expired ones, then users' own to those of a CA (they may contain
-    more), then exact names to wildcards.
+    Valid certificates are preferred to expired ones, then user-supplied ones to a CA's (they may
+    contain more), then exact names to wildcards.
     """
     exact, wild = table.get(name), table.get(wildcard_of(name))
     if exact is None or wild is None:
@@ -49,7 +49,7 @@ class ICertificates(Interface):
     """Certificates for the proxy. Nothing here blocks."""
 
     def find(server_name: str) -> Certificate | None:
-        """Return the certificate for a host: one with its name, otherwise one with a wildcard.
+        """Return the certificate for a host, preferring an exact name to a wildcard.
 
         :param server_name: in lower case, without a final dot.
         """
@@ -67,7 +67,7 @@ class ICertificates(Interface):
         """
 
     def subscribe(callback: Callable[[], None]) -> Callable[[], None]:
-        """Call ``callback`` after certificates have changed; return a function that ends that."""
+        """Call ``callback`` whenever certificates change; return a function that unsubscribes."""
 
 
 class ICertificateAdmin(Interface):
@@ -96,17 +96,17 @@ class ICertificateAdmin(Interface):
         """Get a certificate with a new key; fires when the CA has revoked the old one."""
 
     def remove_certificate(name: str) -> Deferred[None]:
-        """Remove a certificate; one of a CA that an app needs can't be removed."""
+        """Remove a certificate, unless it is from a CA and an app needs it."""
 
     def terms() -> Deferred[str]:
         """Return the URL of the CA's terms; empty if it has none, or doesn't answer."""
 
 
 class ICertificateCopies(Interface):
-    """Certificates that go with copies of the sites that they serve."""
+    """Certificates that accompany copies of the sites they serve."""
 
     def copies(names: Iterable[str]) -> Mapping[str, bytes]:
-        """Return the certificates for hosts, with their keys, by names that can be files'."""
+        """Return the hosts' certificates and keys, under names that are valid file names."""
 
     def restore(copied: Mapping[str, bytes]) -> Awaitable[None]:
         """Use copied certificates for names that have none."""

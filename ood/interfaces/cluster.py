@@ -1,4 +1,4 @@
-"""Interfaces to the other machines of a cluster, which a machine without a cluster doesn't have."""
+"""Interfaces to the other machines of a cluster; unused on a standalone machine."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class IShared(Interface):
     majority: bool = Attribute("Whether this machine is connected to a majority of them now.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` when ``majority`` changes; return a function that ends that."""
+        """Call ``changed`` when ``majority`` changes; return a function that unsubscribes."""
 
     def read(prefix: str) -> Deferred[Mapping[str, bytes]]:
         """Fire with all values whose keys begin with ``prefix``, as a majority has them now.
@@ -61,7 +61,7 @@ class IShared(Interface):
         """
 
     def put(values: Mapping[str, bytes | None]) -> Deferred[None]:
-        """Set all these values, or none of them; None removes one.
+        """Set all these values atomically; None removes a value.
 
         Fires when a majority has them; fails with :class:`~ood.errors.UnavailableError` if there is
         none.
@@ -88,8 +88,8 @@ class IMembers(Interface):
     answering: frozenset[str] = Attribute("Those that are in touch with the majority now.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` when machines come, go, or stop answering; return a function that
-        ends that.
+        """Call ``changed`` when machines join, leave or stop answering; return a function that
+        unsubscribes.
         """
 
     def ask(
@@ -112,8 +112,8 @@ class IMembers(Interface):
         """
 
     def upgrade(machine: str, path: str) -> Deferred[Any]:
-        """Fire with a :class:`~ood.net.passing.Side` whose connection a route of another machine
-        has handed over.
+        """Fire with a :class:`~ood.net.passing.Side` for a connection upgraded by a route of
+        another machine.
 
         Fails with :class:`~ood.errors.UnavailableError`; :meth:`ask` then tells the reason.
         """
@@ -125,7 +125,7 @@ class IFloatingAddresses(Interface):
     known: Collection[str] = Attribute("All of them.")
 
     def addresses() -> Deferred[list[AddressStatus]]:
-        """Fire with all of them, and their machines."""
+        """Fire with all floating addresses and their machines."""
 
     def add_address(address: str) -> Deferred[AddressStatus]:
         """Add a floating address, such as ``203.0.113.10/24``; fires when a machine has it."""
@@ -142,13 +142,13 @@ class IClusterFounder(Interface):
     """
 
     def create(order: NewCluster) -> Deferred[bool]:
-        """Create a cluster of this machine, with its present document."""
+        """Create a single-machine cluster with this machine's current document."""
 
     def join(order: NewMember) -> Deferred[bool]:
         """Join a cluster."""
 
     def restore(place: Newcomer, backup: Backup) -> Deferred[bool]:
-        """Create a cluster of this machine, from a backup."""
+        """Create a single-machine cluster from a backup."""
 
 
 class IClusterAdmin(Interface):

@@ -39,19 +39,19 @@ class IStore(Interface):
         """
 
     def subscribe(callback: Callable[[Document], None]) -> Callable[[], None]:
-        """Call ``callback`` with every new document; return a function that ends that."""
+        """Call ``callback`` with every new document; return a function that unsubscribes."""
 
 
 class IPushHooks(Interface):
     """Push webhooks, which the proxy receives."""
 
     def knows(app: str, target: bytes) -> bool:
-        """Whether this is the webhook's address for ``app``."""
+        """Whether ``target`` is the push webhook of ``app``."""
 
     def take(app: str, fields: bytes, body: bytes) -> Deferred[tuple[int, str]]:
-        """Handle a message; fire soon with status and text of the response.
+        """Handle a webhook; fire promptly with the status and text of the response.
 
-        :param fields: of the request, each with its line end.
+        :param fields: the request's fields, each with its line end.
         """
 
 
@@ -68,12 +68,12 @@ class Notified:
 
 
 class RunCommand(Protocol):
-    """Runs an administrator's command to its end, without a shell."""
+    """Runs an administrator's command to completion, without a shell."""
 
     def __call__(
         self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
     ) -> Awaitable[str]:
-        """Return why it failed; empty if it didn't. When cancelled, end the command first.
+        """Return the reason for a failure, or "" on success. Cancelling stops the command first.
 
         :param env: variables beside those of the system.
         :param seconds: how long it may take.
@@ -158,9 +158,9 @@ class IController(Interface):
         """Send a signal, such as ``SIGUSR2``, to the app's program in each worker."""
 
     def clear_cache(name: str, path: str) -> Deferred[AppStatus]:
-        """Forget the app's stored responses.
+        """Clear the app's cached responses.
 
-        :param path: only those to this path and all below it; empty for all.
+        :param path: only clear responses at or below this path; empty for all.
         """
 
     def configuration(name: str | None) -> dict[str, Any]:
@@ -206,7 +206,7 @@ class IController(Interface):
         """Return the last deaths of an app's workers, and what they have in common."""
 
     def tail(name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
-        """Fire with an app's last log lines; those reported to followers later come after them."""
+        """Fire with an app's last log lines; lines that followers get later come after these."""
 
     def follow(
         name: str, callback: Callable[[LogLine], None], stream: str | None = None
@@ -218,15 +218,15 @@ class IController(Interface):
 
 
 class ICaches(Interface):
-    """Apps' responses that edges have stored."""
+    """The edges' response caches."""
 
     def status(app: str) -> CacheStatus:
-        """Return how an app's cache is used."""
+        """Return an app's cache statistics."""
 
     async def clear(app: str, path: str) -> None:
-        """Forget an app's responses; return when that is done.
+        """Clear an app's cached responses, and wait for completion.
 
-        :param path: only those to this path and all below it; empty for all.
+        :param path: only clear responses at or below this path; empty for all.
         """
 
 

@@ -59,7 +59,7 @@ class IDatabaseEngine(Interface):
         """Return the command that writes a dump to its standard output."""
 
     def dump(login: Login, directory: Path) -> Awaitable[None]:
-        """Write a consistent state of the database into an empty directory."""
+        """Write a consistent dump of the database into an empty directory."""
 
     def load(login: Login, directory: Path) -> Awaitable[None]:
         """Replace the whole content of the database by a dump, which newer servers can read, too.
@@ -148,13 +148,13 @@ class ISiteData(Interface):
     """
 
     def save(app: str, directory: Path) -> Awaitable[None]:
-        """Write a consistent state into an empty directory.
+        """Write a consistent snapshot of a site into an empty directory.
 
         The site keeps running. Unreadable files cause an error that names them.
         """
 
     def load(app: str, directory: Path, *, spent: bool = False) -> Awaitable[None]:
-        """Replace a site's data by that of a saved one, or create the site.
+        """Replace a site's data with a snapshot, or create the site from it.
 
         :param spent: whether the saved files aren't needed afterwards, so that they can be moved
             instead of copied.
@@ -169,9 +169,7 @@ class ISiteData(Interface):
         """
 
     def rehearse(app: str, directory: Path) -> Awaitable[None]:
-        """Check that another machine's site can be loaded here, and do time-consuming builds in
-        advance.
-        """
+        """Check that another machine's site can be loaded here, and run slow builds in advance."""
 
     def settled(app: str) -> Awaitable[None]:
         """Wait until no operation on a site is in progress, including an interrupted one."""

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Metric:
-    """A number.
+    """A counter or gauge.
 
-    :ivar name: its name in Prometheus; for a total without ``_total``.
+    :ivar name: its name in Prometheus, without a counter's ``_total`` suffix.
     :ivar doc: its description.
     :ivar total: whether it only increases.
     """
