@@ -37,6 +37,7 @@ class CommandErrorsTests(SynchronousTestCase):
             ),
             ("fatal: Could not resolve host: git.example.com", "git.example.com can't be reached"),
             ("ssh: Could not resolve hostname git.example: Temporary", "git.example can't be"),
+            ("was not created successfully because ensurepip is not", "virtual environment"),
             ("sh: 1: tsc: not found", "is not in package.json"),
             ("sh: 1: vite: Permission denied", "is not in package.json"),
             ("sh: 1: ./build.sh: Permission denied", "doesn't have permission"),

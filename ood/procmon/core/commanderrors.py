@@ -35,6 +35,9 @@ _REASONS = (
      r"|make: (?:g\+\+|c\+\+|gcc|cc): No such",
      NO_COMPILER,
      "install one, then repeat the command: apt install build-essential python3"),
+    (r"because ensurepip is not",
+     "it creates a virtual environment for Python, which this machine can't",
+     "install that part of Python, then repeat the command: apt install python3-venv"),
     (r"is not a member of .?v8::|error: [^\n]*\bv8::",
      "one of its native modules doesn't support this version of Node",
      "choose an older one, and repeat the command: ood init ... --node OLDER, or for an app that "
