@@ -155,8 +155,11 @@ class LoopbackTests(ProcessCase):
         processes = self.cluster(3)
         processes.start()
         recorder = await self.working(processes)
+        place = processes.data["b"]
+        while not any(b"append" in one.read_bytes()[400:] for one in place.glob("*.wal")):
+            await recorder.until_more(20, RECOVERY_SECONDS)  # the other two may do without it
         processes.kill("b")
-        log = next(processes.data["b"].glob("*.wal"))
+        log = next(place.glob("*.wal"))
         data = bytearray(log.read_bytes())
         data[300] ^= 1
         log.write_bytes(data)
