@@ -15,6 +15,7 @@ from twisted.internet.protocol import Factory
 from twisted.python import usage
 
 from ood.common import cgroups
+from ood.common.bootstrap import use_utf8
 from ood.common.descriptors import raise_descriptor_limit
 from ood.common.home import Home
 from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, default_home
@@ -24,7 +25,6 @@ from ood.model.schema.checks import read_document
 from ood.model.together import check_listeners
 from ood.net.systemd import SystemdNotifier
 from ood.succession import inherited, taken_over
-from ood.text.locale import use_utf8
 
 if TYPE_CHECKING:
     from ood.composition import OodService

@@ -61,13 +61,13 @@ STARTERS: Mapping[str, str] = {
     "ood/cli/move/transfer.py": "tar and ssh, for who types the command",
     "ood/cli/remote.py": "ssh, for who types the command",
     "ood/cli/web.py": "a browser, for who types the command",
+    "ood/common/bootstrap.py": "ood itself",
     "ood/common/daemons.py": "servers of ood's own, with user, directory and environment",
     "ood/common/programs.py": "says user, directory and environment",
     "ood/data/clients.py": "databases' programs, with user, directory and environment",
     "ood/procmon/archives/formats.py": "runs as the site's user",
     "ood/procmon/system/process.py": "says user, directory and environment",
     "ood/succession.py": "ood itself",
-    "ood/text/locale.py": "ood itself",
 }
 
 OS = {one.__name__ for one in os.supports_dir_fd | os.supports_fd} | {"makedirs", "replace", "walk"}

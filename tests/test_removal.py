@@ -5,7 +5,7 @@ from threading import Event
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.removal import remove_tree
+from ood.common.userfiles import remove_tree
 
 
 class RemovalTests(SynchronousTestCase):

@@ -6,7 +6,7 @@ from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.retries import RETRY_SECONDS, Retries
+from ood.common.background import RETRY_SECONDS, Retries
 
 
 class RetriesTests(SynchronousTestCase):

@@ -18,7 +18,7 @@ from ood.backups.restic import Restic
 from ood.common.background import InThread, to_the_end
 from ood.common.paths import backups_place
 from ood.common.recordfile import RecordFile
-from ood.common.removal import remove_tree
+from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
 from ood.interfaces.backups import Told
 from ood.interfaces.data import ISiteData

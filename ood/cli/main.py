@@ -16,8 +16,8 @@ from ood.cli.output import Output, advised, sentence_lines
 from ood.cli.root import VARIABLE
 from ood.cli.session import Invocation, NotAsWantedError, ServiceStoppedError
 from ood.cli.text import one_line, visible
+from ood.common.bootstrap import use_utf8
 from ood.errors import OodError, without_logins
-from ood.text.locale import use_utf8
 
 DONE, FAILED, USAGE, NOT_AS_WANTED, INTERRUPTED = 0, 1, 2, 3, 130
 """Exit statuses; the last one as in shells after SIGINT."""

@@ -22,6 +22,8 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from functools import cache, lru_cache
+from pathlib import Path
+from threading import Event
 from typing import NamedTuple
 
 LINKS_MAX = 40
@@ -405,3 +407,24 @@ def directory_owner(path: str) -> str | None:
         return pwd.getpwuid(owner).pw_name if owner else None
     except KeyError:
         return str(owner)
+
+
+def remove_tree(directory: str | Path, ending: Event) -> None:
+    """An interruptible :func:`shutil.rmtree`, for trees so large that removal takes minutes.
+
+    :param ending: set this to interrupt the removal, leaving part of the directory.
+    """
+    for _, directories, files, handle in os.fwalk(directory, topdown=False):
+        for name in files:
+            if ending.is_set():
+                return
+            os.unlink(name, dir_fd=handle)
+        for name in directories:
+            if ending.is_set():
+                return
+            try:
+                os.rmdir(name, dir_fd=handle)
+            except NotADirectoryError:  # a link to one
+                os.unlink(name, dir_fd=handle)
+    if not ending.is_set():
+        os.rmdir(directory)

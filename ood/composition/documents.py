@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from ood.common.retries import Retries
+from ood.common.background import Retries
 from ood.errors import StoreError
 from ood.interfaces import IStore
 from ood.model.document import App, Document

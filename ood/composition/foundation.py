@@ -14,10 +14,10 @@ import msgspec
 
 from ood.api.types import LOOPBACK
 from ood.common.atomic import replace_file
+from ood.common.background import Retries
 from ood.common.clock import MonotonicClock
 from ood.common.home import Home
 from ood.common.paths import TOKEN_FILE
-from ood.common.retries import Retries
 from ood.control.listening import bind_ports
 from ood.control.startup import start_with_document
 from ood.errors import StartupError

@@ -14,8 +14,8 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
 import ood
+from ood.common.background import Retries
 from ood.common.home import Home
-from ood.common.retries import Retries
 from ood.composition.api import api_services, make_api
 from ood.composition.documents import keep_saved
 from ood.composition.parts import Parts

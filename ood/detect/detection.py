@@ -4,14 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from functools import cache
 
+from twisted.plugin import IPlugin
+from zope.interface import classImplements
+
+from ood.common import registry
+from ood.detect import frameworks
 from ood.detect.core import frontends, planning, serving, startquestion
+from ood.detect.core.application import AnyApplication, Application
 from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.framework import Framework
 from ood.detect.core.migrations import migration_at_start
 from ood.detect.core.plan import Plan, Question, Result, Server, Site
 from ood.detect.core.project import Files, Project
-from ood.detect.detectors import detectors
+from ood.detect.interfaces import IDetector
+
+classImplements(Framework, IPlugin, IDetector)
+classImplements(Application, IPlugin, IDetector)
+classImplements(AnyApplication, IPlugin, IDetector)
+
+
+@cache
+def detectors() -> tuple[IDetector, ...]:
+    """Return all detectors, the most specific first.
+
+    :raises PluginError: one can't be imported, or two have the same name.
+    """
+    found = registry.plugins(IDetector, frameworks)
+    return tuple(sorted(found.values(), key=lambda one: (one.rank, one.name)))
 
 
 def plan(

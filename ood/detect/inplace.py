@@ -13,7 +13,7 @@ from ood.detect.core.plan import Server
 from ood.detect.core.project import ENDINGS, PACKAGE, BrokenPackageError, Files, Project
 from ood.detect.core.saving import Saving, saving_of
 from ood.detect.core.serving import detector_of, server_framework
-from ood.detect.detectors import detectors
+from ood.detect.detection import detectors
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import os
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -17,7 +18,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.atomic import FULL_ERRORS, replace_file
+from ood.common.atomic import FULL_ERRORS, replace_file, sync_directory, write_file
 from ood.common.background import InThread, deferred
 from ood.common.paths import DOCUMENT_FILE, VERSIONS_DIRECTORY
 from ood.errors import InvalidError, StoreError
@@ -25,12 +26,14 @@ from ood.interfaces import IStore
 from ood.model.document import Document, Settings, names_by_key, to_plain
 from ood.model.schema import AT_START
 from ood.model.schema.checks import read_document
-from ood.store.files import RealFiles
 
 VERSIONS_KEPT = 20
 """Number of previous documents to keep: a few weeks of manual changes."""
 VERSIONS_KEPT_FULL = 2
 """The number to keep if the disk is full and a change needs their space."""
+FILE_MODE = 0o600
+"""Only ood's own user may read the document: environments of apps contain secrets."""
+DIRECTORY_MODE = 0o700
 
 _VERSION = re.compile(r"config\.(\d{8})\.json")
 
@@ -39,6 +42,44 @@ def encode(document: Document) -> bytes:
     """Encode ``document`` as readable JSON."""
     plain = {"schema": document.schema, **to_plain(document)}
     return msgspec.json.format(msgspec.json.encode(plain), indent=2) + b"\n"
+
+
+class RealFiles:
+    """The store's file operations, which tests replace to simulate a power cut at each step.
+
+    Every failure is an OSError; reading or removing a missing file is not a failure.
+    """
+
+    def read(self, path: Path) -> bytes | None:
+        try:
+            return path.read_bytes()
+        except FileNotFoundError:
+            return None
+
+    def names(self, directory: Path) -> list[str]:
+        try:
+            return os.listdir(directory)
+        except FileNotFoundError:
+            return []
+
+    def make_directory(self, directory: Path) -> None:
+        directory.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
+
+    def write(self, path: Path, content: bytes) -> None:
+        """Write a new file and wait until its content is on disk."""
+        write_file(path, content, mode=FILE_MODE)
+
+    def link(self, source: Path, target: Path) -> None:
+        os.link(source, target, follow_symlinks=False)
+
+    def rename(self, source: Path, target: Path) -> None:
+        os.replace(source, target)
+
+    def remove(self, path: Path) -> None:
+        path.unlink(missing_ok=True)
+
+    def sync_directory(self, directory: Path) -> None:
+        sync_directory(directory)
 
 
 @implementer(IStore)

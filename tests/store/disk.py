@@ -15,7 +15,7 @@ class PowerCut(BaseException):
 
 
 class Disk:
-    """:class:`ood.store.files.RealFiles` in memory."""
+    """:class:`ood.store.file.RealFiles` in memory."""
 
     def __init__(self, names=None):
         self.names_now = dict(names or {})  # path -> content (a list of one bytes, shared by links)

@@ -12,7 +12,7 @@ from threading import Event
 import psutil
 
 from ood.common import userfiles
-from ood.common.removal import remove_tree
+from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import Owner, TreeCopy
 from ood.errors import ConflictError
 from ood.model.document import App

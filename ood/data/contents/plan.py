@@ -14,7 +14,7 @@ import msgspec
 from ood.common import userfiles
 from ood.common.background import InThread
 from ood.common.clock import wall_time
-from ood.common.removal import remove_tree
+from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import TreeCopy
 from ood.data.contents.directories import CWD, DATA, RELEASE, opened, site_directories
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records

@@ -32,7 +32,7 @@ import msgspec
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import stamp, wall_time
-from ood.common.removal import remove_tree
+from ood.common.userfiles import remove_tree
 from ood.data.contents import sqlite
 from ood.data.contents.copying import Copied, EarlierCopy, Owner, Reader, TreeCopy
 from ood.data.contents.directories import CWD, DATA, RELEASE, STAGING, opened, site_directories

@@ -20,7 +20,7 @@ from zope.interface import implementer
 from ood.common.atomic import remedy
 from ood.common.background import Background, InThread, TaskService, to_the_end
 from ood.common.clock import name_after, wall_time
-from ood.common.removal import remove_tree
+from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.directories import opened
 from ood.data.contents.interruption import Interruption

@@ -11,7 +11,7 @@ import sqlite3
 import sys
 from contextlib import closing, suppress
 
-from ood.common.become import become
+from ood.common.bootstrap import become
 
 FAILED, LOCKED, DAMAGED = 1, 3, 4
 """Exit statuses: the database can't be read, its site keeps it locked, or it isn't a database."""

@@ -1,13 +1,17 @@
-"""Finds files that must be put in place by hand before an app can run."""
+"""Finds what the user has to set up by hand: configuration files, and a Procfile's programs."""
 
 from __future__ import annotations
 
 import posixpath
 import re
+import shlex
 from collections.abc import Iterator
 
+from ood.detect.core.commands import start_of_command
 from ood.detect.core.imports import loaded_files
+from ood.detect.core.plan import Server
 from ood.detect.core.project import PACKAGE, Files, Project
+from ood.detect.core.serving import RELEASE, main_process, processes
 
 _EXAMPLE = re.compile(r"[._-](?:example|sample|default|template|dist|tmpl)(?=\.|$)", re.IGNORECASE)
 _SETTINGS = re.compile(r".*(?:config|settings|conf)\b.*\.(?:ya?ml|json5?|toml|ini|js|cjs|ts)")
@@ -59,3 +63,24 @@ def package_elsewhere(files: Files) -> str:
         if isinstance(main, str) and root.has(main) and not package.has(main):
             return path
     return ""
+
+
+def other_programs(project: Project, app: str, source: str) -> Iterator[str]:
+    """Yield the commands that add a Procfile's other programs as apps."""
+    for name, command in processes(project).items():
+        if name in {RELEASE, main_process(project)}:
+            continue
+        start = start_of_command(project, command)
+        server = start.serving if start is not None else None
+        script = server.script if isinstance(server, Server) else "FILE"
+        typed = shlex.join(("ood", "init", f"{app}-{name}", source, "--worker", "--script", script))
+        yield f"the Procfile's {name} ({command}) is an app of its own; to add it: {typed}"
+
+
+def settings_to_copy(project: Project, app: str) -> Iterator[str]:
+    """Yield instructions for example settings that may be needed before the first start."""
+    for example, real in missing_settings(project):
+        yield (
+            f"it may need {real}: copy {example} to that name in the app's directory (see "
+            f"ood status {shlex.quote(app)}), and edit it"
+        )

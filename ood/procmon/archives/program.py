@@ -13,7 +13,7 @@ import resource
 import sys
 from typing import IO
 
-from ood.common.become import become
+from ood.common.bootstrap import become
 from ood.procmon.archives.download import download
 from ood.procmon.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError
 from ood.procmon.archives.formats import entries, is_archive

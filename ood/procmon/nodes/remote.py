@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from datetime import date
 from typing import IO, Any, Protocol
 
-from ood.common.become import become
+from ood.common.bootstrap import become
 from ood.model.nodeversions import SAFER, Version, parse_range, parse_version, spelled
 from ood.procmon.archives.download import download
 from ood.procmon.archives.entry import ArchiveError

@@ -14,9 +14,13 @@ from msgspec import structs
 from ood.common import userfiles
 from ood.detect import detection
 from ood.detect.core import appjson
-from ood.detect.core.examples import package_elsewhere, required_settings
+from ood.detect.core.examples import (
+    other_programs,
+    package_elsewhere,
+    required_settings,
+    settings_to_copy,
+)
 from ood.detect.core.frontends import LOOPBACK, api_variables, built_beside, vacancy
-from ood.detect.core.hints import other_programs, settings_to_copy
 from ood.detect.core.imports import hashes_with_md4
 from ood.detect.core.managers import LOCK_FILES
 from ood.detect.core.migrations import migration
