@@ -9,7 +9,7 @@ root, or a :class:`twisted.internet.task.Clock` from a test.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 
@@ -32,18 +32,11 @@ class MonotonicClock:
     """
 
     def __init__(self, reactor: IReactorTime) -> None:
-        self._reactor = reactor
+        self.callLater = reactor.callLater
+        self.getDelayedCalls = reactor.getDelayedCalls
 
     seconds = staticmethod(time.monotonic)
     """Seconds since an arbitrary point; never decreases."""
-
-    def callLater(
-        self, delay: float, callable: Callable[..., object], *args: object, **kwargs: object
-    ) -> IDelayedCall:
-        return self._reactor.callLater(delay, callable, *args, **kwargs)
-
-    def getDelayedCalls(self) -> Sequence[IDelayedCall]:
-        return self._reactor.getDelayedCalls()
 
 
 def reactor_clock() -> IReactorTime:

@@ -43,7 +43,7 @@ class IBackends(Interface):
     def hand_off(sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:
         """Hand a client's connection, with its unread request, to a worker.
 
-        With a ``key`` it is the worker to which the key belongs (:mod:`ood.common.rendezvous`), if
+        With a ``key`` it is the worker to which the key belongs, if
         that can take it; otherwise the one with the lowest load.
 
         Returns False, and leaves the socket to the caller, if no worker can take it now, or if the

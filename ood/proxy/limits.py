@@ -69,7 +69,9 @@ resume when told to.
 ACCEPT_BATCH: Final = 16
 """Connections to accept before other events are handled, so that responses don't wait."""
 HALF_OPEN_PER_CLIENT_MAX = 256
-"""Connections of one client address without a complete request, at each edge: browsers open six."""
+"""Connections without a complete request of one IPv4 address or IPv6 /64, at each edge: browsers
+open six.
+"""
 PENDING_MAX = 8192
 """Maximum of such connections over all clients; beyond it the oldest is closed."""
 DISPATCH_TRIES_MAX: Final = 3

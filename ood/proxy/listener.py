@@ -1,4 +1,4 @@
-"""Accepting connections."""
+"""Accepts connections, assigns their clients to edges, and limits those without a request."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import socket
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
+from hashlib import blake2b
 from typing import Any, Protocol, cast
 
 import msgspec
@@ -16,13 +18,20 @@ from twisted.python.failure import Failure
 from zope.interface import classImplements
 
 from ood.common.clock import Throttle
+from ood.model.document import Document
 from ood.net.accept import EXHAUSTED
+from ood.net.closing import close_held
+from ood.net.fdchannel import FdChannel
 from ood.net.listen import RawSocket
 from ood.proxy import limits
-from ood.proxy.core.forward import Peer
+from ood.proxy.core.forward import Peer, client_key
+from ood.proxy.ruleengine import RuleEngine
 from ood.proxy.selfprobe import SelfProbe, reply
 
 _log = Logger()
+
+PORT_BYTES = 2
+"""Size of the local port number that is sent to another edge with a connection."""
 
 _PEEK = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
 
@@ -240,6 +249,94 @@ class Listener:
 classImplements(Listener, IReadDescriptor)  # as for Stream
 
 
+class Peers:
+    """Assigns each client to one edge, which holds its TLS session and rate limit state.
+
+    The edge that accepts a connection passes it on unread.
+
+    :param number: of this edge.
+    :param sites: knows the trusted proxies, each of which has many clients.
+    """
+
+    def __init__(
+        self, reactor: IReactorFDSet, clock: IReactorTime, number: int, sites: RuleEngine
+    ) -> None:
+        self._reactor = reactor
+        self._clock = clock
+        self._number = number
+        self._sites = sites
+        self._channels: dict[int, FdChannel] = {}
+        self._receivers: dict[int, tuple[Receiver, EntryPoint]] = {}
+        self._limited = False
+
+    def converge(self, document: Document) -> None:
+        self._limited = any(app.rate_limit for app in document.apps.values())
+
+    def add(self, number: int, sock: socket.socket) -> None:
+        """Start sharing clients with the edge at the other end of ``sock``."""
+        lost = partial(self.remove, number)
+        self._channels[number] = FdChannel(self._reactor, self._clock, sock, self._received, lost)
+        self._channels[number].start()
+
+    def remove(self, number: int) -> None:
+        """Stop sharing with another edge; it still gets connections in transit."""
+        channel = self._channels.pop(number, None)
+        if channel is not None:
+            channel.close()
+
+    def stop(self) -> None:
+        for number in list(self._channels):
+            self.remove(number)
+
+    def share(self, receiver: Receiver, entry: EntryPoint) -> Receiver:
+        """Return a receiver for ``entry`` that gives ``receiver`` this edge's share.
+
+        It also gets connections that others accepted there for this edge, even when this edge no
+        longer accepts.
+        """
+        self._receivers[entry.port] = receiver, entry
+        return partial(self._accepted, receiver)
+
+    def _accepted(self, receiver: Receiver, incoming: UnreadConnection) -> None:
+        shared = self._channels and (self._limited or incoming.entry.scheme == b"https")
+        if not (shared and self._pass_on(incoming)):
+            receiver(incoming)
+
+    def _pass_on(self, incoming: UnreadConnection) -> bool:
+        """Pass a connection to its edge; return False if that is this edge, or isn't reading."""
+        channel = self._channels.get(self._edge_of(*incoming.address))
+        if channel is None or channel.blocked:
+            return False
+        port = incoming.entry.port.to_bytes(PORT_BYTES, "big")
+        if not channel.send(port, incoming.sock.fileno()):
+            return False
+        incoming.sock.close()
+        return True
+
+    def _edge_of(self, address: str, port: int) -> int:
+        """Rendezvous hashing: when an edge is replaced, the others keep most of their clients."""
+        key, sites = client_key(address), self._sites
+        is_proxy = sites.watchful and (sites.trusts(address) or sites.greets(address))
+        if not self._limited and (is_proxy or address.startswith("127.")):
+            key += port.to_bytes(PORT_BYTES, "big")  # one address, many clients
+        edges = (self._number, *self._channels)
+        return max(edges, key=lambda number: blake2b(b"%d %b" % (number, key)).digest())
+
+    def _received(self, data: bytes, descriptors: list[int]) -> None:
+        known = self._receivers.get(int.from_bytes(data, "big"))
+        if known is None or len(descriptors) != 1:
+            close_held(descriptors)
+            return
+        receiver, entry = known
+        sock = RawSocket(fileno=descriptors[0])
+        try:
+            address = sock.getpeername()
+        except OSError:
+            sock.close()  # the client has disconnected
+        else:
+            admit(receiver, sock, address, entry)
+
+
 class Pending(Protocol):
     @property
     def address(self) -> str: ...
@@ -248,30 +345,29 @@ class Pending(Protocol):
 
 
 class PendingLimiter:
-    """Counts connections without a complete request, per client address and overall."""
+    """Counts connections without a complete request, per client and overall."""
 
     def __init__(self) -> None:
-        self._connections: dict[Pending, None] = {}
-        self._per_client: Counter[str] = Counter()
+        self._clients: dict[Pending, bytes] = {}
+        self._per_client: Counter[bytes] = Counter()
 
     def __len__(self) -> int:
-        return len(self._connections)
+        return len(self._clients)
 
     def add(self, pending: Pending) -> bool:
         """Count ``pending``, evicting the oldest if full; return False at the client limit."""
-        address = pending.address
-        if self._per_client[address] >= limits.HALF_OPEN_PER_CLIENT_MAX:
+        client = client_key(pending.address)
+        if self._per_client[client] >= limits.HALF_OPEN_PER_CLIENT_MAX:
             return False
-        if len(self._connections) >= limits.PENDING_MAX:
-            next(iter(self._connections)).reset()
-        self._connections[pending] = None
-        self._per_client[address] += 1
+        if len(self._clients) >= limits.PENDING_MAX:
+            next(iter(self._clients)).reset()
+        self._clients[pending] = client
+        self._per_client[client] += 1
         return True
 
     def discard(self, pending: Pending) -> None:
-        if pending in self._connections:
-            del self._connections[pending]
-            address = pending.address
-            self._per_client[address] -= 1
-            if not self._per_client[address]:
-                del self._per_client[address]
+        client = self._clients.pop(pending, None)
+        if client is not None:
+            self._per_client[client] -= 1
+            if not self._per_client[client]:
+                del self._per_client[client]

@@ -13,7 +13,6 @@ from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTim
 from twisted.internet.task import deferLater
 from zope.interface import implementer
 
-from ood.common.rendezvous import by_key
 from ood.common.waiting import AVAILABLE_SECONDS, Obstacle, WaitingRequests
 from ood.errors import UnavailableError
 from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp, Refused
@@ -24,6 +23,7 @@ from ood.net.handoffmessages import decode
 from ood.net.listen import RawSocket
 from ood.net.returned import untouched
 from ood.proxy import messages as m
+from ood.proxy.core.balance import by_key
 from ood.proxy.state import Availability, Update, WorkerState
 
 DEAF_SECONDS = 0.1

@@ -19,8 +19,7 @@ from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.dispatch import Dispatcher
 from ood.proxy.handedback import HandedBackStream
-from ood.proxy.listener import EntryPoint, Listener, Receiver
-from ood.proxy.peers import Peers
+from ood.proxy.listener import EntryPoint, Listener, Peers, Receiver
 from ood.proxy.state import ClusterState
 from ood.proxy.tls.acceptor import TlsAcceptor
 

@@ -17,13 +17,13 @@ from ood.common.background import Background, InThread
 from ood.common.clock import Throttle
 from ood.model.document import App, Document
 from ood.proxy import limits
-from ood.proxy.core.forward import Peer
+from ood.proxy.core.forward import Peer, client_key
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.core.rules.basicauth import PasswordCache, PasswordCheck
 from ood.proxy.core.rules.forwarded import real_peer
-from ood.proxy.core.rules.networks import among, client_key
+from ood.proxy.core.rules.networks import among
 from ood.proxy.siterules import RuleContext, SiteRules, Verdict, decide
 from ood.proxy.state import COMMON, NO_FILES, SiteFiles
 
@@ -52,7 +52,7 @@ class RuleEngine:
         self.watchful = False
         self._holding: dict[str, set[Deferred[None]]] = {}
         self._checks = DeferredSemaphore(limits.PASSWORD_THREADS)
-        self._checking: Counter[str | int] = Counter()
+        self._checking: Counter[bytes] = Counter()
         self._warning = Throttle(clock, limits.GREETING_WARNING_SECONDS)
         self._files: Mapping[str, SiteFiles] = {}
         self.client_cas: dict[str | None, bytes] = {}

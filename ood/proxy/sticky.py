@@ -6,11 +6,12 @@ import secrets
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
-from ood.common.rendezvous import address_key, by_key
 from ood.interfaces import Backend, IBackends
 from ood.model.document import App
 from ood.net.listen import RawSocket
 from ood.proxy.core import cookie
+from ood.proxy.core.balance import by_key
+from ood.proxy.core.forward import client_key
 from ood.proxy.core.heads import Response
 from ood.proxy.core.routed import RoutedRequest
 
@@ -32,7 +33,7 @@ class ByAddress:
     def __init__(self, address: str, machines: Machines | None) -> None:
         self._address = address
         self._machines = machines
-        self._key = address_key(address)
+        self._key = client_key(address)
 
     def worker(self, backends: IBackends, tried: Collection[Backend]) -> Backend | None:
         if self._machines is not None:
@@ -120,7 +121,7 @@ class Stickiness:
             address: str = sock.getpeername()[0]
         except OSError:  # the client has disconnected, which its next owner detects
             return None
-        return address_key(address)
+        return client_key(address)
 
     def is_elsewhere(self, app: str, address: str) -> bool:
         """Whether a client belongs to another machine, by its address."""

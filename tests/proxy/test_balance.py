@@ -6,9 +6,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.rendezvous import address_key, by_key
 from ood.interfaces import Backend
-from ood.proxy.core.balance import at_random, least_busy, of_two, round_robin
+from ood.proxy.core.balance import at_random, by_key, least_busy, of_two, round_robin
+from ood.proxy.core.forward import client_key
 from ood.proxy.core.health import BackendHealth
 
 
@@ -104,12 +104,12 @@ class BalanceTests(SynchronousTestCase):
 
     def test_addresses(self) -> None:
         """An IPv6 client is its network, a mapped IPv4 address what it maps."""
-        same = address_key("2001:db8:1:2::3")
-        self.assertEqual(same, address_key("2001:db8:1:2:ffff::4"))
-        self.assertNotEqual(same, address_key("2001:db8:1:3::3"))
-        self.assertEqual(address_key("192.0.2.1"), address_key("::ffff:192.0.2.1"))
-        self.assertNotEqual(address_key("192.0.2.1"), address_key("192.0.2.2"))
-        self.assertEqual(b"unix", address_key("unix"))
+        same = client_key("2001:db8:1:2::3")
+        self.assertEqual(same, client_key("2001:db8:1:2:ffff::4"))
+        self.assertNotEqual(same, client_key("2001:db8:1:3::3"))
+        self.assertEqual(client_key("192.0.2.1"), client_key("::ffff:192.0.2.1"))
+        self.assertNotEqual(client_key("192.0.2.1"), client_key("192.0.2.2"))
+        self.assertEqual(b"unix", client_key("unix"))
 
 
 class BackendHealthTests(SynchronousTestCase):

@@ -6,9 +6,11 @@ import struct
 
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
+from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App, Document
 from ood.proxy import limits
+from ood.proxy.listener import PendingLimiter
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire
 from tests.support.ports import free_port
 
@@ -483,3 +485,20 @@ class ResetTests(ProxyTestCase):
         self.advance(5)
         await self.eventually(lambda: not len(self.proxy.context.live))
         self.assertEqual(0, self.proxy.context.counters.in_flight)
+
+
+class PendingLimiterTests(SynchronousTestCase):
+    def test_ipv6_network(self) -> None:
+        """A visitor can't get around the limit by using more addresses of its /64."""
+
+        class Connection:
+            def __init__(self, address: str) -> None:
+                self.address = address
+
+        self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
+        limiter, first = PendingLimiter(), Connection("2001:db8::1")
+        self.assertTrue(limiter.add(first) and limiter.add(Connection("2001:db8::2")))
+        self.assertFalse(limiter.add(Connection("2001:db8::3")))
+        self.assertTrue(limiter.add(Connection("2001:db8:0:1::3")))
+        limiter.discard(first)
+        self.assertTrue(limiter.add(Connection("2001:db8::3")))

@@ -3,11 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
+from hashlib import blake2b
+from math import log
+from typing import Protocol, TypeVar
 
 from ood.interfaces.backend import Backend
 
+_HASHES = 1 << 64
+
+
+class Weighted(Protocol):
+    @property
+    def place(self) -> bytes:
+        """Identifies the server, also after a restart."""
+
+    @property
+    def weight(self) -> int: ...
+
+
 S = TypeVar("S", bound=Backend)
+W = TypeVar("W", bound=Weighted)
 
 
 def round_robin(servers: Sequence[S]) -> S:
@@ -58,3 +73,16 @@ def at_random(servers: Sequence[S], chance: float) -> S:
         if left < 0:
             return one
     return servers[-1]
+
+
+def by_key(servers: Sequence[W], key: bytes) -> W:
+    """Weighted rendezvous hashing: every edge and machine maps ``key`` to the same server.
+
+    When a server is removed only its own keys move, and they move back when it returns.
+    """
+    return servers[0] if len(servers) == 1 else max(servers, key=lambda one: _score(one, key))
+
+
+def _score(server: Weighted, key: bytes) -> float:
+    digest = blake2b(key, digest_size=8, key=server.place[:64]).digest()
+    return -server.weight / log((int.from_bytes(digest, "big") + 1) / (_HASHES + 1))

@@ -12,6 +12,7 @@ from __future__ import annotations
 import hmac
 import re
 from collections.abc import Callable, Sequence
+from ipaddress import IPv6Address
 from typing import Final
 
 import msgspec
@@ -102,6 +103,17 @@ class Peer(msgspec.Struct, frozen=True):
     local: bool = False
     sender: str = ""
     certified: str = ""
+
+
+def client_key(address: str) -> bytes:
+    """Identify a client by its IPv4 address, or its /64 network, in which it can choose any."""
+    try:
+        if ":" not in address:
+            return bytes(map(int, address.split(".")))
+        parsed = IPv6Address(address)
+    except ValueError:
+        return address.encode("latin-1", "replace")
+    return parsed.packed[:8] if parsed.ipv4_mapped is None else parsed.ipv4_mapped.packed
 
 
 def forwarded_fields(peer: Peer, host: bytes) -> bytes:

@@ -11,10 +11,11 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
 from ood.common.handshake import Handshake
-from ood.common.rendezvous import address_key, by_key
 from ood.interfaces import Backend, BackendConnection, IBackends
 from ood.net.connect import connecting_socket
 from ood.proxy.core import balance, cookie
+from ood.proxy.core.balance import by_key
+from ood.proxy.core.forward import client_key
 from ood.proxy.state import MachineState
 
 VANISHED_SECONDS = 10.0
@@ -169,7 +170,7 @@ class Machines:
         ready: list[MachineBackend | Here] = [*self._ready(app, tried)]
         if ready and self._here is not None and app in self._here.apps:
             ready.append(Here(self._me, self._here.apps[app]))
-        found = by_key(ready, address_key(address)) if ready else None
+        found = by_key(ready, client_key(address)) if ready else None
         return found if isinstance(found, MachineBackend) else None
 
     # -- waiting requests

@@ -79,11 +79,13 @@ class RateTests(SynchronousTestCase):
 
     def test_clients(self) -> None:
         """An IPv6 client is its /64, an IPv4 one in IPv6 is itself."""
-        self.assertEqual(networks.client_key("2001:db8::1"), networks.client_key("2001:db8::2:3"))
-        self.assertNotEqual(
-            networks.client_key("2001:db8::1"), networks.client_key("2001:db8:0:1::1")
-        )
-        self.assertEqual("192.0.2.1", networks.client_key("::ffff:192.0.2.1"))
+        for first, same, other in (
+            ("2001:db8::1", "2001:db8::2:3", "2001:db8:0:1::1"),
+            ("192.0.2.1", "::ffff:192.0.2.1", "192.0.2.2"),
+        ):
+            limit = networks.RateLimit(1, 1, 1)
+            waits = [limit.take(one, 0) > 0 for one in (first, same, other)]
+            self.assertEqual([False, True, False], waits)
 
     def test_bounded(self) -> None:
         """Any number of clients takes bounded memory; those who ask stay known."""

@@ -6,6 +6,8 @@ import ipaddress
 from collections.abc import Iterable
 from functools import lru_cache
 
+from ood.proxy.core.forward import client_key
+
 ADDRESSES_REMEMBERED_MAX = 4096
 """Maximum number of cached addresses, because there can be any number of clients."""
 
@@ -26,20 +28,20 @@ def read_address(text: str) -> Address | None:
 class Networks:
     """Maps networks to a boolean; the longest match wins.
 
-    :param said: the value of each network; among duplicates, False wins.
+    :param decisions: the value of each network; among duplicates, False wins.
     :ivar find: returns the decision for an address; None if no network matches.
     """
 
-    def __init__(self, said: Iterable[tuple[str, bool]]) -> None:
+    def __init__(self, decisions: Iterable[tuple[str, bool]]) -> None:
         self._lengths: dict[int, list[tuple[int, dict[int, bool]]]] = {4: [], 6: []}
         self.find = lru_cache(ADDRESSES_REMEMBERED_MAX)(self._look_up)
         tables: dict[tuple[int, int], dict[int, bool]] = {}
-        for text, word in said:
+        for text, allowed in decisions:
             network = ipaddress.ip_network(text)
             shift = network.max_prefixlen - network.prefixlen
             table = tables.setdefault((network.version, shift), {})
             key = int(network.network_address) >> shift
-            table[key] = word and table.get(key, True)
+            table[key] = allowed and table.get(key, True)
         for version, shift in sorted(tables):
             self._lengths[version].append((shift, tables[version, shift]))
 
@@ -49,9 +51,9 @@ class Networks:
             return None
         number = int(address)
         for shift, table in self._lengths[address.version]:
-            word = table.get(number >> shift)
-            if word is not None:
-                return word
+            allowed = table.get(number >> shift)
+            if allowed is not None:
+                return allowed
         return None
 
 
@@ -66,8 +68,8 @@ class AccessRules:
         self._otherwise = not allowed
 
     def enters(self, address: str) -> bool:
-        word = self._networks.find(address)
-        return self._otherwise if word is None else word
+        allowed = self._networks.find(address)
+        return self._otherwise if allowed is None else allowed
 
 
 def among(networks: Iterable[str]) -> Networks:
@@ -83,16 +85,6 @@ _ROUNDING_SECONDS = 1e-9
 """Maximum rounding error of sums, which must not reduce a client's burst."""
 
 
-def client_key(address: str) -> str | int:
-    """Return a client's key: its address, or its /64 network for IPv6."""
-    if ":" not in address:
-        return address
-    read = read_address(address)
-    if isinstance(read, ipaddress.IPv6Address):
-        return int(read) >> 64
-    return str(read)
-
-
 class RateLimit:
     """Allows each client a rate of requests, and a burst, by the generic cell rate algorithm.
 
@@ -103,7 +95,7 @@ class RateLimit:
     def __init__(self, requests: int, seconds: int, burst: int) -> None:
         self._interval = seconds / requests
         self._ahead = self._interval * (burst - 1) + _ROUNDING_SECONDS
-        self._due: dict[str | int, float] = {}
+        self._due: dict[bytes, float] = {}
 
     def __len__(self) -> int:
         return len(self._due)
