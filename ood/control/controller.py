@@ -23,7 +23,7 @@ from ood.control.configuration import NEEDS_FILES, Configuration
 from ood.control.datacopies import DataCopies
 from ood.control.deployments import DeploymentProgress, Deployments, Told
 from ood.control.firstrelease import InitialDeployments
-from ood.control.machines import Machines, RemoteRequest
+from ood.control.machines import Machines, RemoteRequest, keeps_node
 from ood.control.nodejs_versions import NodejsVersions
 from ood.control.parts import Parts, changed
 from ood.control.pushes import push_hook
@@ -108,7 +108,7 @@ class Controller:
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name)
             return
-        node = await self.machines.choose_node(name, app)  # the required Node may have changed
+        node = app.node_choice if keeps_node(app) else await self.machines.choose_node(name, app)
         await self.machines.switch_node(name, node, restart=True)
 
     async def _with_parts(
@@ -298,7 +298,7 @@ class Controller:
     @deferred
     async def settle_node(self, name: str) -> None:
         """Choose and store the Node of an app whose workers are about to start."""
-        node = await self.machines.choose_node(name, self._app(name))
+        node = await self.machines.provide_node(name, self._app(name))
         await self.machines.switch_node(name, node, restart=False)
 
     def prune_nodes(self) -> Deferred[None]:

@@ -334,7 +334,7 @@ class Deployments:
             check_index(self._releases.placed(name, app), placed)
         # It runs on the Node that it was built with, or a compatible one.
         built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
-        node = await self._machines.choose_node(name, built)
+        node = await self._machines.provide_node(name, built)
         if app.running:
             await self._machines.restart(name, msgspec.structs.replace(candidate, node_choice=node))
         try:

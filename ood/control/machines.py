@@ -17,7 +17,7 @@ from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IApp, IApps
 from ood.model.document import App, Document
 from ood.model.names import unknown_app
-from ood.model.nodeversions import NodeChoice
+from ood.model.nodeversions import SYSTEM, NodeChoice
 
 T = TypeVar("T")
 
@@ -59,6 +59,18 @@ class Cluster(Protocol):
     async def notify(self, name: str, signal: str) -> None: ...
     async def clear_cache(self, name: str, path: str) -> None: ...
     async def purge(self, name: str) -> None: ...
+
+
+def keeps_node(app: App) -> bool:
+    """Whether an app runs a release on the Node that ood downloaded for it.
+
+    Choosing again would change the major version under its native modules on the day that support
+    ends. For other apps the setting, the files or the machine's Node may have changed, or a failed
+    download may work now.
+    """
+    choice = app.node_choice
+    downloaded = choice is not None and choice.version != SYSTEM and not choice.lacking
+    return downloaded and app.release is not None and app.node is None
 
 
 class Machines:
@@ -177,6 +189,14 @@ class Machines:
         if not app.is_program:
             return None
         return await self._nodes.choose(self._releases.placed(name, app))
+
+    async def provide_node(self, name: str, app: App) -> NodeChoice | None:
+        """Like :meth:`choose_node`, but a release keeps its Node if that is still installed."""
+        version = app.node_version()
+        if not keeps_node(app) or version not in self._nodes.present():
+            return await self.choose_node(name, app)
+        await self.choose_node(name, msgspec.structs.replace(app, node=version))  # checks nodeArgs
+        return app.node_choice
 
     async def settled_here(self, name: str, *, again: bool, now: bool) -> None:
         """Like :meth:`settled`, for the workers of this machine."""

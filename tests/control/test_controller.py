@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import msgspec
-from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
@@ -23,6 +23,7 @@ from ood.errors import (
 from ood.events import EventBus
 from ood.interfaces import IApps, IController, IReleases
 from ood.model.document import Settings
+from ood.model.nodeversions import NodeChoice
 from ood.model.release import Order, release_directory
 from ood.model.services import Service
 from ood.model.status import AppCertificate
@@ -363,6 +364,46 @@ class Verbs(ControllerCase):
         self.failureResultOf(self.controller.configure(None, {"httpsPort": 8081}), InvalidError)
         self.failureResultOf(self.controller.configure(None, {"httpport": 1}), InvalidError)
         self.assertEqual(self.controller.configuration(None)["httpPort"], 8081)
+
+
+class NodeOfARelease(ControllerCase):
+    """The choice of Node has moved on since the release was built, as when support ends."""
+
+    NAME = "example.com"
+
+    def setUp(self):
+        super().setUp()
+        self.successResultOf(self.init())
+        self.successResultOf(self.controller.deploy(self.NAME, Order(), lambda _: None))
+        self.nodes.kept.add("22.1.0")
+        self.change(node_choice=NodeChoice(version="22.1.0"))
+        self.successResultOf(self.controller.start(self.NAME))
+        self.nodes.choose = lambda _app: succeed(NodeChoice(version="24.1.0"))
+
+    def change(self, **values):
+        app = msgspec.structs.replace(self.app(), **values)
+        self.successResultOf(self.store.update(lambda old: old.with_app(self.NAME, app)))
+
+    def after(self, *commands):
+        for command in commands:
+            self.successResultOf(getattr(self.controller, command)(self.NAME))
+        return self.app().node_version()
+
+    def test_stays(self):
+        """Its native modules were built for that Node."""
+        self.assertEqual("22.1.0", self.after("restart", "stop", "start"))
+
+    def test_removed(self):
+        self.nodes.kept.clear()
+        self.assertEqual("24.1.0", self.after("start"))
+
+    def test_set_by_hand(self):
+        self.change(node="24")
+        self.assertEqual("24.1.0", self.after("restart"))
+
+    def test_was_not_available(self):
+        self.change(node_choice=NodeChoice(version="22.1.0", lacking="24 is not available"))
+        self.assertEqual("24.1.0", self.after("restart"))
 
 
 class Deployments(ControllerCase):
