@@ -33,7 +33,7 @@ from ood.errors import OodError, UnavailableError
 from ood.model.backups import is_elsewhere
 from ood.procmon.core.environment import INHERITED
 from ood.procmon.system import accounts
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import CommandResult, Runner
 
 QUESTION_SECONDS = 300.0

@@ -63,8 +63,8 @@ from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.store import ReleaseStore
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.heritage import Heritage, Inheritance
-from ood.procmon.system.preflight import NodeRuntime
 from ood.procmon.system.runner import Runner
 from ood.proxy.messages import Begin
 from ood.renewal import Renewal

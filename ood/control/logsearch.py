@@ -21,7 +21,7 @@ from ood.control.searching import Search
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
 from ood.procmon.system import accounts
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
 
 PROGRAM = "ood.control.searching"

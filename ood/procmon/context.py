@@ -17,9 +17,9 @@ from ood.interfaces import IEdge
 from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.heritage import Heritage
 from ood.procmon.system.machine import Machine, OomKills, machine
-from ood.procmon.system.preflight import NodeRuntime
 from ood.procmon.system.resources import Resources, Versions
 from ood.traffic.traffic import Traffic
 

@@ -16,8 +16,7 @@ from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.dates import present
-from ood.proxy.downstream import Handler
+from ood.proxy.downstream import Handler, current_date
 from ood.proxy.exchange import Exchange
 from ood.proxy.handle import handle
 from ood.proxy.listener import UnreadConnection
@@ -191,7 +190,9 @@ class ClientConnection(ClientStream):
         close = close or request is None or not request.keep_alive
         fields, method = (b"", b"") if request is None else (request.fields, request.method)
         accept, to_head = localreply.accepted(fields), method == b"HEAD"
-        data = localreply.render(page, date=present(), accept=accept, to_head=to_head, close=close)
+        data = localreply.render(
+            page, date=current_date(), accept=accept, to_head=to_head, close=close
+        )
         self._context.counters.statuses[page.status] += 1
         if self.counted is not None:
             self.counted.way, self.counted.status = PAGE, page.status

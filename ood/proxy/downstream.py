@@ -61,15 +61,26 @@ from typing import TYPE_CHECKING, Protocol
 
 from mypy_extensions import mypyc_attr
 
+from ood.common.clock import wall_time
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
+from ood.proxy.core.static.conditional import http_date
 from ood.traffic.traffic import OpenRequest
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
     from ood.proxy.static.files import File
     from ood.proxy.upstream import UpstreamConnection
+
+
+def epoch_seconds() -> float:
+    return wall_time().timestamp()
+
+
+def current_date() -> bytes:
+    """Return the value of Date for a response that is sent now."""
+    return http_date(int(epoch_seconds()))
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)

@@ -165,7 +165,7 @@ class RuleEngine:
         self._background.run("checking a password", self._check(check, client, done))
         return done
 
-    async def _check(self, check: PasswordCheck, client: str | int, done: Deferred[None]) -> None:
+    async def _check(self, check: PasswordCheck, client: bytes, done: Deferred[None]) -> None:
         try:
             await self._checks.run(self._verify, check)
         finally:

@@ -16,7 +16,7 @@ from ood.net.stream import DONTWAIT, Stream
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import HEAD_BYTES_MAX
 from ood.proxy.core.heads import Request, classify
-from ood.proxy.dates import present
+from ood.proxy.downstream import current_date
 
 _REQUEST = b"GET / HTTP/1.1\r\nHost: ood\r\nConnection: close\r\n\r\n"
 _SERVED = "This port is served."
@@ -28,7 +28,7 @@ def reply(sock: RawSocket) -> None:
     try:
         if isinstance(classify(sock.recv(HEAD_BYTES_MAX, DONTWAIT)), Request):
             answer = localreply.render(
-                _ANSWER, date=present(), accept=b"", to_head=False, close=True
+                _ANSWER, date=current_date(), accept=b"", to_head=False, close=True
             )
             sock.send(answer, DONTWAIT)
     finally:

@@ -24,8 +24,8 @@ from ood.procmon.app import NodeApp
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.system import processes
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.machine import OomKills
-from ood.procmon.system.preflight import NodeRuntime
 from tests.support.apps import every_node
 from tests.support.monitor import make_monitor
 from tests.support.pooledge import PoolEdge

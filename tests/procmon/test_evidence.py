@@ -20,8 +20,8 @@ from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory
 from ood.procmon.crashes.record import Death
 from ood.procmon.crashes.tail import TAIL_LINES, Tail
 from ood.procmon.system import machine
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.machine import OomKills
-from ood.procmon.system.preflight import NodeRuntime
 
 LEFT = b'{"requests":[["GET","/left",1]]}'
 

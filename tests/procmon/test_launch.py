@@ -17,8 +17,8 @@ from ood.model.document import App
 from ood.net.connect import accepts
 from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.endpoints.port import free_port
-from ood.procmon.system import accounts, preflight, processes
-from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system import accounts, command, processes
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.workers.launcher import mode as way
 from tests.procmon.machine import Machine
 from tests.procmon.test_parts import TemporaryTestCase
@@ -66,7 +66,7 @@ class PreflightTests(TemporaryTestCase):
 
     def error(self, **changes: Any) -> str:
         runtime = NodeRuntime("/bin/true", "/usr/bin:/bin")
-        raised = self.assertRaises(WorkerError, preflight.command, self.app(**changes), runtime)
+        raised = self.assertRaises(WorkerError, command.command, self.app(**changes), runtime)
         return str(raised)
 
     def test_missing(self) -> None:
@@ -110,12 +110,10 @@ class PreflightTests(TemporaryTestCase):
         closed = self.directory / "home"
         closed.mkdir(mode=0o700)
         node = closed / "node"
-        self.assertEqual(preflight.runnable(self.stranger(), "/bin/true", "node"), "/bin/true")
+        self.assertEqual(command.runnable(self.stranger(), "/bin/true", "node"), "/bin/true")
         node.write_text("")
         node.chmod(0o755)
-        error = self.assertRaises(
-            WorkerError, preflight.runnable, self.stranger(), str(node), "node"
-        )
+        error = self.assertRaises(WorkerError, command.runnable, self.stranger(), str(node), "node")
         self.assertIn("node: user x can't enter /", str(error))
         self.assertIn("install node where every user can run it", str(error))
 
@@ -127,7 +125,7 @@ class PreflightTests(TemporaryTestCase):
         (self.directory / "b.js").write_text("")
         (self.directory / "a.js").symlink_to("b.js")
         app = self.app(node_args=("--inspect",), args=("x",))
-        argv = preflight.command(app, NodeRuntime("/bin/true")).argv
+        argv = command.command(app, NodeRuntime("/bin/true")).argv
         script = str((self.directory / "b.js").resolve())
         self.assertEqual(argv, ("/bin/true", "--inspect", script, "x"))
 

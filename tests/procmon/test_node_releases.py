@@ -23,7 +23,7 @@ from ood.common.clock import MonotonicClock
 from ood.errors import UnavailableError
 from ood.procmon.nodes.installer import NodeInstaller
 from ood.procmon.nodes.versions import NodeVersions
-from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system.command import NodeRuntime
 from tests.integration.workers import run
 from tests.support.nodewheel import CLOSED, only_wheels
 

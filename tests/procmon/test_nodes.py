@@ -25,7 +25,7 @@ from ood.procmon.nodes import wanted as requirements
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.nodes.wanted import wishes
 from ood.procmon.nodes.wheel import unpack
-from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system.command import NodeRuntime
 from tests.integration.workers import run
 from tests.procmon.support import until
 from tests.support.nodewheel import only_wheels, tiny_wheel, write_wheel

@@ -34,7 +34,7 @@ from ood.model.release import Order
 from ood.procmon.releases import steps, unfinished
 from ood.procmon.releases.store import ReleaseStore
 from ood.procmon.system.accounts import find
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
 from tests.procmon.support import alive, until
 from tests.support.registry import Registry

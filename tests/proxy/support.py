@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from ood.model.document import App, Document
-from ood.proxy import dates
+from ood.proxy import downstream
 from ood.testing.workerpool import FakeWorkerPool
 from tests.support.descriptors import all_closed
 from tests.support.ipv6 import bind_loopback, loopback, public_ports
@@ -162,7 +162,7 @@ class ProxyTestCase(TestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.patch(dates, "wall_time", lambda: PRESENT)
+        self.patch(downstream, "wall_time", lambda: PRESENT)
         self.pool = FakeWorkerPool()
         self.backend = self.make_backend()
         self.app = self.pool.add("site", self.listen(self.backend))

@@ -25,7 +25,7 @@ from ood.model.document import Settings
 from ood.model.schema.checks import read_document
 from ood.model.sitefile import read_site_file
 from ood.procmon.nodes.wanted import read_wishes
-from ood.procmon.system.preflight import package
+from ood.procmon.system.command import package
 
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252")
 LINE_ENDS = {"Linux": "\n", "Windows": "\r\n", "an old Mac": "\r"}

@@ -44,7 +44,7 @@ from ood.model.release import placed
 from ood.model.schema.checks import read_document
 from ood.model.together import check_listeners
 from ood.net.interfaces import addresses
-from ood.procmon.system.preflight import NodeRuntime, command, package
+from ood.procmon.system.command import NodeRuntime, command, package
 
 RESOLVE_SECONDS = 4.0
 """Timeout for resolving all names; an unresponsive resolver is reported as a finding."""

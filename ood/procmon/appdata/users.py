@@ -17,7 +17,7 @@ from ood.errors import WorkerError
 from ood.procmon.core import usernames
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import find
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.processtree import KILLED_SECONDS, LOOK_AGAIN_SECONDS
 from ood.procmon.system.runner import Runner
 

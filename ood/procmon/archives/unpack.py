@@ -17,7 +17,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import ReleaseError
 from ood.procmon.archives.entry import NO_ARCHIVE
 from ood.procmon.system.accounts import SystemUser, find
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import CommandResult, Runner
 
 PROGRAM = "ood.procmon.archives.program"

@@ -21,8 +21,8 @@ from ood.model.nodeversions import Version, supported_lts
 from ood.procmon.core.sitefacts import SiteFacts
 from ood.procmon.core.written import CODE
 from ood.procmon.system.accounts import find, name_of
+from ood.procmon.system.command import OWN_PROGRAMS, package
 from ood.procmon.system.machine import total_bytes
-from ood.procmon.system.preflight import OWN_PROGRAMS, package
 
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
 SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})

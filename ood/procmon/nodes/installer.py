@@ -27,7 +27,7 @@ from ood.procmon.nodes.pip import PipIndex
 from ood.procmon.nodes.releases import NodeReleases
 from ood.procmon.nodes.wheel import link_programs, unpack
 from ood.procmon.system.accounts import find, runner_of
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
 
 VERSION_SECONDS_MAX = 20.0

@@ -16,7 +16,7 @@ from ood.detect.directory import Directory
 from ood.errors import Fault, InvalidError
 from ood.model.document import App
 from ood.procmon.system.accounts import runner_of
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
 
 ANSWER_SECONDS_MAX = 20.0

@@ -35,7 +35,7 @@ from ood.model.nodeversions import (
 from ood.procmon.nodes.installer import NodeInstaller, Told, UnusableNodeError
 from ood.procmon.nodes.options import check_options
 from ood.procmon.nodes.wanted import NODE_PROGRAMS, Wanted, today, wanted_by
-from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.runner import Runner
 
 RETRY_PAUSES_SECONDS = (5.0, 15.0, 60.0, 300.0, 900.0)

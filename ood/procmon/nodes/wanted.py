@@ -24,7 +24,7 @@ from ood.model.nodeversions import (
     supported_lts,
 )
 from ood.procmon.core.lockfiles import Needs, NodeWish, needs
-from ood.procmon.system.preflight import package
+from ood.procmon.system.command import package
 from ood.text.encoding import decode_anyhow
 
 WISH_BYTES_MAX = 4096

@@ -17,7 +17,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import ReleaseError
 from ood.procmon.releases.files import PARTIAL
 from ood.procmon.system.accounts import SystemUser
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
 
 SECONDS_MAX = 1800.0

@@ -21,7 +21,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import ReleaseError
 from ood.model.release import Release, data_directory, release_directory
 from ood.procmon.system.accounts import SystemUser, describe, find, obstacle
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
 
 RELEASE_MODE = 0o750

@@ -14,7 +14,7 @@ from ood.detect.directory import Directory
 from ood.errors import ReleaseError
 from ood.procmon.releases.managers import command_of, compile_with_python_3
 from ood.procmon.releases.steps import Steps
-from ood.procmon.system.preflight import OWN_PROGRAMS, NodeRuntime, runnable
+from ood.procmon.system.command import OWN_PROGRAMS, NodeRuntime, runnable
 
 BUILD_ENV = {"npm_config_include": "dev"}
 """For build scripts that install another package of the project, which needs its development

@@ -11,7 +11,7 @@ from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.detect.core.plan import PackageManager
 from ood.procmon.releases.steps import Steps
-from ood.procmon.system.preflight import NodeRuntime, package
+from ood.procmon.system.command import NodeRuntime, package
 
 FETCH_SECONDS_MAX = 300.0
 """Timeout for downloading a package manager: several megabytes."""

@@ -11,7 +11,7 @@ from ood.procmon.archives.unpack import Archive, unpack
 from ood.procmon.core.releases import NpmSource
 from ood.procmon.releases.installing import install
 from ood.procmon.releases.steps import Steps
-from ood.procmon.system.preflight import NodeRuntime, package
+from ood.procmon.system.command import NodeRuntime, package
 
 ASK_SECONDS_MAX = 60.0
 """Timeout for the registry's answer about one package."""

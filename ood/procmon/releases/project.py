@@ -43,7 +43,7 @@ from ood.procmon.releases.installing import OLD_OPENSSL, Installation
 from ood.procmon.releases.managers import on_machine
 from ood.procmon.releases.ownapi import API, ApiAddress
 from ood.procmon.releases.steps import Steps
-from ood.procmon.system.preflight import OWN_PROGRAMS, NodeRuntime
+from ood.procmon.system.command import OWN_PROGRAMS, NodeRuntime
 
 TO_OWN_API = (
     f"grep -rlZE '{LOOPBACK}' --include='*.js' --include='*.mjs' --include='*.html' -- \"$1\" | "

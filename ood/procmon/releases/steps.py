@@ -16,8 +16,8 @@ from ood.procmon.appdata.tree import Tree
 from ood.procmon.core.commanderrors import DISK_FULL, NO_COMPILER, CommandErrors
 from ood.procmon.releases.unfinished import Installed
 from ood.procmon.system.accounts import SystemUser
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.machine import total_bytes
-from ood.procmon.system.preflight import ResolvedCommand
 from ood.procmon.system.runner import TOO_SLOW, Runner
 
 MEMORY_SHARE_MAX = 0.8

@@ -45,7 +45,7 @@ from ood.procmon.releases.project import ProjectBuild, place_package, places
 from ood.procmon.releases.steps import BeforeMigration, BuildContext, Steps, Told
 from ood.procmon.releases.unfinished import Installed, UnfinishedBuilds
 from ood.procmon.system.accounts import SystemUser, find
-from ood.procmon.system.preflight import NodeRuntime
+from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.runner import Runner
 
 KEYS_DIRECTORY = "keys"

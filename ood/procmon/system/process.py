@@ -24,7 +24,7 @@ from ood.errors import WorkerError
 from ood.procmon.core.environment import IPC_FD
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import SystemUser
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.processtree import KILLED_SECONDS, LOOK_AGAIN_SECONDS
 
 Output = Callable[[str, bytes], None]

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common import userfiles
 from ood.procmon.system import processes
-from ood.procmon.system.preflight import package
+from ood.procmon.system.command import package
 
 SAMPLE_SECONDS = 1.0
 """Maximum age of a sample: reading /proc for all workers takes several milliseconds."""

@@ -19,7 +19,7 @@ from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
 from ood.procmon.core.environment import INHERITED
 from ood.procmon.system import accounts
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.process import RootProcess, spawn
 from ood.procmon.system.processtree import ProcessTree
 

@@ -24,8 +24,8 @@ from ood.procmon.endpoints.joinlistener import JoinListener, directory_name
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import find
+from ood.procmon.system.command import OWN_PROGRAMS, ResolvedCommand, command, package
 from ood.procmon.system.heritage import SavedWorker
-from ood.procmon.system.preflight import OWN_PROGRAMS, ResolvedCommand, command, package
 from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input, spawn
 from ood.procmon.workers.worker import Worker, WorkerOwner
 

@@ -19,8 +19,7 @@ from ood.proxy.core.caching.storing import Arrival, Usage, usage
 from ood.proxy.core.framing import UNTIL_CLOSE
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.dates import epoch_seconds, present
-from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.downstream import Downstream, Handler, current_date, epoch_seconds
 from ood.proxy.static.handler import WAY as STATIC
 from ood.traffic.traffic import OpenRequest
 
@@ -252,7 +251,7 @@ class Fetch(Handler):
         told = named(response.fields)
         fields = request.context.heads.shown(response)
         if b"date" not in told:
-            fields += b"Date: %b\r\n" % present()
+            fields += b"Date: %b\r\n" % current_date()
         request.context.cache.add(
             Stored(
                 app=request.routed.app,

@@ -12,8 +12,7 @@ from ood.proxy.core.h2 import Field, StreamError, accepts, field_list, trailer_l
 from ood.proxy.core.heads import Request, Response, parse_response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BODY_WORTH, ReadPatience
-from ood.proxy.dates import present
-from ood.proxy.downstream import Handler
+from ood.proxy.downstream import Handler, current_date
 from ood.traffic.traffic import PAGE, OpenRequest
 
 if TYPE_CHECKING:
@@ -146,7 +145,9 @@ class Http2Stream:
             page = self._connection.context.own_page(page, counted.app, request, self.peer)
         accept = localreply.accepted(request.fields)
         to_head = request.method == b"HEAD"
-        whole = localreply.render(page, date=present(), accept=accept, to_head=to_head, close=False)
+        whole = localreply.render(
+            page, date=current_date(), accept=accept, to_head=to_head, close=False
+        )
         response = parse_response(whole, to_head=to_head)
         assert response is not None
         self.reply(response, whole[response.end :], end=True)

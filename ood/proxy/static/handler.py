@@ -15,8 +15,7 @@ from ood.proxy.core import localreply
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import BodyFilter, ReplacedBody, RoutedRequest, changed, filtered
-from ood.proxy.dates import epoch_seconds
-from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.downstream import Downstream, Handler, epoch_seconds
 from ood.proxy.static.answers import Answer, StaticSite, answer_to
 from ood.proxy.static.files import File
 
