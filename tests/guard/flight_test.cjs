@@ -45,6 +45,17 @@ test('an uncaught exception leaves itself and the requests in flight, without th
   assert.strictEqual(fs.statSync(file(ood, app)).mode & 0o777, 0o600);
 });
 
+test('a request is reported with the path that the client sent', async (t) => {
+  const ood = await FakeOod.start(t);
+  const { app, member } = await ood.serve(`require('http').createServer((q) => {
+    q.url = q.url.slice('/api'.length); // as a mounted router of Express does
+    process.exit(3);
+  }).listen(3000);`);
+  await ask(ood, member, '/api/users');
+  await app.exit();
+  assert.deepStrictEqual(left(ood, app).requests.map((one) => one[1]), ['/api/users']);
+});
+
 test('a rejection and process.exit leave them, too; a plain end leaves nothing', async (t) => {
   const ood = await FakeOod.start(t);
   for (const [url, code, message] of [['/reject', 1, 'nobody cares'], ['/exit', 3, undefined]]) {

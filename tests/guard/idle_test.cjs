@@ -23,16 +23,18 @@ async function work(member, right) {
 
 test('a site that only answers has no work, and health checks are no visits', async (t) => {
   const ood = await FakeOod.start(t, HOSTS);
+  await ood.back(t, (q, r) => r.end());
   const { member } = await ood.serve(HELLO);
   const client = await ood.visit(member);
-  const ask = async (path, headers) => {
-    client.socket.write(get(path, 'a.test', headers));
+  const ask = async (path, headers, host = 'a.test') => {
+    client.socket.write(get(path, host, headers));
     await client.reader.answer();
   };
   await ask('/');
   const { idle } = await work(member, (told) => told.idle > 50 && told.keeps.length === 0);
   await ask('/', 'User-Agent: Monit/5.33\r\n');
   await ask('/up?now');
+  await ask('/up', '', 'b.test');
   assert.ok((await work(member, () => true)).idle >= idle);
   await ask('/');
   await work(member, (told) => told.idle < idle);

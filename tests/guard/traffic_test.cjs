@@ -100,6 +100,25 @@ test('each request is a line, if ood wants it', async (t) => {
   assert.strictEqual(lines(member).length, 3);
 });
 
+test('the log has a request as it arrived, whatever the app does to it', async (t) => {
+  const ood = await FakeOod.start(t, LOGGED);
+  const { member } = await ood.serve(`
+    const change = (q) => {
+      q.url = q.url.slice('/api'.length); // as a mounted router of Express does
+      q.method = 'DELETE';
+      q.headers.referer = null;
+    };
+    require('http').createServer((q, r) => { change(q); r.end(); })
+      .on('upgrade', (q, s) => { change(q); s.end('HTTP/1.1 101 Yes\\r\\n\\r\\n'); }).listen(3000);`);
+  const client = await ood.visit(member);
+  client.socket.write(get('/api/users', 'a.test', 'Referer: r\r\n'));
+  await client.reader.answer();
+  client.socket.write(get('/api/live', 'a.test', 'Connection: Upgrade\r\nUpgrade: x\r\n'));
+  await member.until(() => lines(member).length === 2);
+  assert.deepStrictEqual(lines(member).map((line) => [line[2], line[3], line[8]]),
+    [['GET', '/api/users', 'r'], ['GET', '/api/live', '']]);
+});
+
 test('clients that leave, and upgrades', async (t) => {
   const ood = await FakeOod.start(t, LOGGED);
   const { member } = await ood.serve(APP);

@@ -66,6 +66,18 @@ test('an app that does not read, or has begun to answer, is not the client\'s fa
   }
 });
 
+test('a server that listens again still has a limit', async (t) => {
+  const server = http.createServer().listen(0, '127.0.0.1');
+  await events.once(server, 'listening');
+  const uploads = new Uploads({ inFlight: 0 });
+  uploads.watch(server);
+  await events.once(server.close(), 'close');
+  await events.once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  uploads.watch(server);
+  assert.deepStrictEqual([...uploads.servers], [server]);
+});
+
 test("Node's own limit is off, one that the app chose holds", async (t) => {
   const ood = await FakeOod.start(t);
   for (const [chosen, expected] of [['', 0], ['server.requestTimeout = 1234;', 1234]]) {

@@ -27,23 +27,30 @@ class Access {
     process.once('exit', () => this.flush());
   }
 
-  /**
-   * @param {object} request
-   * @param {object} socket that it came in on
-   * @param {number} status
-   * @param {number} bytes of the answer's body
-   * @param {number} ms
-   */
-  note(request, socket, status, bytes, ms) {
+  /** Copy the fields to log before the app can change them; Express's routers rewrite `url`, for example. */
+  begin({ method, url, httpVersion, headers }, socket) {
+    return {
+      client: socket.remoteAddress || '',
+      method,
+      target: cut(url, MAX_TARGET),
+      httpVersion,
+      referer: cut(headers.referer, MAX_REFERER),
+      agent: cut(headers['user-agent'], MAX_VALUE),
+      host: cut(headers.host, MAX_VALUE),
+      id: cut(headers['x-request-id'], MAX_VALUE),
+    };
+  }
+
+  /** Log a finished request. `entry` is from `begin`; `bytes` counts the response body only. */
+  end(entry, status, bytes, ms) {
     if (this.join.backlog > MAX_BACKLOG_BYTES) {
       this.lost++;
       return;
     }
-    const { headers } = request;
+    const { client, method, target, httpVersion, referer, agent, host, id } = entry;
     const line = JSON.stringify([
-      Date.now(), socket.remoteAddress || '', request.method, cut(request.url, MAX_TARGET), request.httpVersion, status,
-      bytes, Math.round(ms * 1000) / 1000, cut(headers.referer, MAX_REFERER), cut(headers['user-agent'], MAX_VALUE),
-      cut(headers.host, MAX_VALUE), cut(headers['x-request-id'], MAX_VALUE),
+      Date.now(), client, method, target, httpVersion, status, bytes, Math.round(ms * 1000) / 1000,
+      referer, agent, host, id,
     ]);
     this.lines.push(line);
     this.length += line.length;

@@ -74,9 +74,10 @@ class Flight {
     const now = performance.now();
     for (const list of listsOf(this.servers.open)) {
       for (const { socket } of list.all()) {
-        const request = socket && socket._httpMessage && socket._httpMessage.req;
-        if (!request) continue;
-        found.push([methodOf(request), pathOf(request), Math.round(now - this.requests.since(socket))]);
+        const response = socket && socket._httpMessage;
+        if (!response || !response.req) continue;
+        const age = Math.round(now - this.requests.since(socket));
+        found.push([methodOf(response.req), pathOf(this.requests.target(response)), age]);
       }
     }
     return found;
@@ -134,7 +135,7 @@ class Watcher {
     const slot = socket[kSlot] >= 0 ? socket[kSlot] : this.free.pop();
     if (slot === undefined) return;
     socket[kSlot] = slot;
-    const length = this.buffer.fill(0).write(`${methodOf(request)} ${pathOf(request)}\n`, 'latin1');
+    const length = this.buffer.fill(0).write(`${methodOf(request)} ${pathOf(request.url)}\n`, 'latin1');
     this.write(this.buffer, length, slot);
   }
 
@@ -160,8 +161,8 @@ function methodOf(request) {
 }
 
 /** @returns {string} without the query, which may hold secrets */
-function pathOf(request) {
-  return String(request.url)
+function pathOf(target) {
+  return String(target)
     .replace(/[?#].*$/s, '')
     .slice(0, PATH_LENGTH);
 }

@@ -20,8 +20,10 @@ const kMeter = Symbol('ood.meter');
 const kWritten = Symbol('ood.written');
 /** On a response of this app's own: when its request came. */
 const kBegan = Symbol('ood.began');
-/** On a response, where there is an access log: the request. */
-const kRequest = Symbol('ood.request');
+/** On a response: the request's target before the app could rewrite it. */
+const kTarget = Symbol('ood.target');
+/** On a response: its access log entry, if the log is on. */
+const kLogEntry = Symbol('ood.logEntry');
 /** On a socket: when its newest request came, to a tenth of a second. */
 const kSince = Symbol('ood.since');
 /** On a socket: when its first request came, and how many have come since. */
@@ -178,7 +180,6 @@ class Requests {
   request(event, request, response) {
     const { socket } = request;
     this.counts.requests++;
-    if (this.idle !== null) this.idle.note(request);
     if (socket[kOpen] === undefined) this.follow(socket);
     if (socket[kOpen] !== null) {
       socket[kOpen]++;
@@ -242,6 +243,11 @@ class Requests {
     if (this.countKey !== undefined) request[this.countKey] += added;
   }
 
+  /** Return the target of a response's request as the client sent it. */
+  target(response) {
+    return response[kTarget] || response.req.url;
+  }
+
   /** @returns {number} when the socket's request came, on the clock of `performance.now()` */
   since(socket) {
     return socket[kSince] === undefined ? this.now : socket[kSince];
@@ -276,11 +282,10 @@ class Requests {
 
   /** The app gets a request. */
   begin(request, response, socket) {
+    if (this.idle !== null) this.idle.note(request);
     response[kBegan] = performance.now();
-    if (this.access !== null && socket[kMeter] === this.handed) {
-      response[kRequest] = request;
-      void socket.remoteAddress; // Node keeps it; when the client is gone it can't be asked for
-    }
+    response[kTarget] = request.url;
+    if (this.access !== null && socket[kMeter] === this.handed) response[kLogEntry] = this.access.begin(request, socket);
   }
 
   beginUpgraded(request, socket) {
@@ -289,10 +294,10 @@ class Requests {
     if (this.access === null || meter !== this.handed) return;
     const began = performance.now();
     const written = socket.bytesWritten;
-    void socket.remoteAddress;
+    const entry = this.access.begin(request, socket);
     socket.once('close', () => {
       if (this.access === null) return;
-      this.access.note(request, socket, 101, socket.bytesWritten - written, performance.now() - began);
+      this.access.end(entry, 101, socket.bytesWritten - written, performance.now() - began);
     });
   }
 
@@ -325,9 +330,9 @@ class Requests {
     const ms = performance.now() - began;
     socket[kMeter].count(status, ms, bytes);
     this.sessions.note(response);
-    const request = response[kRequest];
-    if (this.access === null || request === undefined) return;
-    this.access.note(request, socket, status, bodyBytes(response, bytes), ms);
+    const entry = response[kLogEntry];
+    if (this.access === null || entry === undefined) return;
+    this.access.end(entry, status, bodyBytes(response, bytes), ms);
   }
 
   /**

@@ -32,7 +32,10 @@ class Uploads {
     if (server.requestTimeout !== NODE_MILLISECONDS || connectionsOf(server) === null) return;
     server.requestTimeout = 0;
     this.servers.add(server);
-    server.once('close', () => this.servers.delete(server));
+    server.once('close', () => {
+      this.servers.delete(server);
+      server.requestTimeout = NODE_MILLISECONDS; // it may listen again
+    });
     if (this.timer !== null) return;
     this.timer = setInterval(() => this.look(performance.now()), WINDOW_MILLISECONDS / 2);
     this.timer.unref();
