@@ -23,7 +23,7 @@ from ood.procmon.system.processtree import LOOK_AGAIN_SECONDS, ProcessTree
 FLAG = "busy"
 """File in the run directory that exists while workers may be running."""
 LINGER_SECONDS = 6.0
-"""Slightly more than the time an orphan gets to finish its responses (``farewell.cjs``)."""
+"""Slightly more than the time an orphan gets to finish its responses (``shutdown.cjs``)."""
 
 
 @dataclass(frozen=True)

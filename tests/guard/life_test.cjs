@@ -118,7 +118,7 @@ test('a process that finds no ood says so and ends with status 1', async (t) => 
   const ood = await FakeOod.start(t);
   const app = ood.run(HELLO, { env: { OOD_JOIN: `${ood.directory}/nobody` } });
   assert.strictEqual((await app.exit()).code, 1);
-  assert.match(app.err, /^ood: cannot join \/.*nobody \(ENOENT\): this process ends\n$/);
+  assert.match(app.err, /^ood: cannot join \/.*nobody \(ENOENT\); exiting\n$/);
 });
 
 test('a stream out of step ends the process too', async (t) => {

@@ -43,13 +43,13 @@ async function more(client, request, size) {
 test('a body that moves may take an hour, one that drips ends with 408', async (t) => {
   const { uploads, client, request } = await upload(t, (q) => q.resume().on('error', () => {}));
   for (let minute = 0; minute < 60; minute++) {
-    uploads.look(minute * MINUTE);
+    uploads.check(minute * MINUTE);
     await more(client, request, 6000);
   }
-  uploads.look(60 * MINUTE);
+  uploads.check(60 * MINUTE);
   assert.strictEqual(client.answer, '');
   await more(client, request, 5999);
-  uploads.look(61 * MINUTE);
+  uploads.check(61 * MINUTE);
   await events.once(client, 'close');
   assert.match(client.answer, /^HTTP\/1.1 408 Request Timeout\r\n[^]*too slow/);
 });
@@ -60,7 +60,7 @@ test('an app that does not read, or has begun to answer, is not the client\'s fa
   const answering = await upload(t, (q, r) => q.resume().on('error', () => {}) && r.write('begun'));
   const asked = await upload(t, () => {}, HEAD.replace('\r\n\r\n', '\r\nExpect: 100-continue\r\n\r\n'));
   for (const one of [lazy, answering, asked]) {
-    for (const minute of [0, 1, 2, 3]) one.uploads.look(minute * MINUTE);
+    for (const minute of [0, 1, 2, 3]) one.uploads.check(minute * MINUTE);
     await new Promise(setImmediate);
     assert.ok(!one.client.answer.includes('408'), one.client.answer);
   }

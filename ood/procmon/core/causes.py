@@ -60,7 +60,7 @@ STARTS = re.compile(r"\s+(--(?:run|start|serve)|start|serve|run|server|listen|up
 NO_PORT = "silent"
 """Cause kind for a server that opened no port, or the wrong one."""
 WAITS = re.compile(r"ood: it waits for a service: (.*)")
-"""Lines that ``guard/connections.cjs`` writes."""
+"""Lines that ``guard/start.cjs`` writes."""
 ERROR_LENGTH_MAX = 500
 """Maximum length of an exception: some include a whole query."""
 

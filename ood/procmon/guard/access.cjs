@@ -1,22 +1,19 @@
 'use strict';
-/**
- * Finished requests for the access log, told to ood in batches; loaded only where there is such a log.
- */
+/** Sends access log entries to ood in batches. Loaded only if the app has an access log. */
 
-/** A reader of the log waits this long at most; ood itself writes once a second. */
+/** Maximum delay of an entry; ood itself writes the log once a second. */
 const FLUSH_MILLISECONDS = 250;
-/** A batch in characters; with all beyond ASCII it is still no longer than a message may be, 64 KiB. */
+/** Batch size in characters; even at two bytes each, it stays below the 64 KiB limit of a message. */
 const BATCH_LENGTH = 24 * 1024;
-/** ood is slow to read: what comes then is only counted. */
+/** Entries are only counted while more than this is waiting for ood to read it. */
 const MAX_BACKLOG_BYTES = 256 * 1024;
-/** Longer values are cut: an access log is no place for whole documents. */
+/** Longer values are truncated. */
 const MAX_TARGET = 2048;
 const MAX_REFERER = 1024;
 const MAX_VALUE = 512;
 
 const { setTimeout } = globalThis;
 
-/** The batch that is being collected. */
 class Access {
   constructor(join) {
     this.join = join;
@@ -32,12 +29,12 @@ class Access {
     return {
       client: socket.remoteAddress || '',
       method,
-      target: cut(url, MAX_TARGET),
+      target: truncate(url, MAX_TARGET),
       httpVersion,
-      referer: cut(headers.referer, MAX_REFERER),
-      agent: cut(headers['user-agent'], MAX_VALUE),
-      host: cut(headers.host, MAX_VALUE),
-      id: cut(headers['x-request-id'], MAX_VALUE),
+      referer: truncate(headers.referer, MAX_REFERER),
+      agent: truncate(headers['user-agent'], MAX_VALUE),
+      host: truncate(headers.host, MAX_VALUE),
+      id: truncate(headers['x-request-id'], MAX_VALUE),
     };
   }
 
@@ -55,10 +52,10 @@ class Access {
     this.lines.push(line);
     this.length += line.length;
     if (this.length > BATCH_LENGTH) this.flush();
-    else if (!this.due) this.later();
+    else if (!this.due) this.flushLater();
   }
 
-  later() {
+  flushLater() {
     this.due = true;
     setTimeout(() => {
       this.due = false;
@@ -75,7 +72,7 @@ class Access {
   }
 }
 
-function cut(value, length) {
+function truncate(value, length) {
   if (value === undefined) return '';
   return value.length > length ? `${value.slice(0, length)}...` : value;
 }

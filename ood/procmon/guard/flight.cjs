@@ -1,133 +1,128 @@
 'use strict';
 /**
- * Which requests are in flight, and how ood gets to know it though this process dies.
+ * Records the requests in flight, so that ood can name them after a crash.
  *
- * Three ways, from the cheapest to the surest: requests that take long are told with the numbers; at the end of the
- * process (an uncaught exception, `process.exit`) all are left in a file; and while ood *watches*, after a death that
- * ran no code of ours, each request is written down before the app sees it.
+ * There are three ways, from cheapest to most reliable: slow requests are listed in `stats`; on exit, all are written
+ * to a file; and after a death that skipped the exit handlers, ood has each request journaled before the app sees it.
  */
 const fs = require('fs');
 const path = require('path');
 const { isMainThread } = require('worker_threads');
-const { listsOf } = require('./drain.cjs');
+const { httpSockets } = require('./internals.cjs');
 
-/** A request that takes longer is told with the numbers. */
+/** Requests older than this are listed in `stats`. */
 const SLOW_MILLISECONDS = 1000;
-/** How many are told, and how many are left at the end. */
-const SLOW_TOLD = 8;
-const LEFT = 32;
+/** Maximum number of requests in `stats`, and in a crash report. */
+const MAX_SLOW = 8;
+const MAX_REPORTED = 32;
 const METHOD_LENGTH = 20;
 const PATH_LENGTH = 200;
 const MESSAGE_LENGTH = 1000;
 const STACK_LENGTH = 2000;
-/** An exception that the app caught itself is not why it ends so much later. */
+/** An uncaught exception that the app survived for this long is not the cause of its exit. */
 const FATAL_MILLISECONDS = 30000;
-/** An app that lives on exceptions is looked at once a second. */
-const FATAL_PAUSE_MILLISECONDS = 1000;
-/** While ood watches: so many requests have a place of so many bytes in the file. */
+/** Minimum interval between snapshots, for apps that survive a stream of uncaught exceptions. */
+const SNAPSHOT_MILLISECONDS = 1000;
+/** Layout of the journal: one fixed-size slot per request in flight. */
 const SLOTS = 64;
 const SLOT_BYTES = 256;
-/** The inspector's own port, which only one process can have, and those of which one is chosen instead. */
+/** The inspector's default port, and the range for a random one to use instead. */
 const INSPECTOR_PORT = 9229;
 const FIRST_PORT = 16384;
 const PORTS = 16384;
-/** On a socket: its place. */
+/** On a socket: its slot in the journal. */
 const kSlot = Symbol('ood.slot');
-/** Under it the process tells its requests to whoever looks at it from outside while it hangs. */
+/** On `process`: lists the requests. ood calls it through the inspector when the process hangs. */
 const kFlight = Symbol.for('ood.flight');
 
-// Apps replace these (fake clocks, fake file systems), and none of that is meant for the guard.
+// Apps may replace these with fakes.
 const { openSync, writeSync, writeFileSync, closeSync } = fs;
 const { performance } = globalThis;
 
-/** This process's requests in flight. */
-class Flight {
+class FlightRecorder {
   constructor(servers, requests, env) {
     this.servers = servers;
     this.requests = requests;
     this.file = path.join(path.dirname(env.OOD_JOIN), `last-${process.pid}`);
     this.fatal = null; // the last uncaught exception
     if (!isMainThread) return;
-    // Should ood have to look into several processes at once, each needs a port of its own.
+    // ood may have to inspect several processes at once.
     if (process.debugPort === INSPECTOR_PORT) process.debugPort = FIRST_PORT + Math.floor(Math.random() * PORTS);
-    Object.defineProperty(process, kFlight, { value: () => JSON.stringify(this.list(LEFT)) });
-    process.on('uncaughtExceptionMonitor', (error) => this.caught(error));
-    process.on('exit', (code) => this.leave(code));
+    Object.defineProperty(process, kFlight, { value: () => JSON.stringify(this.list(MAX_REPORTED)) });
+    process.on('uncaughtExceptionMonitor', (error) => this.onUncaught(error));
+    process.on('exit', (code) => this.writeReport(code));
   }
 
-  /** @returns {Array<[string, string, number]>} method, path and age of the newest requests */
-  list(most) {
+  /** Return `[method, path, age in ms]` for the newest requests. */
+  list(limit) {
     return this.all()
       .sort((a, b) => a[2] - b[2])
-      .slice(0, most);
+      .slice(0, limit);
   }
 
-  /** @returns {Array<[string, string, number]>} those that take long, the oldest first */
+  /** Like `list`, for slow requests, oldest first. */
   slow() {
     if (this.requests.inFlight === 0) return [];
     const slow = this.all().filter((entry) => entry[2] > SLOW_MILLISECONDS);
-    return slow.sort((a, b) => b[2] - a[2]).slice(0, SLOW_TOLD);
+    return slow.sort((a, b) => b[2] - a[2]).slice(0, MAX_SLOW);
   }
 
   all() {
     const found = [];
     const now = performance.now();
-    for (const list of listsOf(this.servers.open)) {
-      for (const { socket } of list.all()) {
-        const response = socket && socket._httpMessage;
-        if (!response || !response.req) continue;
-        const age = Math.round(now - this.requests.since(socket));
-        found.push([methodOf(response.req), pathOf(this.requests.target(response)), age]);
-      }
+    for (const socket of httpSockets(this.servers.open)) {
+      const response = socket._httpMessage;
+      if (!response || !response.req) continue;
+      const age = Math.round(now - this.requests.since(socket));
+      found.push([methodOf(response.req), pathOf(this.requests.target(response)), age]);
     }
     return found;
   }
 
-  caught(error) {
+  onUncaught(error) {
     const at = performance.now();
-    if (this.fatal !== null && at - this.fatal.at < FATAL_PAUSE_MILLISECONDS) return;
+    if (this.fatal !== null && at - this.fatal.at < SNAPSHOT_MILLISECONDS) return;
     try {
-      this.fatal = { at, error: described(error), requests: this.list(LEFT) };
+      this.fatal = { at, error: describeError(error), requests: this.list(MAX_REPORTED) };
     } catch {
-      this.fatal = null; // what was thrown can be anything
+      this.fatal = null; // anything can be thrown
     }
   }
 
-  /** Leave what is known: this process ends. */
-  leave(code) {
+  writeReport(code) {
     try {
       const { fatal } = this;
       const recent = fatal !== null && performance.now() - fatal.at < FATAL_MILLISECONDS;
-      const requests = recent ? fatal.requests : this.list(LEFT);
+      const requests = recent ? fatal.requests : this.list(MAX_REPORTED);
       if (code === 0 && !recent && requests.length === 0) return;
       writeFileSync(this.file, JSON.stringify({ error: recent ? fatal.error : null, requests }), { mode: 0o600 });
     } catch {
-      // it ends without
+      // Exit without a report.
     }
   }
 
-  /** @param {boolean} on whether each request is to be written down before the app sees it */
-  watch(on) {
-    if (on === (this.requests.watcher !== null) || !isMainThread) return;
+  /** Start or stop the journal. */
+  setRecording(on) {
+    if (on === (this.requests.journal !== null) || !isMainThread) return;
     if (!on) {
-      closeSync(this.requests.watcher.descriptor);
-      this.requests.watcher = null;
+      closeSync(this.requests.journal.descriptor);
+      this.requests.journal = null;
       return;
     }
     try {
-      this.requests.watcher = new Watcher(openSync(this.file, 'w', 0o600));
+      this.requests.journal = new Journal(openSync(this.file, 'w', 0o600));
     } catch {
-      // no room on the disk: it goes on without
+      // The disk is probably full; carry on without a journal.
     }
   }
 }
 
-/** Keeps a file in which the requests in flight stand at any moment. */
-class Watcher {
+/** A file that lists the requests in flight at all times. */
+class Journal {
   constructor(descriptor) {
     this.descriptor = descriptor;
     this.buffer = Buffer.alloc(SLOT_BYTES);
-    this.nothing = Buffer.alloc(1);
+    this.zero = Buffer.alloc(1);
     this.free = Array.from({ length: SLOTS }, (_, index) => index);
   }
 
@@ -144,14 +139,14 @@ class Watcher {
     if (!(slot >= 0)) return;
     socket[kSlot] = -1;
     this.free.push(slot);
-    this.write(this.nothing, 1, slot);
+    this.write(this.zero, 1, slot);
   }
 
   write(buffer, length, slot) {
     try {
       writeSync(this.descriptor, buffer, 0, length, slot * SLOT_BYTES);
     } catch {
-      // a full disk: what stands there is older
+      // The disk is full; the slot keeps its old content.
     }
   }
 }
@@ -160,14 +155,14 @@ function methodOf(request) {
   return String(request.method).slice(0, METHOD_LENGTH);
 }
 
-/** @returns {string} without the query, which may hold secrets */
+/** Strip the query, which may contain secrets. */
 function pathOf(target) {
   return String(target)
     .replace(/[?#].*$/s, '')
     .slice(0, PATH_LENGTH);
 }
 
-function described(error) {
+function describeError(error) {
   const text = (value, length) => (value === undefined || value === null ? '' : String(value).slice(0, length));
   if (error === null || typeof error !== 'object') return { message: text(error, MESSAGE_LENGTH) };
   return {
@@ -178,4 +173,4 @@ function described(error) {
   };
 }
 
-module.exports = { Flight };
+module.exports = { FlightRecorder };

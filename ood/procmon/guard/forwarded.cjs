@@ -1,21 +1,20 @@
 'use strict';
 /**
- * What an app is told of its client, in the headers that every proxy sets.
+ * The proxy headers (`X-Forwarded-*`, `X-Real-IP`, `Forwarded`) that tell an app about its client.
  *
- * Only ood and this file set them: what clients sent of them is gone by then.  On a client's own connection they are the
- * same for each request but for the host, so they are made once, and a request costs some additions to lists.
+ * Their values depend only on the client and the host, so they are built once and cached on the socket.
  */
 
-/** On a socket: what its last request was told. */
-const kTold = Symbol('ood.told');
-/** On a pipe of ood's: the client of its last request, and the `X-Ood-Peer` that told of it. */
+/** On a socket: the `ProxyHeaders` of its last request. */
+const kProxyHeaders = Symbol('ood.proxyHeaders');
+/** On a pipe from ood: the `Peer` and the `X-Ood-Peer` value of its last request. */
 const kPeer = Symbol('ood.peer');
-const kValue = Symbol('ood.value');
-/** On a socket: whether somebody on this machine asks at the app's own port, as another web server in front does. */
+const kPeerHeader = Symbol('ood.peerHeader');
+/** On a socket: the cached result of `isLocal`. */
 const kLocal = Symbol('ood.local');
-const OURS = /^x[-_]ood[-_]/i;
-/** As in ood's proxied path (`ood/proxy/core/forward.py`): an app may read `_` as `-`. */
-const PROXYS = /^(?:forwarded|x[-_]forwarded[-_](?:for|proto|host|port|server|prefix)|x[-_]real[-_]ip)$/i;
+const OOD_HEADER = /^x[-_]ood[-_]/i;
+/** Same as in `ood/proxy/core/forward.py`; some frameworks treat `_` as `-`. */
+const PROXY_HEADER = /^(?:forwarded|x[-_]forwarded[-_](?:for|proto|host|port|server|prefix)|x[-_]real[-_]ip)$/i;
 const HOST_PORT = /:(\d{1,5})$/;
 const DEFAULT_PORTS = { http: '80', https: '443' };
 const DASH = 45;
@@ -23,28 +22,27 @@ const UNDERSCORE = 95;
 const LOWER_O = 111;
 const UPPER_O = 79;
 /** Who may set a header. */
-const ANYBODY = 0;
+const ANYONE = 0;
 const PROXY = 1;
 const OOD = 2;
 const MAPPED = '::ffff:';
-/** Clients whose requests come over pipes; more than a busy moment has, then they are forgotten. */
+/** The cache of clients on pipes is cleared at this size. */
 const MAX_PEERS = 1000;
 
-/** The headers of requests from one client for one host. */
-class Told {
+/** The headers for one client and one host. */
+class ProxyHeaders {
   constructor(socket, host) {
     const address = socket.remoteAddress || '';
     this.host = host;
     this.address = address.startsWith(MAPPED) && address.includes('.') ? address.slice(MAPPED.length) : address;
     this.scheme = socket.encrypted ? 'https' : 'http';
-    // A router may forward another port to ood's: the host has the one that the client asked for.
+    // Take the port from the Host header: a router may forward a different one to ood's.
     const port = HOST_PORT.exec(host);
     this.port = port === null ? DEFAULT_PORTS[this.scheme] : port[1];
     const node = this.address.includes(':') ? `"[${this.address}]"` : this.address;
     this.forwarded = `for=${node};proto=${this.scheme};host="${host.replace(/["\\]/g, '\\$&')}"`;
   }
 
-  /** @param {object} headers of a request, as an object */
   set(headers) {
     headers['x-forwarded-for'] = this.address;
     headers['x-forwarded-proto'] = this.scheme;
@@ -54,10 +52,7 @@ class Told {
     headers.forwarded = this.forwarded;
   }
 
-  /**
-   * @param {string[]} raw headers of a request as they came
-   * @returns {number} how many strings were added
-   */
+  /** Append the headers to `rawHeaders`; return the number of strings added. */
   append(raw) {
     raw.push(
       'X-Forwarded-For', this.address, 'X-Forwarded-Proto', this.scheme, 'X-Forwarded-Host', this.host,
@@ -67,21 +62,21 @@ class Told {
   }
 }
 
-/** What `X-Ood-Peer` tells of a client, but for its port: that is another one for each of its connections. */
+/** A client as described by `X-Ood-Peer`, without the port, which differs for each connection. */
 class Peer {
   constructor(address, rest) {
     this.address = address;
     this.rest = rest;
     this.family = address.includes(':') ? 'IPv6' : 'IPv4';
     this.encrypted = rest.split(' ')[1] === 'https';
-    this.told = undefined; // with its last request
+    this.proxyHeaders = undefined; // of its last request
   }
 }
 
 const peers = new Map();
 
-/** @returns {Peer} the client with that address of which the rest of `X-Ood-Peer` tells so much */
-function peerNamed(address, rest) {
+/** Return the cached `Peer`; `rest` is the part of `X-Ood-Peer` after the client's port. */
+function peerFor(address, rest) {
   let peer = peers.get(address);
   if (peer === undefined || peer.rest !== rest) {
     if (peers.size >= MAX_PEERS) peers.clear();
@@ -91,52 +86,43 @@ function peerNamed(address, rest) {
   return peer;
 }
 
-/** @returns {number} who may set the header */
+/** Return who may set a header: `ANYONE`, `PROXY` or `OOD`. */
 function ownerOf(name) {
-  // Nearly every header is told apart by its second character: that of `X-`, `X_` or `Forwarded`.
+  // Fast path: the second character rules out nearly all names but `X-`, `X_` and `Forwarded`.
   const second = name.charCodeAt(1);
-  if (second !== DASH && second !== UNDERSCORE && second !== LOWER_O && second !== UPPER_O) return ANYBODY;
-  if (OURS.test(name)) return OOD;
-  return PROXYS.test(name) ? PROXY : ANYBODY;
+  if (second !== DASH && second !== UNDERSCORE && second !== LOWER_O && second !== UPPER_O) return ANYONE;
+  if (OOD_HEADER.test(name)) return OOD;
+  return PROXY_HEADER.test(name) ? PROXY : ANYONE;
+}
+
+function proxyHeadersFor(socket, host) {
+  const cached = socket[kProxyHeaders];
+  if (cached !== undefined && cached.host === host) return cached;
+  const proxyHeaders = new ProxyHeaders(socket, host);
+  socket[kProxyHeaders] = proxyHeaders;
+  if (socket[kPeer] !== undefined) socket[kPeer].proxyHeaders = proxyHeaders;
+  return proxyHeaders;
 }
 
 /**
- * @param {object} socket that a request came in on
- * @param {string} host that it is for
- * @returns {Told}
- */
-function toldOf(socket, host) {
-  const known = socket[kTold];
-  if (known !== undefined && known.host === host) return known;
-  const told = new Told(socket, host);
-  socket[kTold] = told;
-  if (socket[kPeer] !== undefined) socket[kPeer].told = told;
-  return told;
-}
-
-/**
- * Make a pipe's socket show the client's address, and whether the client's connection is encrypted: the next request
- * on it may be another client's.
- *
- * @param {object} socket
- * @param {string} value of `X-Ood-Peer`
+ * Make a pipe's socket show the client's address and `encrypted`, from `X-Ood-Peer`. Called for each request, because
+ * clients share pipes.
  */
 function setPeer(socket, value) {
-  if (socket[kValue] === value) return;
-  socket[kValue] = value;
+  if (socket[kPeerHeader] === value) return;
+  socket[kPeerHeader] = value;
   const first = value.indexOf(' ');
   const second = value.indexOf(' ', first + 1);
-  const peer = peerNamed(value.slice(0, first), value.slice(second + 1));
+  const peer = peerFor(value.slice(0, first), value.slice(second + 1));
   socket[kPeer] = peer;
-  socket[kTold] = peer.told;
+  socket[kProxyHeaders] = peer.proxyHeaders;
   socket._peername = { address: peer.address, port: +value.slice(first + 1, second), family: peer.family };
   socket.encrypted = peer.encrypted;
 }
 
 /**
- * @param {object} socket of a client
- * @param {object} hosts which knows the app's own port
- * @returns {boolean} whether what comes on it about its client is to stay: only this machine reaches that port
+ * Whether the connection came to the app's own port. Only this machine can reach it, so proxy headers there come from a
+ * web server in front and are kept.
  */
 function isLocal(socket, hosts) {
   if (socket[kLocal] === undefined) {
@@ -146,11 +132,10 @@ function isLocal(socket, hosts) {
   return socket[kLocal];
 }
 
-/** @returns {boolean} whether a proxy has told who asks */
-function isTold(headers) {
+function hasProxyHeaders(headers) {
   return headers['x-forwarded-for'] !== undefined || headers['x-forwarded-proto'] !== undefined
     || headers['x-real-ip'] !== undefined || headers['x-forwarded-host'] !== undefined
     || headers.forwarded !== undefined;
 }
 
-module.exports = { ANYBODY, PROXY, ownerOf, toldOf, setPeer, isLocal, isTold };
+module.exports = { ANYONE, PROXY, ownerOf, proxyHeadersFor, setPeer, isLocal, hasProxyHeaders };

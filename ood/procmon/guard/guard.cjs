@@ -1,14 +1,33 @@
 'use strict';
 /**
- * The guard: preloaded into every process that runs under ood (`NODE_OPTIONS=--require .../guard.cjs`).
+ * The guard: preloaded into every Node process under ood (`NODE_OPTIONS=--require .../guard.cjs`). See
+ * docs/join-protocol.md.
  *
- * docs/join-protocol.md says what it does and how it talks to ood.  This entry does as little as can be: nothing at
- * all without `OOD_JOIN`, and otherwise only what has to be in place before the app's first `listen()`.
+ * Use only old syntax here: this file has to run on the Node versions that it reports as unfit.
  */
+
+/** Timeout for the report over the join socket. */
+const REPORT_MILLISECONDS = 2000;
+
+/** Tell ood that the guard can't work here; ood then restarts the worker with Node's cluster protocol. */
+function reportUnfit(error, env) {
+  const why = String((error && error.message) || error).slice(0, 500);
+  if (typeof process.send === 'function' && process.connected) {
+    process.send({ cmd: 'NODE_OOD', ood: 'unfit', why }, undefined, {}, () => {});
+    return;
+  }
+  const socket = require('net').connect(env.OOD_JOIN);
+  socket.on('error', () => {});
+  socket.setTimeout(REPORT_MILLISECONDS, () => socket.destroy());
+  const hello = { ood: 'hello', v: 1, token: env.OOD_TOKEN, pid: process.pid, node: process.version };
+  socket.end(`${JSON.stringify(hello)}\n${JSON.stringify({ ood: 'unfit', why })}\n`);
+  socket.unref();
+}
+
 if (process.env.OOD_JOIN) {
   try {
     require('./start.cjs').start(process.env);
   } catch (error) {
-    require('./unfit.cjs').report(error, process.env);
+    reportUnfit(error, process.env);
   }
 }

@@ -1,41 +1,33 @@
 'use strict';
-/**
- * The way back: a client's idle connection goes to ood with its descriptor, and neither client nor app notices more
- * than the app's 'close'.
- */
-const { isSealed } = require('./sealed.cjs');
+/** Hands an idle client connection back to ood. The client notices nothing; the app sees 'close'. */
+const { isKernelTls } = require('./ktls.cjs');
 
-/** Descriptors on their way count against the user's limit of open files. */
-const MAX_UNDERWAY = 64;
+/** Descriptors in transit count against the user's limit on open files. */
+const MAX_IN_TRANSIT = 64;
 
 const { setImmediate } = globalThis;
 const noop = () => {};
 
-/** Hands connections back. */
 class HandBack {
   constructor(node, join) {
     this.node = node;
     this.join = join;
-    this.underway = 0; // descriptors being sent
+    this.inTransit = 0;
   }
 
-  /** @returns {boolean} whether a connection could go on elsewhere: its TLS, if any, must not be done here */
+  /** Whether another process could take over the connection: it must have no TLS state in this one. */
   movable(socket) {
-    return socket._handle instanceof this.node.TCP && (!socket.encrypted || isSealed(socket));
+    return socket._handle instanceof this.node.TCP && (!socket.encrypted || isKernelTls(socket));
   }
 
-  /**
-   * @param {object} socket that is movable and quiet
-   * @param {() => void} done called when the next one may follow
-   * @returns {boolean} whether it went; else too many are on their way
-   */
+  /** Hand back a movable, quiet socket, and call `done` once it is sent. Return false if too many are in transit. */
   send(socket, done) {
-    if (this.underway >= MAX_UNDERWAY) return false;
+    if (this.inTransit >= MAX_IN_TRANSIT) return false;
     const handle = detach(socket);
-    this.underway++;
+    this.inTransit++;
     this.join.send({ ood: 'back' }, handle, () => {
       handle.close();
-      this.underway--;
+      this.inTransit--;
       done();
     });
     return true;
@@ -43,15 +35,14 @@ class HandBack {
 }
 
 /**
- * Take a connection away from the server that has it: the app sees 'close', and the server's counts stay right.
+ * Take the handle from an HTTP/1 socket with nothing left to write, and return it.
  *
- * @param {object} socket of HTTP/1, of which nothing is left to be written
- * @returns {object} its handle; what the client sends from here on stays in the kernel
+ * The socket emits 'close', so the server's counts stay right. Further data from the client waits in the kernel.
  */
 function detach(socket) {
   const { _handle: handle, parser } = socket;
   handle.readStop();
-  handle.reading = false; // net's own note, by which another socket knows that it has to start
+  handle.reading = false; // makes the next net.Socket call readStart()
   if (parser._consumed) {
     parser.unconsume();
     parser._consumed = false;
@@ -64,14 +55,14 @@ function detach(socket) {
   return handle;
 }
 
-/** @returns {boolean} whether an idle HTTP socket has nothing under way in either direction */
+/** Whether an idle HTTP socket has nothing pending in either direction. */
 function isQuiet(socket) {
   const handle = socket._handle;
   if (!handle || socket.destroyed || socket.writableEnded || !socket.parser || socket._httpMessage) return false;
   return socket.writableLength === 0 && !(handle.writeQueueSize > 0) && !socket._paused;
 }
 
-/** @returns {() => void} has `work` done once after this turn, when Node has finished with an answer, however often it is called */
+/** Return a function that schedules `work` once for after this turn, when Node is done with the response. */
 function afterTurn(work) {
   let pending = false;
   return () => {

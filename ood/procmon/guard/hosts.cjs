@@ -1,101 +1,91 @@
 'use strict';
-/**
- * Which requests are this app's: those with which ood would hand over a connection.
- */
+/** Decides which requests belong to this app: those for which ood would have handed it the connection. */
 const net = require('net');
 
-/** Verdicts are kept by the exact Host value; a client that makes up names must not fill the memory. */
+/** Results are cached by Host value, with limits, because clients can make up names. */
 const CACHE_ENTRIES = 1000;
 const CACHE_KEY_LENGTH = 260;
 const SLASH = 47;
 
-/** Who this app is. */
 class Hosts {
   constructor() {
-    this.all = true; // until ood said more
+    this.all = true; // until the first `hosts` message
     this.every = false; // ood must see every request
     this.public = new Set();
     this.cache = new Map();
-    this.last = null; // the value seen last: nearly always the next one, too
+    this.last = null; // the last Host value that matched, which is usually the next one too
     this.proxies = null;
   }
 
-  /** @param {object} message `hosts`, as docs/join-protocol.md has it */
+  /** Apply the `hosts` message; see docs/join-protocol.md. */
   update(message) {
     this.all = false;
     this.every = message.every === true;
     this.public = new Set(message.public);
-    this.own = setOf(message.own);
-    this.foreign = setOf(message.foreign);
+    this.own = lowerCaseSet(message.own);
+    this.foreign = lowerCaseSet(message.foreign);
     this.byDefault = message.default === true;
     this.port = message.port;
     this.schemes = new Set(message.schemes);
     this.paths = message.paths || [];
-    this.proxies = listOf(message.proxies);
+    this.proxies = blockListOf(message.proxies);
     this.fromProxy = new WeakMap(); // by socket
     this.cache.clear();
     this.last = null;
   }
 
-  /**
-   * @param {string | undefined} host a Host header's value
-   * @param {object} socket that it came in on
-   * @returns {boolean}
-   */
+  /** Whether a request with this Host value (undefined if absent) is for this app. */
   belongs(host, socket) {
     if (this.all || (host !== undefined && host === this.last)) return true;
-    if (this.every) return this.isFurther(socket);
+    if (this.every) return this.isExtraPort(socket);
     if (host === undefined) host = ''; // HTTP/1.0
-    let verdict = this.cache.get(host);
-    if (verdict === undefined) {
-      verdict = this.judge(host);
+    let result = this.cache.get(host);
+    if (result === undefined) {
+      result = this.match(host);
       if (this.cache.size >= CACHE_ENTRIES) this.cache.clear();
-      if (host.length <= CACHE_KEY_LENGTH) this.cache.set(host, verdict);
+      if (host.length <= CACHE_KEY_LENGTH) this.cache.set(host, result);
     }
-    if (verdict) {
+    if (result) {
       this.last = host;
       return true;
     }
-    return (this.port > 0 && socket.localPort === this.port) || this.isFurther(socket);
+    return (this.port > 0 && socket.localPort === this.port) || this.isExtraPort(socket);
   }
 
-  /**
-   * @param {object} request
-   * @param {object} socket that it came in on
-   * @returns {boolean} whether ood has to see it, whatever its host
-   */
-  isForOod({ method, url }, socket) {
+  /** Whether a request must go through ood, whatever its host. */
+  mustProxy({ method, url }, socket) {
     if (this.all || method === 'CONNECT') return false;
-    const whole = url.charCodeAt(0) !== SLASH; // an address whose host counts more than the header
-    return (whole || this.isMarked(url, socket) || this.isFromProxy(socket)) && !this.isFurther(socket);
+    const absolute = url.charCodeAt(0) !== SLASH; // the host in an absolute URL overrides the header
+    return (absolute || this.matchesRule(url, socket) || this.isFromProxy(socket)) && !this.isExtraPort(socket);
   }
 
-  isMarked(url, socket) {
+  matchesRule(url, socket) {
     const scheme = socket.encrypted ? 'https' : 'http';
-    return (this.schemes.has(scheme) || this.paths.some((path) => url.startsWith(path))) && socket.localPort !== this.port;
+    const matches = this.schemes.has(scheme) || this.paths.some((path) => url.startsWith(path));
+    return matches && socket.localPort !== this.port;
   }
 
   isFromProxy(socket) {
     if (this.proxies === null) return false;
-    let verdict = this.fromProxy.get(socket);
-    if (verdict === undefined) {
+    let result = this.fromProxy.get(socket);
+    if (result === undefined) {
       const { remoteAddress: address } = socket;
-      verdict = address !== undefined && this.proxies.check(address, address.includes(':') ? 'ipv6' : 'ipv4');
-      this.fromProxy.set(socket, verdict);
+      result = address !== undefined && this.proxies.check(address, address.includes(':') ? 'ipv6' : 'ipv4');
+      this.fromProxy.set(socket, result);
     }
-    return verdict;
+    return result;
   }
 
-  /** @returns {boolean} whether it came in on a further port of the app, where only the app's own requests come */
-  isFurther(socket) {
+  /** Whether the connection came to one of the app's extra ports, where hosts don't matter. */
+  isExtraPort(socket) {
     const port = socket.localPort;
     if (port === this.port || this.public.has(port) || !socket.server) return false;
     const address = socket.server.address();
     return address !== null && address.port === port;
   }
 
-  /** The name that says most decides, as in ood's own routes: an exact one, else the longest wildcard. */
-  judge(host) {
+  /** Match as ood's router does: an exact name wins, then the longest wildcard. */
+  match(host) {
     const name = nameOf(host);
     if (this.own.has(name)) return true;
     if (this.foreign.has(name)) return false;
@@ -108,12 +98,11 @@ class Hosts {
   }
 }
 
-/** @returns {Set<string>} the names in lower case; some have `*.` in front */
-function setOf(names) {
+function lowerCaseSet(names) {
   return new Set((names || []).map((name) => name.toLowerCase()));
 }
 
-/** @returns {string} the name in a Host value, without port and final dot */
+/** Strip the port and a trailing dot from a Host value. */
 function nameOf(host) {
   const value = host.toLowerCase();
   const end = value[0] === '[' ? value.indexOf(']') + 1 : value.indexOf(':');
@@ -121,14 +110,13 @@ function nameOf(host) {
   return name.endsWith('.') ? name.slice(0, -1) : name;
 }
 
-/** @returns {net.BlockList | null} what tells whether an address is in one of the networks */
-function listOf(networks) {
+function blockListOf(networks) {
   if (networks === undefined) return null;
   const list = new net.BlockList();
   for (const network of networks) {
     const [address, length] = network.split('/');
-    const wide = address.includes(':');
-    list.addSubnet(address, length === undefined ? (wide ? 128 : 32) : +length, wide ? 'ipv6' : 'ipv4');
+    const ipv6 = address.includes(':');
+    list.addSubnet(address, length === undefined ? (ipv6 ? 128 : 32) : +length, ipv6 ? 'ipv6' : 'ipv4');
   }
   return list;
 }

@@ -1,46 +1,27 @@
 'use strict';
-/**
- * The internals of Node that the guard stands on, checked in one place.
- *
- * A Node in which one is missing must not be touched: `load` throws {@link Unfit}, ood hears of it and runs the app
- * through Node's own cluster protocol instead.
- */
+/** The Node internals that the guard depends on. */
 const { builtinModules } = require('module');
 const net = require('net');
 
-/** This Node lacks something that the guard needs. */
-class Unfit extends Error {}
-
-/**
- * @param {boolean} there whether the thing is as the guard needs it
- * @param {string} what its name
- */
-function need(there, what) {
-  if (!there) throw new Unfit(`${process.version} has no usable ${what}`);
+function need(usable, name) {
+  if (!usable) throw new Error(`${process.version} has no usable ${name}`);
 }
 
-/**
- * `process.binding` without its deprecation warning, which would land in the app's stderr.
- *
- * @param {string[]} names
- * @returns {object[]}
- */
+/** Call `process.binding` without the deprecation warning, which would end up in the app's stderr. */
 function bindings(names) {
   const before = Object.getOwnPropertyDescriptor(process, 'noDeprecation');
   process.noDeprecation = true;
   try {
     return names.map((name) => process.binding(name));
   } catch (error) {
-    throw new Unfit(`process.binding is refused (${error.code || error.message})`);
+    throw new Error(`process.binding is refused (${error.code || error.message})`);
   } finally {
     if (before === undefined) delete process.noDeprecation;
     else Object.defineProperty(process, 'noDeprecation', before);
   }
 }
 
-/**
- * @returns {object} `Pipe`, `PipeConnectWrap`, `TCP`, `WriteWrap`, the numbers that go with them, and net's `listen`
- */
+/** Return the internals for handling pipes and sockets; throw, with Node unchanged, if one is missing. */
 function load() {
   need(builtinModules.includes('diagnostics_channel'), 'diagnostics_channel'); // the guard isn't tested with older ones
   const [pipe, tcp, stream] = bindings(['pipe_wrap', 'tcp_wrap', 'stream_wrap']);
@@ -65,4 +46,32 @@ function load() {
   };
 }
 
-module.exports = { Unfit, load };
+/** Recognize Node's HTTP/2 servers without loading the http2 module. */
+function isHttp2(server) {
+  return typeof server.updateSettings === 'function';
+}
+
+const listKeys = new WeakMap();
+
+/** Return the list of a server's HTTP/1 parsers that Node keeps, or null if it has none. */
+function parsersOf(server) {
+  let key = listKeys.get(server);
+  if (key === undefined) {
+    key = Object.getOwnPropertySymbols(server).find((symbol) => symbol.description === 'http.server.connections');
+    if (key === undefined) return null;
+    listKeys.set(server, key);
+  }
+  const list = server[key];
+  return list && typeof list.idle === 'function' && typeof list.all === 'function' ? list : null;
+}
+
+/** Yield the servers' HTTP/1 sockets: `'all'`, or those that are `'idle'` between two requests. */
+function* httpSockets(servers, which = 'all') {
+  for (const server of servers) {
+    const parsers = parsersOf(server);
+    if (parsers === null) continue;
+    for (const { socket } of parsers[which]()) if (socket) yield socket;
+  }
+}
+
+module.exports = { httpSockets, isHttp2, load, parsersOf };

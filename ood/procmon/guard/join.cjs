@@ -1,33 +1,33 @@
 'use strict';
 /**
- * The pipe to ood: one JSON object a line both ways, and client connections as two bytes with a descriptor.
+ * A connection to ood's join socket. It carries JSON lines both ways, and from ood also client connections, each as two
+ * bytes with a descriptor.
  */
 
-/** Acknowledgements are collected this long: a write for each connection would cost the worker a fifth of its time. */
+/** Acks are batched for this long: a write per connection would cost the worker a fifth of its time. */
 const ACK_MILLISECONDS = 5;
-/** ood's backlog may be full for a moment when many workers start together. */
+/** ood's listen backlog can fill up briefly when many workers start at once. */
 const CONNECT_TRIES = 40;
 const CONNECT_RETRY_MILLISECONDS = 50;
-/** A message has at most 64 KiB; a longer one means that the stream is out of step. */
+/** The protocol's limit; a longer line means that the stream is out of sync. */
 const MESSAGE_BYTES = 64 * 1024;
 
 const CONNECTION = 67; // 'C'
-const SEALED = 84; // 'T': the kernel does its TLS
+const KTLS_CONNECTION = 84; // 'T': a connection with kernel TLS
 const ID_OFFSET = 64;
 const NEWLINE = 10;
 const EAGAIN = -11;
 const EPIPE = -32;
 
-// Apps may replace the global timers (fake clocks); the protocol must go on.
+// Apps may replace the global timers with fake ones.
 const { setTimeout } = globalThis;
 const noop = () => {};
 
-/** One membership in an app. */
 class Join {
   /**
-   * @param {object} node what `internals.load` returned
-   * @param {string} path ood's socket
-   * @param {object} events `connection(id, handle, sealed)` returns whether a server took it; `message(object)`; `lost(why)`
+   * @param {object} node from `internals.load`
+   * @param {string} path ood's join socket
+   * @param {object} events `connection(id, handle, ktls)`, true if a server accepted it; `message(object)`; `lost(why)`
    */
   constructor(node, path, events) {
     this.node = node;
@@ -35,13 +35,13 @@ class Join {
     this.events = events;
     this.pipe = null;
     this.outbox = []; // until the pipe is connected
-    this.over = false;
-    this.users = 0;
+    this.closed = false;
+    this.refs = 0;
     this.taken = 0;
     this.ackDue = false;
-    this.rest = null;
+    this.buffered = null;
     this.handles = [];
-    this.dropped = false; // the connection of which one byte was read came without its descriptor
+    this.dropped = false; // a connection's first byte arrived without its descriptor
     this.connect(1);
   }
 
@@ -77,75 +77,75 @@ class Join {
       const bytes = Buffer.from(buffer, streamBaseState[kArrayBufferOffset], streamBaseState[kReadBytesOrError]);
       return self.read(bytes, handle);
     };
-    if (this.users === 0) pipe.unref();
+    if (this.refs === 0) pipe.unref();
     pipe.readStart();
     for (const message of this.outbox.splice(0)) this.sendText(message);
   }
 
   fail(why) {
-    if (this.over) return;
-    this.over = true;
+    if (this.closed) return;
+    this.closed = true;
     const pipe = this.pipe;
     this.pipe = null;
     if (pipe !== null) pipe.close();
     this.events.lost(why);
   }
 
-  /** Keep the process alive as a listening server does. */
+  /** Keep the process alive, as a listening server would. */
   ref() {
-    if (++this.users === 1 && this.pipe !== null) this.pipe.ref();
+    if (++this.refs === 1 && this.pipe !== null) this.pipe.ref();
   }
 
   unref() {
-    if (--this.users === 0 && this.pipe !== null) this.pipe.unref();
+    if (--this.refs === 0 && this.pipe !== null) this.pipe.unref();
   }
 
   /**
-   * @param {object} message
-   * @param {object} [handle] goes along with it, and may be closed when `done` is called, not earlier: libuv aborts
-   *   the process if a handle is closed that an asynchronous write still has to send
-   * @param {(error: number) => void} [done]
+   * Send a message, optionally with a handle, and call `done(errno)`.
+   *
+   * Don't close the handle before that: libuv aborts the process if a pending write refers to a closed handle.
    */
   send(message, handle, done) {
     this.sendText(JSON.stringify(message), handle, done);
   }
 
-  /** Send a message that is JSON already; see `send`. */
+  /** Like `send`, for a message that is already serialized. */
   sendText(message, handle, done) {
     if (this.pipe === null) {
       if (done !== undefined) process.nextTick(done, EPIPE);
-      else if (!this.over) this.outbox.push(message);
+      else if (!this.closed) this.outbox.push(message);
       return;
     }
     const request = new this.node.WriteWrap();
     request.oncomplete = done === undefined ? noop : (status) => done(status);
     const text = `${message}\n`;
-    const error =
-      handle === undefined ? this.pipe.writeUtf8String(request, text) : this.pipe.writeUtf8String(request, text, handle);
+    const error = handle === undefined
+      ? this.pipe.writeUtf8String(request, text)
+      : this.pipe.writeUtf8String(request, text, handle);
     const asynchronous = this.node.streamBaseState[this.node.kLastWriteWasAsync];
     if (done !== undefined && (error || !asynchronous)) process.nextTick(done, error);
   }
 
-  /** @returns {number} bytes that ood has not read yet, as far as they had to be queued here */
+  /** Bytes queued in this process because ood is slow to read. */
   get backlog() {
     return this.pipe === null ? 0 : this.pipe.writeQueueSize;
   }
 
   read(bytes, handle) {
-    if (handle !== null && this.rest === null && bytes.length === 2 && isConnection(bytes)) {
-      this.connection(bytes, handle); // nearly always: one connection in one read
+    if (handle !== null && this.buffered === null && bytes.length === 2 && isConnection(bytes)) {
+      this.connection(bytes, handle); // fast path: one connection per read
       return;
     }
     if (handle !== null) this.handles.push(handle);
-    this.rest = this.rest === null ? bytes : Buffer.concat([this.rest, bytes]);
-    while (this.rest !== null && !this.over && this.step(this.rest));
-    if (this.rest !== null && this.rest.length > MESSAGE_BYTES) this.fail('a message is too long');
+    this.buffered = this.buffered === null ? bytes : Buffer.concat([this.buffered, bytes]);
+    while (this.buffered !== null && !this.closed && this.step(this.buffered));
+    if (this.buffered !== null && this.buffered.length > MESSAGE_BYTES) this.fail('a message is too long');
   }
 
   /**
-   * Deal with the first thing in `bytes`, having removed it: the app may throw in what follows, and go on.
+   * Handle the first item in `bytes`; return false if it is incomplete.
    *
-   * @returns {boolean} whether it was complete
+   * The item is consumed first, because the app may throw while it is handled, and survive.
    */
   step(bytes) {
     if (isConnection(bytes)) {
@@ -153,8 +153,8 @@ class Join {
         this.dropped = this.handles.length === 0;
         return false;
       }
-      this.keep(bytes, 2);
-      // A descriptor is read with its first byte, or not at all: this process may have none left.
+      this.consume(bytes, 2);
+      // The descriptor arrives with the first byte, or never if this process has run out of descriptors.
       const handle = this.dropped ? undefined : this.handles.shift();
       this.dropped = false;
       this.connection(bytes, handle);
@@ -162,13 +162,13 @@ class Join {
     }
     const end = bytes.indexOf(NEWLINE);
     if (end < 0) return false;
-    this.keep(bytes, end + 1);
+    this.consume(bytes, end + 1);
     this.message(bytes.toString('utf8', 0, end));
     return true;
   }
 
-  keep(bytes, from) {
-    this.rest = from === bytes.length ? null : bytes.subarray(from);
+  consume(bytes, length) {
+    this.buffered = length === bytes.length ? null : bytes.subarray(length);
   }
 
   message(line) {
@@ -190,7 +190,7 @@ class Join {
     }
     if (handle === undefined) {
       this.send({ ood: 'nack', n: this.taken, full: true });
-    } else if (!this.events.connection(bytes[1] - ID_OFFSET, handle, bytes[0] === SEALED)) {
+    } else if (!this.events.connection(bytes[1] - ID_OFFSET, handle, bytes[0] === KTLS_CONNECTION)) {
       this.send({ ood: 'nack', n: this.taken });
       handle.close();
     }
@@ -202,12 +202,10 @@ class Join {
   }
 }
 
-/** @returns {boolean} whether `bytes` begin with a connection, not with a message */
 function isConnection(bytes) {
-  return bytes[0] === CONNECTION || bytes[0] === SEALED;
+  return bytes[0] === CONNECTION || bytes[0] === KTLS_CONNECTION;
 }
 
-/** @returns {string} such as ECONNREFUSED */
 function errorName(status) {
   const entry = require('util').getSystemErrorMap().get(status);
   return entry === undefined ? `error ${status}` : entry[0];

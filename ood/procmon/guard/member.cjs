@@ -1,7 +1,5 @@
 'use strict';
-/**
- * A process that takes part in an app: what ood tells it to do, and what it tells ood.
- */
+/** A process that has joined its app: creates the guard's parts, and dispatches messages from ood. */
 const path = require('path');
 const { Join } = require('./join.cjs');
 const { Hosts } = require('./hosts.cjs');
@@ -10,16 +8,14 @@ const { HandBack } = require('./handback.cjs');
 const { Drain } = require('./drain.cjs');
 const { Rebalance } = require('./rebalance.cjs');
 const { Stats } = require('./stats.cjs');
-const { Flight } = require('./flight.cjs');
+const { FlightRecorder } = require('./flight.cjs');
 const { Uploads } = require('./uploads.cjs');
-const { Sealed } = require('./sealed.cjs');
+const { KernelTls } = require('./ktls.cjs');
 const { MisroutedRequests } = require('./misrouted.cjs');
-const { Farewell } = require('./farewell.cjs');
-const { forked } = require('./forked.cjs');
+const { Shutdown } = require('./shutdown.cjs');
 
 const PROTOCOL_VERSION = 1;
 
-/** This process's membership. */
 class Member {
   constructor(node, servers, env) {
     this.node = node;
@@ -27,47 +23,44 @@ class Member {
     this.env = env;
     this.hosts = new Hosts();
     this.requests = new Requests(node, servers, this.hosts, new MisroutedRequests(node, env.OOD_BACK));
-    this.farewell = new Farewell(this.requests, path.dirname(env.OOD_JOIN));
+    this.shutdown = new Shutdown(this.requests, path.dirname(env.OOD_JOIN));
     this.join = new Join(node, env.OOD_JOIN, {
-      connection: (id, handle, sealed) => this.connection(id, handle, sealed),
+      connection: (id, handle, ktls) => this.connection(id, handle, ktls),
       message: (message) => this.message(message),
-      lost: (why) => this.farewell.lose(why),
+      lost: (why) => this.shutdown.orphaned(why),
     });
-    this.sealed = new Sealed(node);
+    this.kernelTls = new KernelTls(node);
     const handBack = new HandBack(node, this.join);
     this.drain = new Drain(servers, this.requests, this.join, handBack);
     this.rebalance = new Rebalance(servers, this.requests, handBack);
     this.hello(this.join);
-    this.flight = new Flight(servers, this.requests, env);
+    this.flight = new FlightRecorder(servers, this.requests, env);
     this.stats = new Stats(this.join, this.requests, servers, this.flight);
     this.uploads = new Uploads(this.requests);
     this.access = null;
-    this.cluster = process.connected === true ? forked(servers) : null;
+    // In an app that uses Node's cluster module itself, do for the primary what Node's own `listen` would.
+    this.isClusterWorker = process.connected === true && require('cluster').isWorker;
+    if (this.isClusterWorker) process.once('disconnect', () => servers.closeAll());
   }
 
-  /** @param {object} [more] what else this join is to be known by */
-  hello(join, more) {
+  hello(join, extra) {
     const { pid, version: node } = process;
-    join.send({ ood: 'hello', v: PROTOCOL_VERSION, token: this.env.OOD_TOKEN, pid, node, ...more });
+    join.send({ ood: 'hello', v: PROTOCOL_VERSION, token: this.env.OOD_TOKEN, pid, node, ...extra });
   }
 
-  /**
-   * Take connections from one more process of ood, which may end at any time.
-   *
-   * @param {number} way by what ood knows which one it is for
-   */
-  openWay(way) {
+  /** Open another join connection for an edge to send clients through. The edge may close it at any time. */
+  joinForEdge(way) {
     const join = new Join(this.node, this.env.OOD_JOIN, {
-      connection: (id, handle, sealed) => this.connection(id, handle, sealed),
+      connection: (id, handle, ktls) => this.connection(id, handle, ktls),
       message: () => {},
       lost: () => {},
     });
     this.hello(join, { way });
   }
 
-  connection(id, handle, sealed) {
+  connection(id, handle, ktls) {
     if (handle instanceof this.node.Pipe) this.requests.trust(handle);
-    else if (sealed) this.sealed.mark(handle);
+    else if (ktls) this.kernelTls.mark(handle);
     return this.servers.connection(id, handle);
   }
 
@@ -75,9 +68,9 @@ class Member {
     switch (message.ood) {
       case 'hosts':
         this.hosts.update(message);
-        this.farewell.learn(message);
-        this.writeDown(message.log === true);
-        this.watchVisitors(message);
+        this.shutdown.update(message);
+        this.setAccessLog(message.log === true);
+        this.setIdleTracking(message);
         break;
       case 'drain':
         this.drain.start();
@@ -95,67 +88,68 @@ class Member {
         this.leave();
         break;
       case 'way':
-        this.openWay(message.n);
+        this.joinForEdge(message.n);
         break;
       case 'watch':
-        this.flight.watch(message.on === true);
+        this.flight.setRecording(message.on === true);
         break;
       case 'shutdown':
         if (!process.connected) process.emit('message', 'shutdown');
         break;
-      default: // a newer ood may say more
+      default: // ignore messages of a newer ood
     }
   }
 
-  /** The stop signal comes as soon as ood has heard all that there is to say. */
+  /** Send the last reports. ood sends the stop signal when it gets `left`. */
   leave() {
     this.stats.report();
     if (this.requests.access !== null) this.requests.access.flush();
-    this.farewell.leave();
+    this.shutdown.leave();
     this.join.send({ ood: 'left' });
   }
 
-  /** @param {boolean} wanted whether ood is told of each finished request */
-  writeDown(wanted) {
+  setAccessLog(on) {
     const { requests } = this;
-    if (wanted === (requests.access !== null)) return;
-    if (wanted && this.access === null) this.access = new (require('./access.cjs').Access)(this.join);
-    requests.access = wanted ? this.access : null;
-    if (!wanted) this.access.flush();
+    if (on === (requests.access !== null)) return;
+    if (on && this.access === null) this.access = new (require('./access.cjs').Access)(this.join);
+    requests.access = on ? this.access : null;
+    if (!on) this.access.flush();
   }
 
-  /** @param {object} hosts with `idle` if the app sleeps while nobody visits it */
-  watchVisitors(hosts) {
+  setIdleTracking(hosts) {
     const { requests } = this;
     if (hosts.idle !== true) {
       requests.idle = null;
       return;
     }
     if (requests.idle === null) requests.idle = new (require('./idle.cjs').Idle)(requests, this.servers);
-    requests.idle.learn(hosts);
+    requests.idle.update(hosts);
   }
 
-  /** @param {object} entry a server that listens now */
-  listening(entry) {
-    const { id, port, host, server } = entry;
+  listening(listener) {
+    const { id, port, host, server } = listener;
     this.requests.watch(server);
     this.drain.watch(server);
     this.uploads.watch(server);
-    if (this.cluster !== null) this.cluster.listening(entry);
+    if (this.isClusterWorker && process.connected) notifyPrimary(listener);
     const tls = typeof server.setSecureContext === 'function';
-    const { http, http2, head } = this.requests.spoken(server);
+    const { http, http2, head } = this.requests.capabilities(server);
     this.join.send({ ood: 'listening', id, port, host, tls, http, http2, head });
   }
 
-  /** @param {object} entry a server that listens no more */
-  closed(entry) {
-    this.join.send({ ood: 'close', id: entry.id });
+  closed(listener) {
+    this.join.send({ ood: 'close', id: listener.id });
   }
 
-  /** The app said that it is ready. */
   ready() {
     this.join.send({ ood: 'ready' });
   }
 }
 
-module.exports = { join: (node, servers, env) => new Member(node, servers, env) };
+/** Make the cluster's primary emit 'listening'. */
+function notifyPrimary({ address, family, port }) {
+  const addressType = family === 'IPv6' ? 6 : 4;
+  process.send({ cmd: 'NODE_CLUSTER', act: 'listening', address, port, addressType }, undefined, {}, () => {});
+}
+
+module.exports = { Member };

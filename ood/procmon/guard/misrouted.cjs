@@ -1,52 +1,44 @@
 'use strict';
 /**
- * Requests that are not for this app go back to ood, and the answers to the client.
+ * Relays requests for other apps, or for ood itself, back to ood, and the responses to the client.
  *
- * With them goes the client's own socket: ood asks the kernel who that is, and takes nobody's word for it.
+ * The client's socket is passed along, so that ood can ask the kernel for its address instead of trusting the worker.
  */
 const http = require('http');
 const net = require('net');
 const { detach } = require('./handback.cjs');
 
-/** An idle connection to ood is kept this long. */
+/** Idle timeout of connections to ood. */
 const KEEP_MILLISECONDS = 4000;
-const FREE_SOCKETS_PER_CLIENT = 8;
+const FREE_PER_CLIENT = 8;
 const FREE_CLIENTS = 100;
 
-/** On a client's socket: a number of its own. */
-const kNumber = Symbol('ood.number');
-/** What comes with a client's socket, before its first request. */
+/** On a client's socket: a unique number. */
+const kClientId = Symbol('ood.clientId');
+/** The byte that carries the client's descriptor, before the first request. */
 const GREETING = '\0';
 const EXPECT = /^expect$/i;
-const ANSWER_HOP_BY_HOP = /^(?:connection|keep-alive|proxy-connection|transfer-encoding|upgrade)$/i;
+const HOP_BY_HOP = /^(?:connection|keep-alive|proxy-connection|transfer-encoding|upgrade)$/i;
 const STALE = new Set(['ECONNRESET', 'EPIPE']);
 const MISDIRECTED = 421;
 const noop = () => {};
 
-/** The way back for requests that came here on a connection of this app, but are another's, or for ood itself. */
 class MisroutedRequests {
-  /**
-   * @param {object} node what `internals.load` returned
-   * @param {string} path ood's socket
-   */
   constructor(node, path) {
     this.node = node;
     this.path = path;
     this.clients = 0;
-    this.upgraded = noop; // called with each client's socket that becomes a tunnel, and with the protocol
-    this.agent = new http.Agent({ keepAlive: true, timeout: KEEP_MILLISECONDS, maxFreeSockets: FREE_SOCKETS_PER_CLIENT });
+    this.onUpgrade = noop; // called with the client's socket and the protocol when a tunnel opens
+    this.agent = new http.Agent({ keepAlive: true, timeout: KEEP_MILLISECONDS, maxFreeSockets: FREE_PER_CLIENT });
     this.agent.createConnection = ({ client }) => this.connect(client);
   }
 
-  /** @returns {boolean} whether ood can tell whose socket it is: not if TLS is done here */
-  knows(socket) {
+  /** Whether the socket can be passed to ood, which rules out TLS in this process. */
+  canRelay(socket) {
     return socket._handle instanceof this.node.TCP;
   }
 
-  /**
-   * @param {object} client a socket that ood knows
-   * @returns {net.Socket} a connection to ood that is this client's alone
-   */
+  /** Open a connection to ood for this client only. */
   connect(client) {
     const { Pipe, PIPE_IPC, WriteWrap } = this.node;
     const socket = new net.Socket({ handle: new Pipe(PIPE_IPC), manualStart: true });
@@ -61,11 +53,11 @@ class MisroutedRequests {
   relay(request, response) {
     const { socket } = request;
     if (socket.destroyed) return;
-    if (!this.knows(socket)) {
+    if (!this.canRelay(socket)) {
       refuse(response, MISDIRECTED);
       return;
     }
-    if (socket[kNumber] === undefined) socket[kNumber] = ++this.clients;
+    if (socket[kClientId] === undefined) socket[kClientId] = ++this.clients;
     this.trim();
     const headers = without(request.rawHeaders, EXPECT);
     if (request.headers.host === undefined) headers.push('Host', ''); // HTTP/1.0
@@ -77,91 +69,92 @@ class MisroutedRequests {
       setHost: false,
       agent: this.agent,
       client: socket,
-      host: String(socket[kNumber]), // one pool for each client
+      host: String(socket[kClientId]), // gives each client its own pool
     };
-    const exchange = { options, request, response, asked: null, again: true };
+    const exchange = { options, request, response, outgoing: null, mayRetry: true };
     response.on('close', () => {
-      if (!response.writableFinished && exchange.asked !== null) exchange.asked.destroy();
+      if (!response.writableFinished && exchange.outgoing !== null) exchange.outgoing.destroy();
     });
     try {
-      this.ask(exchange);
+      this.send(exchange);
     } catch {
-      refuse(response); // Node's client refuses some things that its server takes
+      refuse(response); // Node's client rejects some requests that its server accepts
     }
   }
 
-  ask(exchange) {
+  send(exchange) {
     const { options, request, response } = exchange;
-    const asked = http.request(options);
-    exchange.asked = asked;
-    let answered = false;
-    asked.on('response', (answer) => {
-      answered = true;
-      pass(answer, response);
+    const outgoing = http.request(options);
+    exchange.outgoing = outgoing;
+    let responded = false;
+    outgoing.on('response', (incoming) => {
+      responded = true;
+      relayResponse(incoming, response);
     });
-    asked.on('upgrade', (answer, back, head) => {
-      exchange.asked = null; // the connection is no longer its own
-      this.agree(request, answer, back, head);
+    outgoing.on('upgrade', (incoming, upstream, head) => {
+      exchange.outgoing = null; // the request no longer owns the connection
+      this.completeUpgrade(request, incoming, upstream, head);
     });
     const bodiless = !('content-length' in request.headers) && !('transfer-encoding' in request.headers);
-    asked.on('error', (error) => {
-      if (answered) return; // ood did not want the rest of the body
-      if (exchange.again && bodiless && asked.reusedSocket && STALE.has(error.code) && !response.destroyed) {
-        exchange.again = false; // ood closed the idle connection just then
-        this.ask(exchange);
+    outgoing.on('error', (error) => {
+      if (responded) return; // ood responded without reading the whole body
+      if (exchange.mayRetry && bodiless && outgoing.reusedSocket && STALE.has(error.code) && !response.destroyed) {
+        exchange.mayRetry = false; // ood had just closed the idle connection
+        this.send(exchange);
       } else {
         refuse(response);
       }
     });
-    if (bodiless) asked.end();
-    else request.pipe(asked);
+    if (bodiless) outgoing.end();
+    else request.pipe(outgoing);
   }
 
-  /** Keep few idle connections, however many clients there are. */
+  /** Limit the number of idle connections over all clients. */
   trim() {
     const free = Object.values(this.agent.freeSockets);
     if (free.length > FREE_CLIENTS) for (const sockets of free) for (const socket of [...sockets]) socket.destroy();
   }
 
-  /** Relay an upgrade that Node has left to the app: the connection is ood's from here on. */
+  /** Relay a request from an 'upgrade' event, and from then on all bytes in both directions. */
   tunnel(request, socket, head) {
     const { method, url, httpVersion, rawHeaders } = request;
-    const back = this.connect(socket);
-    join(socket, back);
-    back.write(textOf(`${method} ${url} HTTP/${httpVersion}`, rawHeaders), 'latin1');
-    back.write(head);
+    const upstream = this.connect(socket);
+    splice(socket, upstream);
+    upstream.write(formatHead(`${method} ${url} HTTP/${httpVersion}`, rawHeaders), 'latin1');
+    upstream.write(head);
   }
 
-  /** Relay one that Node took for a request, this app knowing no upgrades, and that the other app agrees to. */
-  agree({ headers, socket }, { statusMessage, rawHeaders }, back, head) {
+  /**
+   * Finish an upgrade that the other app accepted, but that arrived as a 'request' for lack of an 'upgrade' listener.
+   */
+  completeUpgrade({ headers, socket }, { statusMessage, rawHeaders }, upstream, head) {
     if (socket.destroyed) {
-      back.destroy();
+      upstream.destroy();
       return;
     }
     const client = new net.Socket({ handle: detach(socket) });
-    this.upgraded(client, headers.upgrade);
-    join(client, back);
-    client.write(textOf(`HTTP/1.1 101 ${statusMessage}`, rawHeaders), 'latin1');
+    this.onUpgrade(client, headers.upgrade);
+    splice(client, upstream);
+    client.write(formatHead(`HTTP/1.1 101 ${statusMessage}`, rawHeaders), 'latin1');
     client.write(head);
   }
 }
 
-/** @returns {string} a head with the headers as they came */
-function textOf(line, raw) {
+function formatHead(line, raw) {
   const lines = [line];
   for (let i = 0; i < raw.length; i += 2) lines.push(`${raw[i]}: ${raw[i + 1]}`);
   return `${lines.join('\r\n')}\r\n\r\n`;
 }
 
-/** Pass on what comes on either of two sockets; one doesn't outlive the other. */
-function join(one, other) {
+/** Pipe two sockets into each other; when one closes, so does the other. */
+function splice(a, b) {
   const close = () => {
-    one.destroy();
-    other.destroy();
+    a.destroy();
+    b.destroy();
   };
-  for (const socket of [one, other]) socket.on('error', close).on('close', close);
-  one.pipe(other);
-  other.pipe(one);
+  for (const socket of [a, b]) socket.on('error', close).on('close', close);
+  a.pipe(b);
+  b.pipe(a);
 }
 
 function without(raw, pattern) {
@@ -170,29 +163,28 @@ function without(raw, pattern) {
   return headers;
 }
 
-/** Pass an answer on to the client. */
-function pass(answer, response) {
+function relayResponse(incoming, response) {
   response.sendDate = false;
-  if (answer.statusCode === MISDIRECTED) response.shouldKeepAlive = false; // the client is to come by itself
+  if (incoming.statusCode === MISDIRECTED) response.shouldKeepAlive = false; // make the client reconnect
   try {
-    response.writeHead(answer.statusCode, answer.statusMessage, without(answer.rawHeaders, ANSWER_HOP_BY_HOP));
+    response.writeHead(incoming.statusCode, incoming.statusMessage, without(incoming.rawHeaders, HOP_BY_HOP));
   } catch {
-    answer.destroy();
+    incoming.destroy();
     refuse(response);
     return;
   }
-  answer.on('error', () => response.destroy());
-  answer.on('aborted', () => response.destroy());
-  answer.pipe(response);
+  incoming.on('error', () => response.destroy());
+  incoming.on('aborted', () => response.destroy());
+  incoming.pipe(response);
 }
 
 function refuse(response, status = 502) {
   if (response.headersSent || response.destroyed) {
-    response.destroy(); // half an answer must not look whole
+    response.destroy(); // a truncated response must not look complete
     return;
   }
   response.writeHead(status, { 'Content-Type': 'text/plain', Connection: 'close' });
-  response.end('ood: the way to this host is interrupted\n');
+  response.end('ood: the request could not be passed on to this host\n');
 }
 
 module.exports = { MisroutedRequests };

@@ -1,93 +1,90 @@
 'use strict';
 /**
- * Rebalancing: a process of which more is asked than of others gives some of its clients back, between two requests.
+ * Rebalancing: an overloaded process hands some of its connections back to ood, between two requests.
  *
- * The busiest connections that fit are moved, because few of them carry much.  What can't move, or has a request under
- * way for long, stays.
+ * It picks the busiest ones that fit, so that few have to move. Those that can't move or stay busy are kept.
  */
-const { listsOf } = require('./drain.cjs');
 const { afterTurn, isQuiet } = require('./handback.cjs');
+const { httpSockets } = require('./internals.cjs');
 
-/** The last connection may bring this many times what is still to be given: it would not come back for it. */
-const ROUNDING = 1.5;
-/** Each costs ood some 0.2 ms; if these are not enough it asks again within seconds. */
+/** The last connection chosen may exceed the remaining rate by this factor; a small excess won't be moved back. */
+const OVERSHOOT = 1.5;
+/** Each costs ood about 0.2 ms. If more are needed, it asks again within seconds. */
 const MAX_CONNECTIONS = 500;
-/** Chosen connections that have not been idle within 2 s are busy with something long. */
+/** Time for a chosen connection to become idle. */
 const WAIT_MILLISECONDS = 2000;
 
 const { setTimeout, clearTimeout } = globalThis;
 const noop = () => {};
 
-/** Gives connections to others. */
 class Rebalance {
   constructor(servers, requests, handBack) {
     this.servers = servers;
     this.requests = requests;
     this.handBack = handBack;
-    this.chosen = new Set(); // sockets that are to go
+    this.chosen = new Set(); // sockets to hand back
     this.sweepSoon = afterTurn(() => this.sweep());
-    this.answered = (socket) => {
+    this.onResponseEnd = (socket) => {
       if (this.chosen.has(socket)) this.sweepSoon();
     };
   }
 
-  /** @param {number} share of this process's requests that others are to get */
+  /** Hand back connections that carry `share` (0 to 1) of this process's requests. */
   start(share) {
     this.chosen = this.choose(share);
-    this.requests.answered = this.answered;
+    this.requests.onResponseEnd = this.onResponseEnd;
     clearTimeout(this.timer);
     this.timer = setTimeout(() => this.stop(), WAIT_MILLISECONDS);
     this.timer.unref();
     this.sweep();
   }
 
-  /** Let those stay that have not gone. */
   stop() {
     clearTimeout(this.timer);
     this.chosen.clear();
-    if (this.requests.answered === this.answered) this.requests.answered = noop; // else it is a drain's by now
+    // A drain may have taken over the callback.
+    if (this.requests.onResponseEnd === this.onResponseEnd) this.requests.onResponseEnd = noop;
   }
 
-  /** @returns {Set<object>} the busiest sockets that together bring `share` of all requests, as near as can be */
+  /** Return the busiest sockets whose requests add up to about `share`. */
   choose(share) {
-    let { left, rated } = this.rate(share);
-    rated.sort((one, other) => other.rate - one.rate);
+    let { remaining, candidates } = this.measure(share);
+    candidates.sort((a, b) => b.rate - a.rate);
     const chosen = new Set();
-    let smallest = null; // of those that stay
-    for (const one of rated) {
+    let smallest = null; // of those not chosen
+    for (const candidate of candidates) {
       if (chosen.size === MAX_CONNECTIONS) return chosen;
-      if (one.rate > left) {
-        smallest = one;
+      if (candidate.rate > remaining) {
+        smallest = candidate;
       } else {
-        chosen.add(one.socket);
-        left -= one.rate;
+        chosen.add(candidate.socket);
+        remaining -= candidate.rate;
       }
     }
-    if (smallest !== null && smallest.rate <= left * ROUNDING) chosen.add(smallest.socket);
+    if (smallest !== null && smallest.rate <= remaining * OVERSHOOT) chosen.add(smallest.socket);
     return chosen;
   }
 
-  /** @returns {{left: number, rated: object[]}} the rate that is to go, and the sockets that can, each with its own */
-  rate(share) {
-    const rated = [];
-    let left = 0;
-    for (const list of listsOf(this.servers.open)) {
-      for (const { socket } of list.all()) {
-        const rate = socket ? this.requests.rate(socket) : 0;
-        left += rate * share;
-        if (rate > 0 && this.handBack.movable(socket) && !this.requests.hosts.isFurther(socket)) rated.push({ socket, rate });
-      }
+  /** Return the request rate to shed, and the movable sockets with their rates. */
+  measure(share) {
+    const candidates = [];
+    let remaining = 0;
+    for (const socket of httpSockets(this.servers.open)) {
+      const rate = this.requests.rate(socket);
+      remaining += rate * share;
+      if (rate === 0 || !this.handBack.movable(socket) || this.requests.hosts.isExtraPort(socket)) continue;
+      candidates.push({ socket, rate });
     }
-    return { left, rated };
+    return { remaining, candidates };
   }
 
   sweep() {
-    if (this.chosen.size > 0) for (const list of listsOf(this.servers.open)) this.release(list.idle());
+    if (this.chosen.size > 0) this.release();
     if (this.chosen.size === 0) this.stop();
   }
 
-  release(parsers) {
-    for (const { socket } of parsers) {
+  release() {
+    for (const socket of httpSockets(this.servers.open, 'idle')) {
       if (!this.chosen.has(socket) || !isQuiet(socket)) continue;
       if (!this.handBack.send(socket, () => this.sweepSoon())) return;
       this.chosen.delete(socket);

@@ -1,46 +1,43 @@
 'use strict';
-/**
- * Every request passes here before the app sees it: Host check, headers of ood's own, counters.
- */
+/** Intercepts every request before the app sees it, to check its host, set proxy headers and count it. */
 const http = require('http');
-const { ANYBODY, PROXY, ownerOf, isLocal, isTold, setPeer, toldOf } = require('./forwarded.cjs');
-const { Meter } = require('./meter.cjs');
+const { ANYONE, PROXY, ownerOf, isLocal, hasProxyHeaders, setPeer, proxyHeadersFor } = require('./forwarded.cjs');
+const { Meter } = require('./stats.cjs');
 const { Sessions } = require('./sessions.cjs');
-const { isHttp2 } = require('./drain.cjs');
+const { isHttp2 } = require('./internals.cjs');
 
 const { performance } = globalThis;
 
-/** On a connection's handle: ood itself opened it into this process, its `X-Ood-Peer` is believed. */
+/** On a handle: a pipe from ood, whose `X-Ood-Peer` is trusted. */
 const kTrusted = Symbol('ood.trusted');
-/** On a socket: how many of its requests are unanswered. */
-const kOpen = Symbol('ood.open'); // null: the socket is closed
-/** On a socket: where its requests are counted. */
+/** On a socket: the number of requests in flight, or null once it is closed. */
+const kInFlight = Symbol('ood.inFlight');
+/** On a socket: its `Meter`. */
 const kMeter = Symbol('ood.meter');
-/** On a socket: how much had been written to it after its last answer. */
+/** On a socket: `bytesWritten` at the end of the last response. */
 const kWritten = Symbol('ood.written');
-/** On a response of this app's own: when its request came. */
+/** On a response: when the app got the request. Unset for misrouted requests. */
 const kBegan = Symbol('ood.began');
 /** On a response: the request's target before the app could rewrite it. */
 const kTarget = Symbol('ood.target');
 /** On a response: its access log entry, if the log is on. */
 const kLogEntry = Symbol('ood.logEntry');
-/** On a socket: when its newest request came, to a tenth of a second. */
+/** On a socket: when the latest request arrived, to 100 ms. */
 const kSince = Symbol('ood.since');
-/** On a socket: when its first request came, and how many have come since. */
+/** On a socket: when the first request arrived, and the number of requests so far. */
 const kFirst = Symbol('ood.first');
 const kCount = Symbol('ood.count');
 
-/** Requests within less than a second are no rate yet. */
+/** Rates are averaged over at least this long. */
 const RATE_MILLISECONDS_MIN = 1000;
-/** A client that asks less often is no load, and ood ends connections that are idle for 75 s. */
+/** Clients with longer pauses don't count as load, and ood would close their connections after 75 s idle. */
 const SILENT_MILLISECONDS = 15000;
 
-/** As nginx has it, and ood's proxied path. */
-const CLIENT_LEFT = 499;
+/** nginx's status for a client that disconnected early; ood's proxy uses it too. */
+const CLIENT_CLOSED = 499;
 
 const MISDIRECTED = 'HTTP/1.1 421 Misdirected Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
 
-/** What is known about this process's requests. */
 class Requests {
   constructor(node, servers, hosts, misrouted) {
     this.node = node;
@@ -49,81 +46,75 @@ class Requests {
     this.misrouted = misrouted;
     this.counts = { requests: 0, s2: 0, s3: 0, s4: 0, s5: 0, misdirected: 0 };
     this.inFlight = 0;
-    this.handed = new Meter(); // of connections that clients opened
-    this.piped = new Meter(); // of those that ood opened: ood counts these, too
+    this.handed = new Meter(); // requests on clients' own connections
+    this.piped = new Meter(); // requests on pipes, which ood counts too
     this.sessions = new Sessions();
-    this.access = null; // who is told of requests for the access log
-    this.idle = null; // who tells visits from health checks
-    this.upgraded = new Map(); // socket -> what it was upgraded to
-    this.answered = () => {}; // called with each answered request's socket
-    this.now = performance.now(); // as of the last sample: to ask anew for each request would cost more
-    this.watcher = null; // writes each request down
-    this.goingAway = null; // while draining: whether a socket's answers should end it
-    this.countKey = Object.getOwnPropertySymbols(new http.IncomingMessage()).find(
+    this.access = null; // an `Access` while the access log is on
+    this.idle = null; // an `Idle` if the app may sleep
+    this.upgraded = new Map(); // socket -> protocol
+    this.onResponseEnd = () => {}; // called with the socket when a response or the connection ends
+    this.now = performance.now(); // updated by `Stats`, to save a clock call per request
+    this.journal = null; // a `Journal` while ood watches for crashes
+    this.mustClose = null; // while draining: (socket) => whether to close it after the response
+    this.headersCountKey = Object.getOwnPropertySymbols(new http.IncomingMessage()).find(
       (symbol) => symbol.description === 'kHeadersCount',
     );
-    misrouted.upgraded = (socket, protocol) => this.noteUpgrade(socket, protocol);
+    misrouted.onUpgrade = (socket, protocol) => this.trackUpgrade(socket, protocol);
     this.patchResponses();
     this.patchServer(http.Server.prototype);
   }
 
-  /** @param {object} handle of a connection that ood opened */
+  /** Mark a connection as a pipe from ood. */
   trust(handle) {
     handle[kTrusted] = true;
   }
 
-  /** @returns {boolean} whether the socket is such a connection */
   trusts(socket) {
     const handle = socket._handle;
     return handle !== null && handle !== undefined && handle[kTrusted] === true;
   }
 
-  /** @returns {boolean} whether a client connected to ood, and not ood, nor somebody to a server of the app's own */
+  /** Whether ood handed this socket over; false for pipes, and for servers that bind a port themselves. */
   fromClient(socket) {
     return this.servers.open.has(socket.server) && !this.trusts(socket);
   }
 
-  /** @returns {boolean} whether what the socket's client says as a proxy is made up */
-  makesUp(socket) {
+  /** Whether proxy headers on this socket come from a client rather than from a proxy. */
+  isUntrusted(socket) {
     return this.fromClient(socket) && !isLocal(socket, this.hosts);
   }
 
-  /** @returns {{http: boolean, http2: boolean, head: number}} what a server speaks, and how long a head it takes */
-  spoken(server) {
+  /** Return a server's protocols and maximum header size, for the `listening` message. */
+  capabilities(server) {
     const isHttp = server instanceof http.Server || (this.https !== undefined && server instanceof this.https.Server);
     return { http: isHttp, http2: isHttp2(server), head: server.maxHeaderSize || http.maxHeaderSize };
   }
 
-  /** @param {object} server that takes connections from now on */
   watch(server) {
-    // https costs several milliseconds to load; a TLS server's app has loaded most of it already.
+    // Loading https takes several milliseconds, but an app with a TLS server has loaded most of it already.
     if (this.https === undefined && typeof server.setSecureContext === 'function') {
       this.https = require('https');
       this.patchServer(this.https.Server.prototype);
     }
   }
 
-  /**
-   * An HTTP/2 server has an `emit` of its own; it may speak HTTP/1, too (`allowHTTP1`).
-   *
-   * @param {object} server of HTTP/2
-   */
+  /** Patch an HTTP/2 server, which doesn't inherit from `http.Server` but may speak HTTP/1 too (`allowHTTP1`). */
   watchHttp2(server) {
     const requests = this;
     const { emit } = server;
     server.emit = function emitChecked(event, first, second, third, fourth) {
-      const here =
+      const admitted =
         event === 'stream' ? requests.stream(first, second, fourth)
           : !(first instanceof http.IncomingMessage) || requests.admits(event, first, second, third);
-      return here ? emit.apply(this, arguments) : true;
+      return admitted ? emit.apply(this, arguments) : true;
     };
   }
 
   /**
-   * Browsers send requests for every host that a certificate names over one HTTP/2 connection; 421 makes them open
-   * another one, which ood routes.
+   * Check an HTTP/2 request; return whether to pass it to the app.
    *
-   * @returns {boolean} whether the app is to see it
+   * Browsers use one connection for all hosts that a certificate names. A 421 makes them open another, which ood
+   * routes.
    */
   stream(stream, headers, raw) {
     this.counts.requests++;
@@ -134,12 +125,12 @@ class Requests {
       stream.respond({ ':status': 421 }, { endStream: true });
       return false;
     }
-    if (!this.fromClient(socket) || (!this.makesUp(socket) && isTold(headers))) return true;
-    for (const name of Object.keys(headers)) if (ownerOf(name) !== ANYBODY) delete headers[name];
-    for (let i = raw.length - 2; i >= 0; i -= 2) if (ownerOf(raw[i]) !== ANYBODY) raw.splice(i, 2);
-    const told = toldOf(socket, host || '');
-    told.set(headers);
-    told.append(raw);
+    if (!this.fromClient(socket) || (!this.isUntrusted(socket) && hasProxyHeaders(headers))) return true;
+    for (const name of Object.keys(headers)) if (ownerOf(name) !== ANYONE) delete headers[name];
+    for (let i = raw.length - 2; i >= 0; i -= 2) if (ownerOf(raw[i]) !== ANYONE) raw.splice(i, 2);
+    const proxyHeaders = proxyHeadersFor(socket, host || '');
+    proxyHeaders.set(headers);
+    proxyHeaders.append(raw);
     return true;
   }
 
@@ -151,7 +142,7 @@ class Requests {
     };
   }
 
-  /** @returns {boolean} whether the app is to see an event of its server */
+  /** Return whether to pass a server's event on to the app. */
   admits(event, first, second, third) {
     switch (event) {
       case 'request':
@@ -176,23 +167,22 @@ class Requests {
     };
   }
 
-  /** @returns {boolean} whether the app is to see it */
   request(event, request, response) {
     const { socket } = request;
     this.counts.requests++;
-    if (socket[kOpen] === undefined) this.follow(socket);
-    if (socket[kOpen] !== null) {
-      socket[kOpen]++;
+    if (socket[kInFlight] === undefined) this.track(socket);
+    if (socket[kInFlight] !== null) {
+      socket[kInFlight]++;
       socket[kCount]++;
       socket[kMeter].inFlight++;
       this.inFlight++;
     }
     socket[kSince] = this.now;
-    if (this.watcher !== null) this.watcher.begin(socket, request);
-    if (this.goingAway !== null && this.goingAway(socket)) response.shouldKeepAlive = false;
+    if (this.journal !== null) this.journal.begin(socket, request);
+    if (this.mustClose !== null && this.mustClose(socket)) response.shouldKeepAlive = false;
     if (this.belongs(request, socket)) {
       this.cleanHeaders(request, socket);
-      this.tell(request, socket);
+      this.addProxyHeaders(request, socket);
       this.begin(request, response, socket);
       return true;
     }
@@ -202,45 +192,44 @@ class Requests {
     return false;
   }
 
-  /** @returns {boolean} whether the app is to see it */
   upgrade(event, request, socket, head) {
     this.counts.requests++;
-    this.noteUpgrade(socket, String(request.headers.upgrade || event));
+    this.trackUpgrade(socket, String(request.headers.upgrade || event));
     if (this.belongs(request, socket)) {
       this.cleanHeaders(request, socket);
-      this.tell(request, socket);
+      this.addProxyHeaders(request, socket);
       this.beginUpgraded(request, socket);
       return true;
     }
     this.counts.misdirected++;
-    if (event === 'upgrade' && this.misrouted.knows(socket)) this.misrouted.tunnel(request, socket, head);
+    if (event === 'upgrade' && this.misrouted.canRelay(socket)) this.misrouted.tunnel(request, socket, head);
     else socket.end(MISDIRECTED);
     return false;
   }
 
-  noteUpgrade(socket, protocol) {
+  trackUpgrade(socket, protocol) {
     this.upgraded.set(socket, protocol.toLowerCase());
     socket.once('close', () => {
       this.upgraded.delete(socket);
-      this.answered(socket);
+      this.onResponseEnd(socket);
     });
   }
 
   belongs(request, socket) {
     if (this.trusts(socket)) return true;
     if (!this.hosts.belongs(request.headers.host, socket)) return false;
-    return !this.hosts.isForOod(request, socket) || !this.misrouted.knows(socket);
+    return !this.hosts.mustProxy(request, socket) || !this.misrouted.canRelay(socket);
   }
 
-  /** Tell the app who asks, as a proxy does; on a pipe ood may have said so already. */
-  tell(request, socket) {
-    const { headers } = request; // Node makes them of the raw ones when they are asked for first
+  /** Add the proxy headers, unless a trusted proxy has set them already. */
+  addProxyHeaders(request, socket) {
+    const { headers } = request; // built lazily from rawHeaders, so read it before they change
     if (!this.trusts(socket) && !this.fromClient(socket)) return;
-    if (!this.makesUp(socket) && isTold(headers)) return;
-    const told = toldOf(socket, headers.host || '');
-    told.set(headers);
-    const added = told.append(request.rawHeaders);
-    if (this.countKey !== undefined) request[this.countKey] += added;
+    if (!this.isUntrusted(socket) && hasProxyHeaders(headers)) return;
+    const proxyHeaders = proxyHeadersFor(socket, headers.host || '');
+    proxyHeaders.set(headers);
+    const added = proxyHeaders.append(request.rawHeaders);
+    if (this.headersCountKey !== undefined) request[this.headersCountKey] += added;
   }
 
   /** Return the target of a response's request as the client sent it. */
@@ -248,31 +237,31 @@ class Requests {
     return response[kTarget] || response.req.url;
   }
 
-  /** @returns {number} when the socket's request came, on the clock of `performance.now()` */
+  /** Return when the socket's latest request arrived, as a `performance.now()` time. */
   since(socket) {
     return socket[kSince] === undefined ? this.now : socket[kSince];
   }
 
-  /** @returns {number} how many requests a millisecond a client sends, on average; 0 if it is silent */
+  /** Return a connection's average requests per millisecond, or 0 if it is mostly silent. */
   rate(socket) {
     const age = this.now - socket[kFirst];
     if (!(socket[kCount] * SILENT_MILLISECONDS >= age) || this.now - socket[kSince] > SILENT_MILLISECONDS) return 0;
     return socket[kCount] / Math.max(age, RATE_MILLISECONDS_MIN);
   }
 
-  follow(socket) {
-    socket[kOpen] = 0;
+  track(socket) {
+    socket[kInFlight] = 0;
     socket[kCount] = 0;
     socket[kFirst] = this.now;
     socket[kMeter] = this.meterOf(socket);
     socket[kWritten] = 0;
     socket.once('close', () => {
-      this.inFlight -= socket[kOpen];
-      socket[kMeter].inFlight -= socket[kOpen];
-      socket[kOpen] = null;
-      if (socket._httpMessage) this.unfinished(socket._httpMessage, socket);
-      if (this.watcher !== null) this.watcher.end(socket);
-      this.answered(socket);
+      this.inFlight -= socket[kInFlight];
+      socket[kMeter].inFlight -= socket[kInFlight];
+      socket[kInFlight] = null;
+      if (socket._httpMessage) this.aborted(socket._httpMessage, socket);
+      if (this.journal !== null) this.journal.end(socket);
+      this.onResponseEnd(socket);
     });
   }
 
@@ -280,12 +269,12 @@ class Requests {
     return this.trusts(socket) ? this.piped : this.handed;
   }
 
-  /** The app gets a request. */
   begin(request, response, socket) {
-    if (this.idle !== null) this.idle.note(request);
+    if (this.idle !== null) this.idle.record(request);
     response[kBegan] = performance.now();
     response[kTarget] = request.url;
-    if (this.access !== null && socket[kMeter] === this.handed) response[kLogEntry] = this.access.begin(request, socket);
+    if (this.access === null || socket[kMeter] !== this.handed) return;
+    response[kLogEntry] = this.access.begin(request, socket);
   }
 
   beginUpgraded(request, socket) {
@@ -301,24 +290,25 @@ class Requests {
     });
   }
 
-  /** The client left before its answer was complete. */
-  unfinished(response, socket) {
-    if (response[kBegan] !== undefined) this.measure(response, socket, response.headersSent ? response.statusCode : CLIENT_LEFT);
+  /** Count a response whose client disconnected early. */
+  aborted(response, socket) {
+    if (response[kBegan] === undefined) return;
+    this.measure(response, socket, response.headersSent ? response.statusCode : CLIENT_CLOSED);
   }
 
   done(response, socket) {
-    if (typeof socket[kOpen] !== 'number') return;
-    socket[kOpen]--;
+    if (typeof socket[kInFlight] !== 'number') return;
+    socket[kInFlight]--;
     socket[kMeter].inFlight--;
     this.inFlight--;
-    if (this.watcher !== null) this.watcher.end(socket);
+    if (this.journal !== null) this.journal.end(socket);
     const status = response.statusCode;
     if (status < 300) this.counts.s2++;
     else if (status < 400) this.counts.s3++;
     else if (status < 500) this.counts.s4++;
     else this.counts.s5++;
     this.measure(response, socket, status);
-    this.answered(socket);
+    this.onResponseEnd(socket);
   }
 
   measure(response, socket, status) {
@@ -326,42 +316,41 @@ class Requests {
     const written = socket.bytesWritten;
     const bytes = written - socket[kWritten];
     socket[kWritten] = written;
-    if (began === undefined) return; // it was another app's
+    if (began === undefined) return; // misrouted
     const ms = performance.now() - began;
     socket[kMeter].count(status, ms, bytes);
-    this.sessions.note(response);
+    this.sessions.record(response);
     const entry = response[kLogEntry];
     if (this.access === null || entry === undefined) return;
     this.access.end(entry, status, bodyBytes(response, bytes), ms);
   }
 
   /**
-   * Remove `X-Ood-*`; believe `X-Ood-Peer` where it comes from ood.  What only a proxy may say goes unless ood said it:
-   * an app that trusts its proxy would believe a client.
+   * Remove `X-Ood-*`, applying `X-Ood-Peer` if it comes from ood. Also remove proxy headers that a client sent: an app
+   * that trusts its proxy would believe them.
    */
   cleanHeaders(request, socket) {
     const raw = request.rawHeaders;
     if (this.trusts(socket) && raw.length > 1 && raw[raw.length - 2] === 'X-Ood-Peer') {
       const value = raw.pop();
       raw.pop();
-      if (this.countKey !== undefined) request[this.countKey] -= 2;
+      if (this.headersCountKey !== undefined) request[this.headersCountKey] -= 2;
       delete request.headers['x-ood-peer'];
       setPeer(socket, value);
       return;
     }
     for (let i = raw.length - 2; i >= 0; i -= 2) {
       const owner = ownerOf(raw[i]);
-      if (owner === ANYBODY || (owner === PROXY && !this.makesUp(socket))) continue;
+      if (owner === ANYONE || (owner === PROXY && !this.isUntrusted(socket))) continue;
       const [name, value] = raw.splice(i, 2);
       const key = name.toLowerCase();
-      if (this.countKey !== undefined) request[this.countKey] -= 2;
+      if (this.headersCountKey !== undefined) request[this.headersCountKey] -= 2;
       delete request.headers[key];
       if (key === 'x-ood-peer' && this.trusts(socket)) setPeer(socket, value);
     }
   }
 }
 
-/** @returns {number} those of an answer's bytes that are not its head */
 function bodyBytes(response, bytes) {
   const head = typeof response._header === 'string' ? response._header.length : 0;
   return Math.max(bytes - head, 0);

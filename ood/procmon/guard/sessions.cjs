@@ -1,22 +1,19 @@
 'use strict';
-/**
- * Sessions that only one process knows: another one answers whoever has such a cookie with a new session.
- */
+/** Detects sessions that are kept in one process's memory: any other process replaces such a cookie with a new one. */
 
 const SESSION = /^\s*([^=;\s]*(?:sess|sid)[^=;\s]*)=([^;]+)/i;
-/** More cookies than visitors that come back within some minutes. */
+/** Enough for the visitors of several minutes. */
 const MAX_REMEMBERED = 10_000;
 
-/** Counts session cookies that an answer replaced. */
+/** Counts the session cookies that responses replaced. */
 class Sessions {
   constructor() {
-    this.own = 0; // this process had set them, as after a log-in
-    this.foreign = 0; // it had not
-    this.set = new Set(); // hashes of the cookies that it set
+    this.own = 0; // set by this process, and replaced at a login, say
+    this.foreign = 0; // set by another process
+    this.issued = new Set(); // hashes of the cookies that this process set
   }
 
-  /** An answer is complete. */
-  note(response) {
+  record(response) {
     const fields = response.getHeader('set-cookie');
     if (fields === undefined || response.req === undefined) return;
     for (const field of Array.isArray(fields) ? fields : [fields]) {
@@ -29,24 +26,24 @@ class Sessions {
     const sent = typeof cookies === 'string' ? valueOf(cookies, name) : '';
     if (sent === value) return;
     if (sent !== '') {
-      if (this.set.has(hashOf(sent))) this.own++;
+      if (this.issued.has(hashOf(sent))) this.own++;
       else this.foreign++;
     }
-    if (this.set.size >= MAX_REMEMBERED) this.set.delete(this.set.values().next().value);
-    this.set.add(hashOf(value));
+    if (this.issued.size >= MAX_REMEMBERED) this.issued.delete(this.issued.values().next().value);
+    this.issued.add(hashOf(value));
   }
 }
 
-/** @returns {string} the value of a cookie; empty if it is not among them */
+/** Return a cookie's value, or '' if it is missing. */
 function valueOf(cookies, name) {
-  for (const one of cookies.split(';')) {
-    const text = one.trimStart();
+  for (const cookie of cookies.split(';')) {
+    const text = cookie.trimStart();
     if (text.startsWith(name) && text[name.length] === '=') return text.slice(name.length + 1).trimEnd();
   }
   return '';
 }
 
-/** @returns {number} so that no cookie is kept */
+/** Hash a cookie, so that its value isn't kept in memory. */
 function hashOf(text) {
   let hash = 0;
   for (let i = 0; i < text.length; i++) hash = (Math.imul(hash, 31) + text.charCodeAt(i)) | 0;

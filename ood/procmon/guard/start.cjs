@@ -1,33 +1,84 @@
 'use strict';
-/**
- * What is set up before the app runs, and the joining itself at its first `listen()`.
- */
+/** Setup before the app runs. Many processes never listen, so the rest is loaded when the process joins. */
+const { errorMonitor } = require('events');
+const net = require('net');
 const internals = require('./internals.cjs');
 const { Servers } = require('./servers.cjs');
-const { watchConnections } = require('./connections.cjs');
 
-/**
- * @param {NodeJS.ProcessEnv} env
- */
+/** An app that gives up sooner reports the error itself, or works without the service. */
+const REFUSALS = 3;
+const LOOPBACK = /^(::ffff:)?127\.|^::1$/;
+
 function start(env) {
   const node = internals.load();
-  let joined = null;
+  let member = null;
   const port = Number(env.PORT);
-  const listens = watchConnections(port, (socket) => {
-    servers.avoided = () => (socket.bytesWritten === 0 ? port : 0); // who sends something has found the site itself
+  const stopWatching = watchConnections(port, (socket) => {
+    // ood accepts connections on that port, so it looks taken. A probe sends nothing; a client of the site does.
+    servers.probedPort = () => (socket.bytesWritten === 0 ? port : 0);
   });
   const join = () => {
-    if (joined === null) {
-      listens();
-      joined = require('./member.cjs').join(node, servers, env);
+    if (member === null) {
+      stopWatching();
+      member = new (require('./member.cjs').Member)(node, servers, env);
     }
-    return joined;
+    return member;
   };
   const servers = new Servers(node, join);
   servers.install();
   if (typeof process.send !== 'function' && require('worker_threads').isMainThread) {
-    require('./ready.cjs').provide(() => join().ready());
+    defineSend(() => join().ready());
   }
+}
+
+/**
+ * Watch the app's outgoing connections; return a function that stops watching.
+ *
+ * Names a service that keeps refusing them, because many apps retry in silence for longer than ood waits for them to
+ * listen. Calls `onOwnPort(socket)` if the app connects to its own `port`, usually to see whether it is free.
+ */
+function watchConnections(port, onOwnPort) {
+  const { prototype } = net.Socket;
+  const { connect } = prototype;
+  const counts = new Map();
+  const refused = (error) => {
+    for (const { code, address, port: remotePort } of error.errors || [error]) {
+      if (code !== 'ECONNREFUSED' || !remotePort) continue;
+      const peer = `${address}:${remotePort}`;
+      const count = (counts.get(peer) || 0) + 1;
+      counts.set(peer, count);
+      if (count === REFUSALS) process.stderr.write(`ood: it waits for a service: connect ECONNREFUSED ${peer}\n`);
+    }
+  };
+  function connected() {
+    if (this.remotePort === port && LOOPBACK.test(this.remoteAddress)) onOwnPort(this);
+  }
+  let watching = true;
+  function connectWatched(...args) {
+    if (watching) {
+      this.off(errorMonitor, refused).off('connect', connected); // left from an earlier attempt
+      this.once(errorMonitor, refused).prependOnceListener('connect', connected);
+    }
+    return Reflect.apply(connect, this, args);
+  }
+  prototype.connect = connectWatched;
+  return () => {
+    watching = false; // in case another module has wrapped it since
+    if (prototype.connect === connectWatched) prototype.connect = connect;
+  };
+}
+
+/**
+ * Define `process.send` in a process without an IPC channel, such as one started by `npm start`. Apps written for other
+ * process managers call `process.send('ready')` without checking that it exists.
+ */
+function defineSend(onReady) {
+  process.send = function send(message, ...rest) {
+    if (message === 'ready') onReady();
+    const done = rest.find((argument) => typeof argument === 'function');
+    if (done) process.nextTick(done, null);
+    return true;
+  };
 }
 
 module.exports = { start };

@@ -1,19 +1,44 @@
 'use strict';
-/**
- * Counters and heartbeat.
- */
+/** Request counters, and the `stats` message, which is also the heartbeat. */
 
-/** The event loop's lag is sampled ten times a second; a delay may be up to this much longer than it shows. */
+/** Interval between samples of event loop lag; a real delay may be up to this much longer than reported. */
 const SAMPLE_MILLISECONDS = 100;
 const SAMPLES_PER_REPORT = 10;
-/** Even an idle process says so often that its event loop turns. */
+/** An idle process still reports this often, to show that its event loop runs. */
 const REPORTS_PER_HEARTBEAT = 5;
-/** ood is slow to read: more numbers would only fill the memory. */
+/** Reports are dropped while more than this is waiting for ood to read it. */
 const MAX_BACKLOG_BYTES = 64 * 1024;
+/** Upper bounds of the latency buckets in milliseconds; must match ood/traffic/histogram.py. */
+const BOUNDS = [0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10000];
 
 const { performance, setInterval } = globalThis;
 
-/** Sends `stats`. */
+/** Counts finished requests by status and duration. */
+class Meter {
+  constructor() {
+    this.status = [0, 0, 0, 0, 0]; // 1xx to 5xx
+    this.buckets = new Array(BOUNDS.length + 1).fill(0);
+    this.ms = 0;
+    this.bytes = 0;
+    this.inFlight = 0;
+  }
+
+  /** `ms` is the time from the request's head to the response's end; `bytes` includes the headers. */
+  count(status, ms, bytes) {
+    this.status[status < 200 ? 0 : status < 300 ? 1 : status < 400 ? 2 : status < 500 ? 3 : 4]++;
+    let index = 0;
+    while (index < BOUNDS.length && ms > BOUNDS[index]) index++;
+    this.buckets[index]++;
+    this.ms += ms;
+    this.bytes += bytes;
+  }
+
+  numbers() {
+    const { status, buckets, bytes, inFlight } = this;
+    return { status, buckets, ms: Math.round(this.ms), bytes, inFlight };
+  }
+}
+
 class Stats {
   constructor(join, requests, servers, flight) {
     this.join = join;
@@ -21,11 +46,11 @@ class Stats {
     this.requests = requests;
     this.servers = servers;
     this.samples = 0;
-    this.lag = 0; // the longest since the last report that was sent
+    this.lag = 0; // maximum since the last report sent
     this.last = '';
     this.rss = 0;
     this.unsent = 0;
-    this.loop = performance.eventLoopUtilization(); // as of the last report that was sent
+    this.loop = performance.eventLoopUtilization(); // as of the last report sent
     let before = performance.now();
     const timer = setInterval(() => {
       const now = performance.now();
@@ -35,18 +60,18 @@ class Stats {
     timer.unref();
   }
 
-  sample(late) {
-    if (late > this.lag) this.lag = late;
+  sample(lag) {
+    if (lag > this.lag) this.lag = lag;
     if (++this.samples % SAMPLES_PER_REPORT === 0) this.report();
   }
 
   report() {
-    if (this.requests.idle !== null) this.requests.idle.look();
+    if (this.requests.idle !== null) this.requests.idle.sample();
     const numbers = this.numbers();
     const text = JSON.stringify(numbers);
     this.unsent++;
-    const news = text !== this.last || this.unsent >= REPORTS_PER_HEARTBEAT;
-    if (!news || this.join.backlog > MAX_BACKLOG_BYTES) return;
+    const due = text !== this.last || this.unsent >= REPORTS_PER_HEARTBEAT;
+    if (!due || this.join.backlog > MAX_BACKLOG_BYTES) return;
     const loop = performance.eventLoopUtilization();
     const { utilization } = performance.eventLoopUtilization(loop, this.loop);
     const busy = Math.round(utilization * 100) / 100 || 0; // NaN when no time has passed
@@ -61,7 +86,7 @@ class Stats {
     try {
       this.rss = process.memoryUsage.rss();
     } catch {
-      // it reads a file, and the app has used up its descriptors: the last one known will do
+      // It reads /proc, which fails when the app is out of descriptors. Keep the last value.
     }
     return this.rss;
   }
@@ -77,4 +102,4 @@ class Stats {
   }
 }
 
-module.exports = { Stats };
+module.exports = { Meter, Stats };

@@ -1,14 +1,14 @@
 'use strict';
 /**
- * Uploads take as long as they move.
+ * Lets uploads take any time, as long as they make progress.
  *
- * Node ends each request that is not complete after five minutes, which a proxy that reads bodies first hides from apps
- * and visitors.  Here as in ood's proxied path (`ood/proxy/core/minrate.py`) a body is too slow by its bytes a second.
+ * Node aborts requests that are incomplete after five minutes, which apps behind a buffering proxy never notice. Like
+ * ood's proxy (`ood/proxy/core/minrate.py`), the guard enforces a minimum rate instead.
  */
-const { connectionsOf, listsOf } = require('./drain.cjs');
+const { httpSockets, parsersOf } = require('./internals.cjs');
 
-/** Node's `requestTimeout` unless the app chose one, which then holds. */
-const NODE_MILLISECONDS = 300000;
+/** Node's default `requestTimeout`. Any other value is the app's choice, and is left alone. */
+const DEFAULT_TIMEOUT_MILLISECONDS = 300000;
 const WINDOW_MILLISECONDS = 60000;
 const BYTES_PER_SECOND_MIN = 100;
 
@@ -18,40 +18,36 @@ const TOO_SLOW = 'HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-T
 
 const { performance, setInterval } = globalThis;
 
-/** Ends request bodies that don't come. */
 class Uploads {
   constructor(requests) {
     this.requests = requests;
     this.servers = new Set();
-    this.seen = new WeakMap(); // by request: when it was looked at, and how much its socket had read by then
+    this.seen = new WeakMap(); // request -> time of the last check, and `bytesRead` then
     this.timer = null;
   }
 
-  /** @param {object} server that takes connections from now on */
   watch(server) {
-    if (server.requestTimeout !== NODE_MILLISECONDS || connectionsOf(server) === null) return;
+    if (server.requestTimeout !== DEFAULT_TIMEOUT_MILLISECONDS || parsersOf(server) === null) return;
     server.requestTimeout = 0;
     this.servers.add(server);
     server.once('close', () => {
       this.servers.delete(server);
-      server.requestTimeout = NODE_MILLISECONDS; // it may listen again
+      server.requestTimeout = DEFAULT_TIMEOUT_MILLISECONDS; // it may listen again
     });
     if (this.timer !== null) return;
-    this.timer = setInterval(() => this.look(performance.now()), WINDOW_MILLISECONDS / 2);
+    this.timer = setInterval(() => this.check(performance.now()), WINDOW_MILLISECONDS / 2);
     this.timer.unref();
   }
 
-  /** @param {number} now on the clock of `performance.now()` */
-  look(now) {
+  /** Abort uploads that are too slow; `now` is a `performance.now()` time. */
+  check(now) {
     if (this.requests.inFlight === 0) return;
-    for (const list of listsOf(this.servers)) {
-      for (const { socket } of list.all()) {
-        if (socket && this.isLate(socket, now)) socket.end(TOO_SLOW, () => socket.destroy());
-      }
+    for (const socket of httpSockets(this.servers)) {
+      if (this.isTooSlow(socket, now)) socket.end(TOO_SLOW, () => socket.destroy());
     }
   }
 
-  isLate(socket, now) {
+  isTooSlow(socket, now) {
     const response = socket._httpMessage;
     const request = response && response.req;
     if (!request || request.complete || response.headersSent || this.requests.trusts(socket)) return false;
