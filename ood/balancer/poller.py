@@ -47,9 +47,6 @@ class EdgePoller:
         self._working = False
         reactor.addReader(self)
 
-    def __len__(self) -> int:
-        return len(self._handlers)
-
     def fileno(self) -> int:
         return self._epoll.fileno()
 

@@ -48,19 +48,19 @@ class RelayTimeouts:
 class RelayContext:
     """Context shared by all relays.
 
-    :ivar outgoing: local addresses of sockets connected to servers. A client with such an address
-        is the relay itself, and its connection would loop until descriptors run out.
+    A client that is one of the relays' own sockets is refused: its traffic would loop until
+    descriptors run out.
+
+    :ivar outgoing_tcp: source and destination of each connection to a server. The source alone is
+        ambiguous, because the kernel gives the same port to connections with other destinations.
+    :ivar outgoing_udp: source of each flow to a server.
     """
 
     poller: EdgePoller
     clock: IReactorTime
     timeouts: RelayTimeouts
-    outgoing: set[Endpoint] = field(default_factory=set)
-
-    def release_server(self, sock: socket.socket) -> None:
-        """Close a socket that leads to a server."""
-        self.outgoing.discard(local_address(sock))
-        self.poller.release(sock)
+    outgoing_tcp: set[tuple[Endpoint, Endpoint]] = field(default_factory=set)
+    outgoing_udp: set[Endpoint] = field(default_factory=set)
 
 
 def local_address(sock: socket.socket) -> Endpoint:

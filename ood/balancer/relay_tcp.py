@@ -44,8 +44,8 @@ REPORT_SECONDS = 10.0
 SERVERS_TRIED_MAX = 8
 """Maximum number of servers to try for a connection; if they all refuse, others would, too."""
 
-Chosen = tuple[socket.socket, Connection]
-"""A socket that is connecting to a server, and the hold on its target."""
+Chosen = tuple[socket.socket, tuple[Endpoint, Endpoint], Connection]
+"""A socket that is connecting to a server, its source and destination, and its pool entry."""
 
 _LINGER = Struct("ii").pack(1, 0)
 _EXHAUSTED = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
@@ -60,6 +60,7 @@ class RelayedConnection:
         "_client",
         "_closed",
         "_early",
+        "_endpoints",
         "_forth",
         "_hold",
         "_meter",
@@ -84,7 +85,7 @@ class RelayedConnection:
 
     def _use(self, chosen: Chosen) -> None:
         """Switch to a server to which a connection was started."""
-        self._server, self._hold = chosen
+        self._server, self._endpoints, self._hold = chosen
         self._meter: Meter = self._relay.meter_of(self._hold.target)
         self._meter.connections += 1
         pipes = self._relay.pipes
@@ -129,9 +130,9 @@ class RelayedConnection:
     def _introduce(self, version: int) -> bool:
         """Send the PROXY header; return whether that worked."""
         try:
-            here = self._client.getsockname()
+            header = proxy_header(version, self._address, local_address(self._client))
             # nothing was sent yet, so the kernel accepts all of it
-            self._server.send(proxy_header(version, self._address, (here[0], here[1])))
+            self._server.send(header)
         except OSError:
             self.abort()
             return False
@@ -148,10 +149,14 @@ class RelayedConnection:
         if chosen is None:
             self.abort()
             return
-        self._relay.context.release_server(self._server)
-        self._hold.release()
+        self._release_server()
         self._use(chosen)
         self._relay.context.poller.watch(self._server, self._server_event)
+
+    def _release_server(self) -> None:
+        self._relay.context.outgoing_tcp.discard(self._endpoints)
+        self._relay.context.poller.release(self._server)
+        self._hold.release()
 
     def _event(self, events: int, inward: Direction, outward: Direction) -> None:
         """Pass data on after an event of the socket that ``inward`` reads from."""
@@ -190,13 +195,11 @@ class RelayedConnection:
         if self._closed:
             return
         self._closed = True
-        context = self._relay.context
         for direction in (self._forth, self._back):
             direction.close()
         self.account()
-        context.poller.release(self._client)
-        context.release_server(self._server)
-        self._hold.release()
+        self._relay.context.poller.release(self._client)
+        self._release_server()
         self._relay.tunnels.discard(self)
         self._relay.connecting.discard(self)
 
@@ -246,8 +249,8 @@ class TcpRelay(Relay):
                     return
                 continue  # the client gave up while it waited
             try:
-                known = (host, port) in self.context.outgoing
-                chosen = None if known else self.choose((host, port), [])
+                loops = ((host, port), local_address(client)) in self.context.outgoing_tcp
+                chosen = None if loops else self.choose((host, port), [])
             except OSError as error:
                 self._waiting = client, (host, port)
                 self._pause(error)
@@ -298,7 +301,7 @@ class TcpRelay(Relay):
             if hold is None:
                 return None
             try:
-                server = self._dial(hold.target)
+                server, endpoints = self._dial(hold.target)
             except OSError as error:
                 hold.release()
                 if error.errno in _EXHAUSTED:
@@ -306,10 +309,10 @@ class TcpRelay(Relay):
                 refused.append(hold.target)
                 continue
             hold.established()
-            return server, hold
+            return server, endpoints, hold
         return None
 
-    def _dial(self, target: Target) -> socket.socket:
+    def _dial(self, target: Target) -> tuple[socket.socket, tuple[Endpoint, Endpoint]]:
         # ood's apps answer on 127.0.0.1, also for a service with an IPv6 address
         family = socket.AF_INET if len(target.address) == 4 else socket.AF_INET6
         server = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
@@ -320,9 +323,12 @@ class TcpRelay(Relay):
         if error not in {0, errno.EINPROGRESS}:
             server.close()
             raise OSError(error, os.strerror(error))
-        self.context.outgoing.add(local_address(server))
         server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return server
+        source = local_address(server)
+        # A connection to 0.0.0.0 or :: goes to its own source address.
+        endpoints = source, address if any(target.address) else (source[0], target.port)
+        self.context.outgoing_tcp.add(endpoints)
+        return server, endpoints
 
     def sweep(self, now: float) -> None:
         """End idle connections, and those whose server doesn't answer."""

@@ -55,7 +55,7 @@ class UdpFlow:
         except OSError:
             self.sock.close()
             raise
-        relay.context.outgoing.add(local_address(self.sock))
+        relay.context.outgoing_udp.add(local_address(self.sock))
         relay.context.poller.watch(self.sock, self._answers)
 
     def forth(self, data: bytes, now: float) -> None:
@@ -95,7 +95,8 @@ class UdpFlow:
             meter.bytes_out += len(data)
 
     def close(self) -> None:
-        self._relay.context.release_server(self.sock)
+        self._relay.context.outgoing_udp.discard(local_address(self.sock))
+        self._relay.context.poller.release(self.sock)
         if self.hold is not None:
             self.hold.release()
 
@@ -123,7 +124,7 @@ class UdpRelay(Relay):
                 flow.forth(data, now)
 
     def _flow(self, client: tuple[object, ...], now: float) -> UdpFlow | None:
-        if client[:2] in self.context.outgoing:
+        if client[:2] in self.context.outgoing_udp:
             return None
         single = "one-packet" in self.pool.settings.flag_names()
         if not single and client in self._flows:

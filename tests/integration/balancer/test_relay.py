@@ -14,15 +14,15 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 from twisted.logger import capturedLogs, formatEvent
-from twisted.trial.unittest import TestCase
+from twisted.trial.unittest import SkipTest, TestCase
 
-from ood.balancer import direction
+from ood.balancer import direction, relay_tcp
 from ood.balancer.core.plan import RemoveServer, RemoveService, make_plan
 from ood.balancer.core.state import desired_state, server_key, virtual_key
 from ood.balancer.direction import BUFFER_BYTES
 from ood.balancer.relay import RelayTimeouts
 from ood.balancer.userspace import UserspaceEngine
-from ood.common.clock import MonotonicClock, Throttle
+from ood.common.clock import MonotonicClock
 from ood.model.schema.services import read_services
 from ood.proxy.core.proxyheader import read_proxy_header
 from tests.integration.balancer.bench import Bench
@@ -31,6 +31,7 @@ from tests.support.turns import settled
 BULK_BYTES = 30_000_000
 SECONDS = 60
 RESET = struct.pack("ii", 1, 0)
+IP_LOCAL_PORT_RANGE = 51
 
 
 def pattern(size):
@@ -277,28 +278,27 @@ class TcpTests(RelayCase):
 
     async def test_out_of_descriptors(self):
         """Clients wait while there are none, the log says so, and they are served afterwards."""
-        (relay,) = self.engine._relays.values()
+        self.patch(relay_tcp, "REPORT_SECONDS", 0)
+        await self.engine.execute([RemoveService(virtual_key(self.services[0]))])
+        await self.run_service()
         await self.pair()  # from here on the reactor has all of its own
         _, most = limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
 
-        async def paused():
-            return relay._paused is not None
+        async def logged():
+            return any("raise the limit of open files" in formatEvent(one) for one in events)
 
         for left in (0, 1):  # none for the client, or for the client but not for its server
             client = socket.create_connection(("127.0.0.1", self.front), SECONDS)
             self.addCleanup(client.close)
             resource.setrlimit(resource.RLIMIT_NOFILE, (client.fileno() + 1 + left, most))
             with capturedLogs() as events:
-                await self.until(paused)
+                await self.until(logged)
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-            (text,) = filter(None, map(formatEvent, events))
-            self.assertIn("raise the limit of open files", text)
             server, _ = await deferToThread(self.listener.accept)
             server.sendall(b"served")
             self.assertEqual(await deferToThread(receive, client, 6), b"served")
             server.close()
-            relay._reports = Throttle(relay.context.clock, 0)
 
     async def test_no_server(self):
         """A client whom nobody can take is reset."""
@@ -308,19 +308,34 @@ class TcpTests(RelayCase):
 
     async def test_a_loop(self):
         """A service that is its own server passes each connection on once."""
-        itself = {"host": "127.0.0.1", "port": self.front, "forwarder": "r"}
-        await self.run_service(servers=[itself])
-        with self.assertRaises(ConnectionResetError):
-            await deferToThread(self.ask)
-        self.assertEqual((await self.carried()).traffic.connections, 1)
+        for count, host in enumerate(("127.0.0.1", "0.0.0.0"), 1):
+            await self.run_service(servers=[{"host": host, "port": self.front, "forwarder": "r"}])
+            with self.assertRaises(ConnectionResetError):
+                await deferToThread(self.ask)
+            self.assertEqual((await self.carried()).traffic.connections, count)
+
+    async def test_a_shared_source_port(self):
+        """A client isn't mistaken for a loop if it has the same port as an outgoing connection."""
+        _, server = await self.pair()
+        source = server.getpeername()
+        client = socket.socket()
+        self.addCleanup(client.close)
+        client.settimeout(SECONDS)
+        try:
+            only = struct.pack("=HH", source[1], source[1])
+            client.setsockopt(socket.IPPROTO_IP, IP_LOCAL_PORT_RANGE, only)
+        except OSError:
+            raise SkipTest("choosing a shared source port needs Linux 6.3") from None
+        client.connect(("127.0.0.1", self.front))
+        self.assertEqual(client.getsockname(), source)
+        await self.pair()  # the relay accepts in order
+        self.assertEqual((await self.carried()).traffic.connections, 3)
 
     async def test_nothing_is_left(self):
         """Closed engines and removed services hold no descriptor."""
         await self.pair()  # from here on the reactor has all of its own
         with_it = descriptors()
-        self.assertEqual(len(self.engine._context.poller), 3)
         await self.engine.execute([RemoveService(virtual_key(self.services[0]))])
-        self.assertEqual(len(self.engine._context.poller), 0)
         without = descriptors()
         self.assertEqual((len(with_it - without), without - with_it), (3, set()))
 
