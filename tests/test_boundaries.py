@@ -64,7 +64,6 @@ STARTERS: Mapping[str, str] = {
     "ood/common/bootstrap.py": "ood itself",
     "ood/common/daemons.py": "servers of ood's own, with user, directory and environment",
     "ood/common/programs.py": "says user, directory and environment",
-    "ood/data/clients.py": "databases' programs, with user, directory and environment",
     "ood/procmon/archives/formats.py": "runs as the site's user",
     "ood/procmon/system/process.py": "says user, directory and environment",
     "ood/succession.py": "ood itself",

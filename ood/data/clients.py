@@ -5,19 +5,21 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from pwd import getpwnam, struct_passwd
 from typing import Any, BinaryIO
 
 from twisted.internet.defer import Deferred
-from twisted.internet.error import ProcessExitedAlready
-from twisted.internet.protocol import ProcessProtocol
-from twisted.python.failure import Failure
 
+from ood.common.descriptors import file_with
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.common.waiting import Waiters
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import ClientProgram
+from ood.procmon.system import accounts
+from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.process import RootProcess, spawn
 
 ERROR_BYTES_MAX = 4096
 """Bytes of stderr to keep: the first error is the one that matters."""
@@ -41,28 +43,6 @@ async def undoing(undo: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         raise
 
 
-class _Client(ProcessProtocol):
-    def __init__(self) -> None:
-        self.output: list[bytes] = []
-        self.errors = b""
-        self.ended: Deferred[Any] = Deferred(lambda _: self._cancel())
-
-    def _cancel(self) -> None:
-        assert self.transport is not None
-        with suppress(ProcessExitedAlready):
-            self.transport.signalProcess("TERM")
-
-    def outReceived(self, data: bytes) -> None:
-        self.output.append(data)
-
-    def errReceived(self, data: bytes) -> None:
-        self.errors += data[: ERROR_BYTES_MAX - len(self.errors)]
-
-    def processEnded(self, reason: Failure) -> None:
-        if not self.ended.called:  # else it was cancelled
-            self.ended.callback(reason.value)
-
-
 class Clients:
     def __init__(self, reactor: Any) -> None:
         self._reactor = reactor
@@ -83,33 +63,28 @@ class Clients:
         :param stdout: a descriptor for its output, which is returned otherwise.
         :raises DatabaseError: it failed.
         """
-        client = _Client()
-        with _secret_file(program.secret, user) as secret:
-            fds = {
-                0: "w" if stdin is None else stdin,
-                1: "r" if stdout is None else stdout,
-                2: "r",
-                3: secret,
-            }
-            arguments = (*_ending_with_ood(), *program.arguments)
-            self._reactor.spawnProcess(
-                client,
-                arguments[0],
-                arguments,
-                env={**SYSTEM_ENVIRONMENT, **program.env},
-                path="/",
-                uid=None if user is None else user.pw_uid,
-                gid=None if user is None else user.pw_gid,
-                childFDs=fds,
-            )
-        if stdin is None:
-            assert client.transport is not None
-            client.transport.write(text.encode())
-            client.transport.closeStdin()
-        reason: Any = await client.ended
-        if reason.exitCode != 0:
-            raise DatabaseError(_fault(os.path.basename(program.arguments[0]), client, reason))
-        return b"".join(client.output).decode("utf-8", "replace")
+        output, errors = bytearray(), bytearray()
+
+        def received(stream: str, data: bytes) -> None:
+            if stream == "out":
+                output.extend(data)
+            else:
+                errors.extend(data[: ERROR_BYTES_MAX - len(errors)])
+
+        process = RootProcess()
+        process.output = received
+        account = accounts.find(None if user is None else user.pw_name, None)
+        command = ResolvedCommand((*_pdeathsig(), *program.arguments), "/", account)
+        env = {**SYSTEM_ENVIRONMENT, **program.env}
+        with ExitStack() as stack:
+            secret = stack.enter_context(_private_file(program.secret, user))
+            if stdin is None:
+                stdin = stack.enter_context(_private_file(text, user))
+            spawn(self._reactor, process, command, env, secret, stdin=stdin, stdout=stdout)
+        await _wait(process)
+        if process.code != 0:
+            raise _failure(os.path.basename(program.arguments[0]), process, errors)
+        return output.decode("utf-8", "replace")
 
     async def query(
         self, program: ClientProgram, text: str, user: struct_passwd | None
@@ -153,32 +128,42 @@ class Clients:
         await begun[0]
 
 
-def _ending_with_ood() -> tuple[str, ...]:
-    """Return a command prefix that terminates the program if ood is killed, because the next run
-    may undo its work.
+async def _wait(process: RootProcess) -> None:
+    """Wait for a process to end; terminate it if cancelled."""
+    changes = Waiters()
+    process.changed = changes.release
+    try:
+        while not process.ended:
+            await changes.wait()
+    finally:
+        if not process.exited:
+            process.transport.signalProcess("TERM")
+
+
+def _pdeathsig() -> tuple[str, ...]:
+    """Return a command prefix that kills the program if ood is killed, because the next run may
+    undo its work.
     """
     setpriv = shutil.which("setpriv", path=SYSTEM_PATH)
     return () if setpriv is None else (setpriv, "--pdeathsig=KILL", "--")
 
 
-def _fault(name: str, client: _Client, reason: Any) -> str:
-    said = client.errors.decode("utf-8", "replace").strip()
-    if said:
-        return f"{name}: {' '.join(said.split())}"
-    if reason.signal is not None:
-        return f"{name} was killed by signal {reason.signal}"
-    return f"{name} exited with status {reason.exitCode}"
+def _failure(name: str, process: RootProcess, stderr: bytearray) -> DatabaseError:
+    if words := stderr.decode("utf-8", "replace").split():
+        return DatabaseError(f"{name}: {' '.join(words)}")
+    if process.signal is not None:
+        return DatabaseError(f"{name} was killed by signal {process.signal}")
+    return DatabaseError(f"{name} exited with status {process.code}")
 
 
 @contextmanager
-def _secret_file(secret: str, user: struct_passwd | None) -> Iterator[int]:
+def _private_file(content: str, user: struct_passwd | None) -> Iterator[int]:
     """Open an unnamed file that only ``user`` can read."""
-    descriptor = os.memfd_create("secret")
+    descriptor = file_with(content.encode())
     try:
         os.fchmod(descriptor, 0o600)
         if user is not None:
             os.fchown(descriptor, user.pw_uid, user.pw_gid)
-        os.write(descriptor, secret.encode())
         yield descriptor
     finally:
         os.close(descriptor)
