@@ -1,4 +1,4 @@
-"""Health check requests, used by the process monitor, the proxy and the balancer."""
+"""Health probes, used by the process monitor, the proxy and the balancer."""
 
 from __future__ import annotations
 
@@ -87,11 +87,11 @@ class NoAnswerError(Exception):
         self.reached = reached
 
 
-class Question(Stream, Generic[Answer]):
+class Probe(Stream, Generic[Answer]):
     """Sends a request, and closes the connection as soon as the answer is known.
 
     :param sock: a stream socket that connects or is connected, or a connected datagram socket.
-    :param asked: data to send, which may be empty.
+    :param payload: data to send, which may be empty.
     :param read: returns the answer from all data received so far, None while it is incomplete. It
         is first called with no data: the connection itself may be a sufficient answer.
     :param connecting: whether the connection isn't established yet.
@@ -99,19 +99,19 @@ class Question(Stream, Generic[Answer]):
         the connection.
     """
 
-    __slots__ = ("_asked", "_data", "_handshake", "_read", "answer")
+    __slots__ = ("_data", "_handshake", "_payload", "_read", "answer")
 
     def __init__(
         self,
         reactor: IReactorFDSet,
         sock: socket.socket,
-        asked: bytes,
+        payload: bytes,
         read: Callable[[bytes], Answer | None],
         *,
         connecting: bool = True,
         handshake: Handshake | None = None,
     ) -> None:
-        self._asked = asked
+        self._payload = payload
         self._data = b""
         self._handshake = handshake
         self._read = read
@@ -122,14 +122,14 @@ class Question(Stream, Generic[Answer]):
 
     def connected(self) -> None:
         self.resume_reading()
-        self.write(self._asked)
-        self._look()
+        self.write(self._payload)
+        self._parse()
 
     def received(self, data: bytes) -> None:
         self._data += data
-        self._look()
+        self._parse()
 
-    def _look(self) -> None:
+    def _parse(self) -> None:
         found = self._read(self._data)
         if found is None or self.answer.called:
             return
@@ -150,7 +150,7 @@ class Question(Stream, Generic[Answer]):
             self.answer.errback(NoAnswerError(error, reached=reached))
 
 
-def ask_status(
+def probe_status(
     reactor: IReactorFDSet,
     sock: socket.socket,
     path: str,
@@ -158,10 +158,10 @@ def ask_status(
     *,
     connecting: bool = True,
     handshake: Handshake | None = None,
-) -> Question[int]:
+) -> Probe[int]:
     """Request ``path`` over HTTP; the answer is the status, 0 if it isn't HTTP.
 
     :param connecting: false for a pipe into a worker.
     """
-    asked = health_request(path, host, piped=not connecting)
-    return Question(reactor, sock, asked, read_status, connecting=connecting, handshake=handshake)
+    payload = health_request(path, host, piped=not connecting)
+    return Probe(reactor, sock, payload, read_status, connecting=connecting, handshake=handshake)

@@ -117,7 +117,7 @@ class EveryService(TestCase):
 
         def make() -> Notifier:
             events = EventBus()
-            notifier = Notifier(self.clock, events, run_command)
+            notifier = Notifier(reactor, self.clock, events, run_command)
             target = NotifyTarget(command=("sleep", "60"))
             notifier.converge(Document(settings=Settings(notify=(target,))))
             events.publish("death", "x died", "x")

@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from ood.balancer.core.state import Health
 from ood.common.background import Background
 from ood.common.handshake import Handshake
-from ood.health import NoAnswerError, Question, ask_status
+from ood.health import NoAnswerError, Probe, probe_status
 from ood.interfaces import RunCommand
 from ood.model.services import Check, Server, Service, wire_bytes
 from ood.net.connect import connecting_socket
@@ -187,7 +187,7 @@ def _ask(reactor: Any, check: Check, server: Server, handshakes: Handshakes) -> 
         kind = socket.SOCK_DGRAM if check.type == "udp" else socket.SOCK_STREAM
         sock = connecting_socket(family, (server.host, port), kind)
         asked, connecting = wire_bytes(check.send), check.type != "udp"
-        return Question(reactor, sock, asked, _expecting(check), connecting=connecting).answer
+        return Probe(reactor, sock, asked, _expecting(check), connecting=connecting).answer
     handshake = None
     if check.type == "https":
         handshake = handshakes(check.host.partition(":")[0] or server.host)
@@ -195,7 +195,7 @@ def _ask(reactor: Any, check: Check, server: Server, handshakes: Handshakes) -> 
         f"[{server.host}]:{port}" if family == socket.AF_INET6 else f"{server.host}:{port}"
     )
     sock = connecting_socket(family, (server.host, port))
-    status = ask_status(reactor, sock, check.path, host, handshake=handshake).answer
+    status = probe_status(reactor, sock, check.path, host, handshake=handshake).answer
     return status.addCallback(_judged, *check.status)
 
 

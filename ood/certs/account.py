@@ -17,9 +17,10 @@ from twisted.internet.error import TimeoutError
 from twisted.internet.interfaces import IReactorTime
 
 from ood.certs.errors import AcmeError, CertificateError, problem_of
-from ood.certs.http import CaHttp, Http, Reply
+from ood.certs.http import CaHttp, Http
 from ood.certs.jose import AccountKey, unb64
 from ood.model.document import Settings
+from ood.net.httpsclient import Response
 from ood.text.encoding import TextError, decode_line
 
 NONCE_TRIES = 60
@@ -135,7 +136,7 @@ class AcmeSession:
 
     async def send(
         self, method: str, url: str, data: bytes | None = None, accept: str = JSON_TYPE
-    ) -> Reply:
+    ) -> Response:
         """Send a request and return its successful response.
 
         :raises AcmeError: the CA returned an error, or didn't respond.
@@ -151,7 +152,7 @@ class AcmeSession:
             raise problem_of(_plain(reply.body), reply.status, self.retry_after(reply))
         return reply
 
-    def retry_after(self, reply: Reply) -> float | None:
+    def retry_after(self, reply: Response) -> float | None:
         """Return the seconds in a Retry-After field, if there is one."""
         text = reply.header("retry-after")
         if text.isascii() and text.isdigit():
@@ -162,7 +163,7 @@ class AcmeSession:
         except (TypeError, ValueError, IndexError):
             return None
 
-    async def post(self, url: str, payload: Any = None, accept: str = JSON_TYPE) -> Reply:
+    async def post(self, url: str, payload: Any = None, accept: str = JSON_TYPE) -> Response:
         """Send a request signed by the account; a payload of None means POST-as-GET."""
         account = await self.account()
         try:
@@ -174,7 +175,7 @@ class AcmeSession:
         self._remember(None)
         return await self._post(url, payload, accept, kid=await self.account())
 
-    async def _post(self, url: str, payload: Any, accept: str, **who: Any) -> Reply:
+    async def _post(self, url: str, payload: Any, accept: str, **who: Any) -> Response:
         allowed = {"badNonce": NONCE_TRIES, "broken": BROKEN_TRIES}
         while True:
             nonce = await self._nonce()
@@ -233,7 +234,7 @@ class AcmeSession:
         self._remember(AccountRecord(account, contact))
         return account
 
-    async def _existing(self) -> Reply | None:
+    async def _existing(self) -> Response | None:
         """Look up an existing account for the key, since its binding may already be used up."""
         if self._binding is None:
             return None
@@ -246,7 +247,7 @@ class AcmeSession:
                 raise
             return None
 
-    async def _new(self, contact: list[str]) -> Reply:
+    async def _new(self, contact: list[str]) -> Response:
         directory = await self.directory()
         payload: dict[str, Any] = {"termsOfServiceAgreed": True}
         if contact:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Callable, Sequence, Set
 from datetime import datetime
 from typing import Any, TypeVar
@@ -15,10 +16,10 @@ from twisted.python.failure import Failure
 
 from ood.certs.account import AcmeSession, decoded
 from ood.certs.errors import AcmeError, problem_of
-from ood.certs.http import Reply
 from ood.certs.interfaces import IResponder
 from ood.certs.jose import b64
 from ood.certs.pem import make_request, split_pem, to_der, top_issuer
+from ood.net.httpsclient import Response
 
 POLL_SECONDS = 300.0
 """Timeout for validation or issuance: some CAs validate from several locations."""
@@ -36,6 +37,7 @@ KEY_COMPROMISE = 1
 CHAINS_MAX = 8
 """Alternate chains to examine; CAs have two or three."""
 CHAIN_TYPE = "application/pem-certificate-chain"
+_ALTERNATE = re.compile(r'<([^<>]*)>\s*;[^<]*?\brel="?alternate\b', re.IGNORECASE)
 
 T = TypeVar("T", "AcmeOrder", "Authorization")
 
@@ -152,9 +154,9 @@ class AcmeClient:
             return await self._other_chain(reply, chain, preferred_chain)
         return chain
 
-    async def _other_chain(self, reply: Reply, chain: list[bytes], wanted: str) -> list[bytes]:
+    async def _other_chain(self, reply: Response, chain: list[bytes], wanted: str) -> list[bytes]:
         """Return the chain with the wanted issuer, or the default one."""
-        for url in reply.alternates()[:CHAINS_MAX]:
+        for url in _alternates(reply)[:CHAINS_MAX]:
             try:
                 other = await self.session.post(url, accept=CHAIN_TYPE)
             except AcmeError:
@@ -289,6 +291,11 @@ class AcmeClient:
             raise AcmeError("unsupported", "the CA revokes no certificates")
         payload = {"certificate": b64(to_der(chain)), "reason": KEY_COMPROMISE}
         await self.session.post(directory.revoke_cert, payload)
+
+
+def _alternates(reply: Response) -> list[str]:
+    """Return the URLs of alternate representations (RFC 8288)."""
+    return _ALTERNATE.findall(", ".join(reply.headers.getRawHeaders("link") or []))
 
 
 def _choose(

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from typing import Protocol as Interface
@@ -16,18 +14,17 @@ from twisted.internet.error import ConnectError, ConnectionClosed, DNSLookupErro
 from twisted.internet.error import TimeoutError as ConnectTimeoutError
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.client import BrowserLikePolicyForHTTPS, RequestTransmissionFailed, ResponseFailed
-from twisted.web.http_headers import Headers
 
 import ood
 from ood.certs.errors import AcmeError
-from ood.common.background import cancellable, deferred
+from ood.common.background import cancellable, deferred, with_timeout
 from ood.net.httpsclient import (
     HttpsConnections,
+    Response,
     TooLongError,
-    by_name,
     causes,
+    dns_connector,
     tls_problem,
-    whole_body,
 )
 from ood.text.certificates import read_certificates
 
@@ -43,33 +40,12 @@ KEPT_SECONDS = 30
 """Time for which an idle connection is kept."""
 
 
-_ALTERNATE = re.compile(r'<([^<>]*)>\s*;[^<]*?\brel="?alternate\b', re.IGNORECASE)
-
-
-@dataclass(frozen=True)
-class Reply:
-    """An HTTP response with its complete body."""
-
-    status: int
-    headers: Headers
-    body: bytes
-
-    def header(self, name: str) -> str:
-        """Return the first header of that name; empty if there is none."""
-        return (self.headers.getRawHeaders(name) or [""])[0]
-
-    def alternates(self) -> list[str]:
-        """Return the URLs of alternate representations (RFC 8288)."""
-        links = ", ".join(self.headers.getRawHeaders("link") or [])
-        return _ALTERNATE.findall(links)
-
-
 class Http(Interface):
     """Sends requests to a CA."""
 
     def request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
-    ) -> Deferred[Reply]:
+    ) -> Deferred[Response]:
         """Fire with the response, whatever its status; fail with :class:`AcmeError`."""
 
 
@@ -82,33 +58,28 @@ class CaHttp:
     def __init__(self, reactor: Any, clock: IReactorTime, ca_file: Path | None = None) -> None:
         self._clock = clock
         policy = BrowserLikePolicyForHTTPS(_roots(ca_file))  # type: ignore[no-untyped-call]
-        way = by_name(reactor, policy, CONNECT_SECONDS)
+        connector = dns_connector(reactor, policy, CONNECT_SECONDS)
         self._connections = HttpsConnections(
-            reactor, way, kept=REQUESTS_AT_ONCE, kept_seconds=KEPT_SECONDS
+            reactor, connector, kept=REQUESTS_AT_ONCE, kept_seconds=KEPT_SECONDS
         )
-        self._places = DeferredSemaphore(REQUESTS_AT_ONCE)
+        self._slots = DeferredSemaphore(REQUESTS_AT_ONCE)
 
     def request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
-    ) -> Deferred[Reply]:
-        return cancellable(self._places.run(self._request, method, url, data, headers))
+    ) -> Deferred[Response]:
+        return cancellable(self._slots.run(self._request, method, url, data, headers))
 
     @deferred
     async def _request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
-    ) -> Reply:
+    ) -> Response:
         if not url.startswith("https://"):
             raise AcmeError("answer", f"{url} is not an https:// URL", "check acmeDirectory")
 
-        async def exchange() -> Reply:
-            own = {"User-Agent": f"ood/{ood.__version__}", **headers}
-            response = await self._connections.request(method, url, own, data)
-            body = await whole_body(response, REPLY_BYTES_MAX)
-            return Reply(response.code, response.headers, body)
-
+        headers = {"User-Agent": f"ood/{ood.__version__}", **headers}
+        work = self._connections.fetch(method, url, headers, data, REPLY_BYTES_MAX)
         try:
-            asked = cancellable(Deferred.fromCoroutine(exchange()))
-            return await asked.addTimeout(REQUEST_SECONDS, self._clock)
+            return await with_timeout(work, REQUEST_SECONDS, self._clock)
         except TooLongError:
             raise AcmeError("answer", "the CA's answer is far too long") from None
         except (TimeoutError, ConnectTimeoutError):

@@ -87,6 +87,13 @@ def cancellable(asked: Deferred[T]) -> Deferred[T]:
     return waiter
 
 
+def with_timeout(
+    work: Coroutine[Deferred[Any], Any, T], seconds: float, clock: IReactorTime
+) -> Deferred[T]:
+    """Run an HTTP request; after ``seconds`` cancel it and fail with Twisted's TimeoutError."""
+    return cancellable(Deferred.fromCoroutine(work)).addTimeout(seconds, clock)
+
+
 class Pending:
     """Tracks work that callers wait for, so that its owner can wait for all of it to finish."""
 

@@ -114,7 +114,7 @@ class Parts:
         self.logs = Logs(base.home.logs, self.clock, deferToThread)
         self.access = AccessLogs(base.home.logs, self.clock, deferToThread)
         self.traffic = Traffic(self.clock, self.access.of)
-        self.notifier = Notifier(self.clock, self.events, self.run_hook)
+        self.notifier = Notifier(self.reactor, self.clock, self.events, self.run_hook)
         self._make_apps()
         self._make_connections(launch, open_files)
         self._make_sites()

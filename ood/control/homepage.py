@@ -9,7 +9,7 @@ from urllib.parse import urljoin
 from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.health import NoAnswerError, Question, health_request, read_status
+from ood.health import NoAnswerError, Probe, health_request, read_status
 from ood.interfaces import IApp
 
 PAGE_SECONDS_MAX = 5.0
@@ -64,7 +64,7 @@ async def ask_page(
         return None if wants_more and len(data) < PAGE_BYTES_MAX else page
 
     request = health_request(path, host, piped=upstream.pipe)
-    question = Question(reactor, upstream.sock, request, read, connecting=not upstream.pipe)
+    question = Probe(reactor, upstream.sock, request, read, connecting=not upstream.pipe)
     try:
         return await question.answer.addTimeout(PAGE_SECONDS_MAX, clock)
     except (NoAnswerError, TimeoutError):

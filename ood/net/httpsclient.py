@@ -1,10 +1,11 @@
-"""HTTPS client helpers: persistent connections, response bodies, and URLs for treq."""
+"""The service's HTTP client: requests, persistent HTTPS connections, and bounded bodies."""
 
 from __future__ import annotations
 
 import re
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from io import BytesIO
 from typing import Any
@@ -18,6 +19,7 @@ from twisted.internet.interfaces import (
     IProtocol,
     IProtocolFactory,
     IStreamClientEndpoint,
+    ITransport,
 )
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.tls import BufferingTLSTransport, TLSMemoryBIOFactory
@@ -36,24 +38,60 @@ SILENT_SECONDS = 20
 
 _NEEDS_ESCAPING = re.compile(r"[^!-~]")
 
-Way = Callable[[str, int], "tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]"]
-"""``way(host, port)`` returns how to connect, by TCP and by TLS; it may raise an OodError."""
-Note = Callable[[Any, bool], None]
-"""``note(connection, there)`` reports a new or closed connection."""
+Connector = Callable[[str, int], "tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]"]
+"""Returns the TCP endpoint and TLS options for a host and port; may raise an OodError."""
+Track = Callable[[Any, bool], None]
+"""``track(connection, is_open)`` reports a new or closed connection."""
 
 
-def by_name(reactor: Any, policy: IPolicyForHTTPS, seconds: float) -> Way:
-    """Return a way to connect to any host.
+@dataclass(frozen=True)
+class Response:
+    """An HTTP response with its complete body."""
+
+    status: int
+    headers: Headers
+    body: bytes
+
+    def header(self, name: str) -> str:
+        """Return the first header of that name; empty if there is none."""
+        return (self.headers.getRawHeaders(name) or [""])[0]
+
+
+def dns_connector(reactor: Any, policy: IPolicyForHTTPS, seconds: float) -> Connector:
+    """Return a connector that resolves host names.
 
     :param policy: provides the TLS options.
-    :param seconds: timeout of a connection.
+    :param seconds: the connect timeout.
     """
 
-    def way(host: str, port: int) -> Any:
+    def connector(host: str, port: int) -> Any:
         tcp = HostnameEndpoint(reactor, host, port, timeout=seconds)
         return tcp, policy.creatorForNetloc(host.encode(), port)
 
-    return way
+    return connector
+
+
+def send_request(
+    agent: Any, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+) -> Deferred[Any]:
+    """Fire with the response once its head has arrived; redirects aren't followed."""
+    producer: Any = FileBodyProducer
+    sent: Deferred[Any] = agent.request(
+        method.encode(),
+        (escape_url(url) if _NEEDS_ESCAPING.search(url) else url).encode(),
+        Headers({name: [value] for name, value in headers.items()}),
+        None if body is None else producer(BytesIO(body)),
+    )
+    return sent
+
+
+def escape_url(url: str) -> str:
+    """Return a URL in ASCII, with IDNA and percent-encoding."""
+    parsed = URL.from_text(url)
+    if ":" not in parsed.host:
+        return parsed.to_uri().to_text()
+    # hyperlink would reject an IPv6 address as an invalid host name.
+    return parsed.replace(host="ipv6").to_uri().replace(host=parsed.host).to_text()
 
 
 def causes(error: Exception) -> list[BaseException]:
@@ -88,37 +126,34 @@ class _Tls(TLSMemoryBIOFactory):
     protocol = _Connection
 
     def __init__(
-        self, tls: IOpenSSLClientConnectionCreator, wrapped: IProtocolFactory, note: Note
+        self, tls: IOpenSSLClientConnectionCreator, wrapped: IProtocolFactory, track: Track
     ) -> None:
         super().__init__(tls, True, wrapped)
-        self._note = note
+        self._track = track
 
     def registerProtocol(self, p: Any) -> None:
         super().registerProtocol(p)  # type: ignore[no-untyped-call]
         keep_alive(p.transport.getHandle(), SILENT_SECONDS)
-        self._note(p, True)
+        self._track(p, True)
 
     def unregisterProtocol(self, p: Any) -> None:
         super().unregisterProtocol(p)  # type: ignore[no-untyped-call]
-        self._note(p, False)
+        self._track(p, False)
 
 
 @implementer(IStreamClientEndpoint)
 class _Endpoint:
-    """Connects with TLS.
-
-    :param note: gets the connection.
-    """
+    """Connects with TLS."""
 
     def __init__(
-        self, tcp: IStreamClientEndpoint, tls: IOpenSSLClientConnectionCreator, note: Note
+        self, tcp: IStreamClientEndpoint, tls: IOpenSSLClientConnectionCreator, track: Track
     ) -> None:
         self._tcp = tcp
         self._tls = tls
-        self._note = note
+        self._track = track
 
     def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
-        connecting: Deferred[Any] = self._tcp.connect(_Tls(self._tls, protocolFactory, self._note))
+        connecting: Deferred[Any] = self._tcp.connect(_Tls(self._tls, protocolFactory, self._track))
         return connecting.addCallback(lambda wrapper: wrapper.wrappedProtocol)
 
 
@@ -131,8 +166,8 @@ class HttpsConnections:
     :param kept_seconds: idle timeout.
     """
 
-    def __init__(self, reactor: Any, way: Way, *, kept: int, kept_seconds: int) -> None:
-        self._way = way
+    def __init__(self, reactor: Any, connector: Connector, *, kept: int, kept_seconds: int) -> None:
+        self._connector = connector
         self._pool: Any = HTTPConnectionPool(reactor, persistent=True)  # type: ignore[no-untyped-call]
         self._pool.cachedConnectionTimeout = kept_seconds
         self._pool.maxPersistentPerHost = kept
@@ -144,24 +179,25 @@ class HttpsConnections:
     def request(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
     ) -> Deferred[Any]:
-        """Fire with the response once its head has arrived; redirects aren't followed."""
-        if _NEEDS_ESCAPING.search(url):
-            url = request_url(url).to_uri().to_text()
-        producer: Any = FileBodyProducer
-        sent: Deferred[Any] = self._agent.request(
-            method.encode(),
-            url.encode(),
-            Headers({name: [value] for name, value in headers.items()}),
-            None if body is None else producer(BytesIO(body)),
-        )
-        return sent
+        """See :func:`send_request`."""
+        return send_request(self._agent, method, url, headers, body)
+
+    async def fetch(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, bytes_max: int
+    ) -> Response:
+        """Send a request and read the whole response.
+
+        :raises TooLongError: its body is longer than ``bytes_max``.
+        """
+        response = await self.request(method, url, headers, body)
+        return Response(response.code, response.headers, await whole_body(response, bytes_max))
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         host = uri.host.decode("ascii")
-        return _Endpoint(*self._way(host, uri.port), partial(self._note, host))
+        return _Endpoint(*self._connector(host, uri.port), partial(self._track, host))
 
-    def _note(self, host: str, connection: Any, there: bool) -> None:
-        if there:
+    def _track(self, host: str, connection: Any, is_open: bool) -> None:
+        if is_open:
             self._hosts[connection] = host
             return
         del self._hosts[connection]
@@ -169,8 +205,8 @@ class HttpsConnections:
             self._closing.release()
 
     def cut(self, host: str) -> None:
-        for connection, to in tuple(self._hosts.items()):
-            if to == host:
+        for connection, peer_host in tuple(self._hosts.items()):
+            if peer_host == host:
                 connection.abortConnection()
 
     async def close(self) -> None:
@@ -196,28 +232,28 @@ class _Body(Protocol):
     def __init__(self) -> None:
         self._pieces: deque[bytes] = deque()
         self._end: Failure | None = None
-        self._news = Waiters()
+        self._changed = Waiters()
 
     def dataReceived(self, data: bytes) -> None:
         self._pieces.append(data)
-        self._news.release()
+        self._changed.release()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Record that the body is complete, or interrupted."""
         self._end = reason
-        self._news.release()
+        self._changed.release()
 
     async def pass_to(self, received: Received) -> None:
         producer: Any = self.transport
         try:
             while self._pieces or self._end is None:
                 if not self._pieces:
-                    await self._news.wait()
+                    await self._changed.wait()
                     continue
-                taken = received(self._pieces.popleft())
-                if taken is not None:
+                busy = received(self._pieces.popleft())
+                if busy is not None:
                     producer.pauseProducing()
-                    await taken
+                    await busy
                     producer.resumeProducing()
         finally:
             if self._end is None:
@@ -249,13 +285,13 @@ async def whole_body(response: Any, bytes_max: int) -> bytes:
     return bytes(whole)
 
 
-class _AddressUrl(URL):
-    def to_uri(self) -> URL:
-        """Return this URL unchanged: hyperlink would reject an IPv6 address as a host name."""
-        return self
+def discard_body(response: Any) -> None:
+    """Close a response's connection without reading the body, which may be endless."""
+    response.deliverBody(_Discard())
 
 
-def request_url(url: str) -> URL:
-    """Return a URL that treq accepts, even with an IPv6 address as its host."""
-    parsed = URL.from_text(url)
-    return _AddressUrl.from_text(url) if ":" in parsed.host else parsed
+class _Discard(Protocol):
+    transport: ITransport
+
+    def connectionMade(self) -> None:
+        self.transport.loseConnection()

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IReactorTime, ITransport
-from twisted.internet.protocol import Protocol
+from twisted.internet.defer import CancelledError, Deferred, TimeoutError
+from twisted.internet.interfaces import IReactorTime
 
+from ood.common.background import cancellable
 from ood.interfaces import RunCommand
 from ood.model.notify import NotifyTarget
 from ood.notify.core import message
@@ -60,20 +61,16 @@ async def send_webhook(
     target: NotifyTarget, batch: Notification, host: str, post: Post, clock: IReactorTime
 ) -> None:
     """:raises SendError: the message was not accepted."""
-    answer = post(target.webhook, json.dumps(message.chat(batch, host)).encode())
-    timer = clock.callLater(POST_SECONDS, answer.cancel)
+    answer = cancellable(post(target.webhook, json.dumps(message.chat(batch, host)).encode()))
     try:
-        status = await answer
+        status = await answer.addTimeout(POST_SECONDS, clock)
     except CancelledError:
-        if timer.active():
-            raise  # ood is being stopped
+        raise  # ood is being stopped
+    except TimeoutError:
         raise SendError(f"no response within {POST_SECONDS:g} s", again=True) from None
     except Exception as error:
         # Report only the error's type: some messages contain the secret URL.
         raise SendError(_kind(error), again=True) from None
-    finally:
-        if timer.active():
-            timer.cancel()
     if not 200 <= status < 300:
         again = status >= 500 or status == TOO_MANY_REQUESTS
         raise SendError(f"it responded with status {status}", again=again)
@@ -87,32 +84,18 @@ def _kind(error: BaseException) -> str:
     return KINDS.get(name, name)
 
 
-class _Unread(Protocol):
-    """Discards a response body, which may be endless."""
+def web_post(reactor: Any) -> Post:
+    """Import the HTTP client, which most services never need; return a function that posts."""
+    from twisted.web.client import Agent  # noqa: PLC0415
 
-    transport: ITransport
+    from ood.net.httpsclient import discard_body, escape_url, send_request  # noqa: PLC0415
 
-    def connectionMade(self) -> None:
-        self.transport.loseConnection()
-
-
-def web_post() -> Post:
-    """Import the HTTP client, and return a function that posts with it."""
-    import treq  # noqa: PLC0415 - some MB that most services never need
-    from twisted.web.http_headers import Headers  # noqa: PLC0415
-
-    from ood.net.httpsclient import request_url  # noqa: PLC0415
+    agent = Agent(reactor)  # type: ignore[no-untyped-call]
 
     async def post(url: str, body: bytes) -> int:
-        response = await treq.post(
-            request_url(url),
-            data=body,
-            headers=Headers({"Content-Type": ["application/json"]}),
-            allow_redirects=False,
-            persistent=False,
-            unbuffered=True,
-        )
-        response.deliverBody(_Unread())
+        headers = {"Content-Type": "application/json"}
+        response = await send_request(agent, "POST", escape_url(url), headers, body)
+        discard_body(response)
         code: int = response.code
         return code
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from typing import Any
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredList, gatherResults
@@ -31,8 +32,14 @@ class Notifier(Service):
     """
 
     def __init__(
-        self, clock: IReactorTime, events: EventBus, run: RunCommand, post: Post | None = None
+        self,
+        reactor: Any,
+        clock: IReactorTime,
+        events: EventBus,
+        run: RunCommand,
+        post: Post | None = None,
     ) -> None:
+        self._reactor = reactor
         self._clock = clock
         self._run = run
         self._post = post
@@ -45,7 +52,8 @@ class Notifier(Service):
         """Apply the targets in ``document``; messages to removed ones are dropped."""
         wanted = document.settings.notify
         if self._post is None and any(one.webhook for one in wanted):
-            self._post = senders.web_post()  # import now, so that a crash report isn't delayed
+            # Import the client now, so that a crash report isn't delayed.
+            self._post = senders.web_post(self._reactor)
         for target in [one for one in self._channels if one not in wanted]:
             self._channels.pop(target).close()
         for target in wanted:

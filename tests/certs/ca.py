@@ -18,13 +18,13 @@ from twisted.web.http_headers import Headers
 from ood.certs.account import AcmeSession
 from ood.certs.client import AcmeClient
 from ood.certs.errors import AcmeError
-from ood.certs.http import Reply
 from ood.certs.issuing import AcmeIssuingService
 from ood.certs.jose import AccountKey, unb64
 from ood.certs.journal import Journal
 from ood.certs.responders import HttpResponder
 from ood.certs.store import DirectoryStore, IssuedCertificates
 from ood.common.signing import unsigned
+from ood.net.httpsclient import Response
 
 EPOCH = datetime(2026, 1, 1, tzinfo=timezone.utc)
 BASE = "https://ca.test"
@@ -77,7 +77,7 @@ class MemoryCa:
 
     def request(
         self, method: str, url: str, data: bytes | None, headers: dict[str, str]
-    ) -> Deferred[Reply]:
+    ) -> Deferred[Response]:
         kind, _, rest = url.removeprefix(BASE + "/").partition("/")
         self.requests.append((kind, self.clock.seconds()))
         if self.crash is not None and len(self.requests) >= self.crash:
@@ -94,13 +94,13 @@ class MemoryCa:
             payload = json.loads(unb64(text)) if text else None
         return succeed(getattr(self, f"_{kind}")(rest, payload))
 
-    def _reply(self, status: int, body: Any, **headers: str) -> Reply:
+    def _reply(self, status: int, body: Any, **headers: str) -> Response:
         raw = Headers({"Replay-Nonce": [f"n{len(self.requests)}"]})
         for name, value in headers.items():
             raw.setRawHeaders(name.replace("_", "-"), [value])
-        return Reply(status, raw, body if isinstance(body, bytes) else json.dumps(body).encode())
+        return Response(status, raw, body if isinstance(body, bytes) else json.dumps(body).encode())
 
-    def _dir(self, rest: str, payload: Any) -> Reply:
+    def _dir(self, rest: str, payload: Any) -> Response:
         body: dict[str, Any] = {
             "newNonce": f"{BASE}/nonce",
             "newAccount": f"{BASE}/account",
@@ -111,14 +111,14 @@ class MemoryCa:
             body["renewalInfo"] = f"{BASE}/renewal"
         return self._reply(200, body)
 
-    def _nonce(self, rest: str, payload: Any) -> Reply:
+    def _nonce(self, rest: str, payload: Any) -> Response:
         return self._reply(200, b"")
 
-    def _account(self, rest: str, payload: Any) -> Reply:
+    def _account(self, rest: str, payload: Any) -> Response:
         assert payload["termsOfServiceAgreed"]
         return self._reply(201, payload, location=f"{BASE}/account/1")
 
-    def _place(self, rest: str, payload: Any) -> Reply:
+    def _place(self, rest: str, payload: Any) -> Response:
         number = len(self.orders)
         names = [one["value"] for one in payload["identifiers"]]
         order = {**payload, "names": names, "proved": {}, "looks": {}, "certificate": None}
@@ -139,12 +139,12 @@ class MemoryCa:
             shown["certificate"] = f"{BASE}/cert/{number}"
         return shown
 
-    def _order(self, rest: str, payload: Any) -> Reply:
+    def _order(self, rest: str, payload: Any) -> Response:
         if not rest.isdigit() or int(rest) >= len(self.orders):
             return self._reply(404, {"type": ERROR + "malformed", "detail": "no such order"})
         return self._reply(200, self._shown(int(rest)))
 
-    def _authz(self, rest: str, payload: Any) -> Reply:
+    def _authz(self, rest: str, payload: Any) -> Response:
         number, _, name = rest.partition("/")
         order = self.orders[int(number)]
         if name in order["looks"] and name not in order["proved"]:
@@ -164,13 +164,13 @@ class MemoryCa:
         more = {"retry_after": self.poll_after} if self.poll_after and proved is None else {}
         return self._reply(200, {**body, "challenges": challenges}, **more)
 
-    def _answer(self, rest: str, payload: Any) -> Reply:
+    def _answer(self, rest: str, payload: Any) -> Response:
         number, name, kind = rest.split("/")
         self.chosen.append(kind)
         self.orders[int(number)]["looks"][name] = 0
         return self._reply(200, {})
 
-    def _finalize(self, rest: str, payload: Any) -> Reply:
+    def _finalize(self, rest: str, payload: Any) -> Response:
         order = self.orders[int(rest)]
         request = x509.load_der_x509_csr(unb64(payload["csr"]))
         order["certificate"] = self.sign(self.spoil(request) if self.spoil else request)
@@ -184,10 +184,10 @@ class MemoryCa:
         signed = builder.add_extension(alternative.value, False).add_extension(issuer, False)
         return signed.sign(self.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
-    def _cert(self, rest: str, payload: Any) -> Reply:
+    def _cert(self, rest: str, payload: Any) -> Response:
         return self._reply(200, self.orders[int(rest)]["certificate"])
 
-    def _renewal(self, rest: str, payload: Any) -> Reply:
+    def _renewal(self, rest: str, payload: Any) -> Response:
         assert self.window is not None
         window = (0.0, 60.0) if rest in self.early else self.window
         start, end = (EPOCH + timedelta(seconds=one) for one in window)

@@ -11,11 +11,11 @@ from twisted.trial.unittest import TestCase
 from ood.certs.account import AcmeSession
 from ood.certs.client import AcmeClient
 from ood.certs.errors import AcmeError
-from ood.certs.http import Reply
 from ood.certs.jose import AccountKey
 from ood.certs.pem import new_key
 from ood.certs.responders import HttpResponder
 from ood.common.clock import MonotonicClock
+from ood.net.httpsclient import Response
 from tests.certs.ca import BASE, MemoryCa
 from tests.certs.contract import NAMES, CaContract
 
@@ -42,7 +42,7 @@ class MemoryTests(CaContract, TestCase):
         """A CA does not choose which name is proved, and so what is written into the DNS."""
         honest = self.ca._authz
 
-        def lying(rest: str, payload: Any) -> Reply:
+        def lying(rest: str, payload: Any) -> Response:
             reply = honest(rest, payload)
             return replace(reply, body=reply.body.replace(NAMES[0].encode(), b"bank.example"))
 

@@ -1,4 +1,4 @@
-"""Bodies of responses."""
+"""URLs of requests, and bodies of responses."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseDone
 
-from ood.net.httpsclient import TooLongError, receive_body, whole_body
+from ood.net.httpsclient import TooLongError, escape_url, receive_body, whole_body
 
 
 class Response:
@@ -24,6 +24,17 @@ class Response:
 
     def end(self, error: Exception) -> None:
         self.body.connectionLost(Failure(error))
+
+
+class UrlTests(SynchronousTestCase):
+    def test_escaping(self) -> None:
+        """Addresses of both families stay; names and paths are encoded."""
+        for url, escaped in (
+            ("https://[fd00::1]:2018/ä?b=c", "https://[fd00::1]:2018/%C3%A4?b=c"),
+            ("http://10.0.0.1/", "http://10.0.0.1/"),
+            ("https://köln.example/a b", "https://xn--kln-sna.example/a%20b"),
+        ):
+            self.assertEqual(escape_url(url), escaped)
 
 
 class BodyTests(SynchronousTestCase):

@@ -6,6 +6,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
+from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -135,7 +136,7 @@ class NotifierTests(SynchronousTestCase):
         self.answers: list[Deferred[int]] = []
         self.programs: list[tuple[str, ...]] = []
         self.fault = ""
-        self.notifier = Notifier(self.clock, self.events, self.run_program, self.post)
+        self.notifier = Notifier(None, self.clock, self.events, self.run_program, self.post)
         self.notifier.startService()
         self.addCleanup(lambda: self.assertEqual(self.clock.getDelayedCalls(), []))
 
@@ -188,6 +189,20 @@ class NotifierTests(SynchronousTestCase):
             self.answers[-1].errback(error)
             self.assertEqual(str(self.failureResultOf(sent, SendError).value), told)
         sent = self.begin()
+        self.clock.advance(POST_SECONDS)
+        self.assertIn("no response within", str(self.failureResultOf(sent, SendError).value))
+
+    def test_silent_server(self) -> None:
+        """A server that accepts the connection and never responds is reported as a timeout."""
+        reactor = MemoryReactorClock()
+        post = senders.web_post(reactor)
+        target = NotifyTarget(webhook="http://127.0.0.1:8000/hook")
+        sent = Deferred.fromCoroutine(
+            senders.send_webhook(target, Notification(event()), "h", post, self.clock)
+        )
+        factory = reactor.tcpClients[0][2]
+        factory.buildProtocol(None).makeConnection(transport := StringTransport())
+        self.assertIn(b"POST /hook ", transport.value())
         self.clock.advance(POST_SECONDS)
         self.assertIn("no response within", str(self.failureResultOf(sent, SendError).value))
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +18,13 @@ from twisted.web.client import RequestGenerationFailed, RequestTransmissionFaile
 from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
-from ood.common.background import cancellable
+from ood.common.background import cancellable, with_timeout
 from ood.errors import OodError
 from ood.net.httpsclient import (
     HttpsConnections,
-    by_name,
+    TooLongError,
     causes,
+    dns_connector,
     receive_body,
     tls_problem,
 )
@@ -35,6 +37,8 @@ CONNECTIONS_KEPT = 2
 """Maximum number of idle connections per endpoint."""
 KEPT_SECONDS = 60
 """Timeout of idle connections."""
+ANSWER_BYTES_MAX = 1 << 30
+"""Largest response. One may hold all keys: for ten thousand apps, some hundred megabytes."""
 LINE_BYTES_MAX = 64 << 20
 """Longest line of a stream: far above what one transaction of etcd's 1.5 MB can change."""
 _HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
@@ -137,9 +141,9 @@ class Gateway:
         self._clock = clock
         self._login = login
         self._token = ""
-        way = by_name(reactor, credentials, CONNECT_SECONDS)
+        connector = dns_connector(reactor, credentials, CONNECT_SECONDS)
         self._connections = HttpsConnections(
-            reactor, way, kept=CONNECTIONS_KEPT, kept_seconds=KEPT_SECONDS
+            reactor, connector, kept=CONNECTIONS_KEPT, kept_seconds=KEPT_SECONDS
         )
 
     async def ask(self, endpoint: str, path: str, message: Any, seconds: float) -> bytes:
@@ -160,16 +164,16 @@ class Gateway:
         self._token = msgspec.json.decode(answer, type=_Token).token  # noqa: TID251 - etcd wrote it
 
     async def _ask(self, endpoint: str, path: str, message: Any, seconds: float) -> bytes:
-        parts: list[bytes] = []
-        asked = self._send(endpoint, path, message, parts.append)
-        try:
-            status = await asked.addTimeout(seconds, self._clock)
-        except TimeoutError:
-            raise NoAnswerError(f"{endpoint} does not answer within {seconds:g} s") from None
-        answer = b"".join(parts)
-        if status != 200:
-            raise _refusal(answer)
-        return answer
+        request = (endpoint + path, self._headers(), msgspec.json.encode(message))
+        with _translating_errors(endpoint):
+            try:
+                work = self._connections.fetch("POST", *request, ANSWER_BYTES_MAX)
+                response = await with_timeout(work, seconds, self._clock)
+            except TimeoutError:
+                raise NoAnswerError(f"{endpoint} does not answer within {seconds:g} s") from None
+        if response.status != 200:
+            raise _refusal(response.body)
+        return response.body
 
     async def stream(
         self, endpoint: str, path: str, message: Any, received: Callable[[msgspec.Raw], None]
@@ -187,46 +191,44 @@ class Gateway:
             nonlocal rest
             *lines, rest = (rest + data).split(b"\n")
             if len(rest) > LINE_BYTES_MAX:
-                raise NoAnswerError("etcd's answer is far too long")
+                raise TooLongError
             for line in lines:
                 received(_result(line))
 
-        await self._send(endpoint, path, message, on_data)
+        async def receive() -> None:
+            request = (endpoint + path, self._headers(), msgspec.json.encode(message))
+            await receive_body(await self._connections.request("POST", *request), on_data)
+
+        with _translating_errors(endpoint):
+            await cancellable(Deferred.fromCoroutine(receive()))
         if rest:  # an unfinished line may be an error
             received(_result(rest))
 
-    def _send(
-        self, endpoint: str, path: str, message: Any, received: Callable[[bytes], None]
-    ) -> Deferred[int]:
-        """Return a Deferred that fires with the status once the response is complete."""
-        return cancellable(Deferred.fromCoroutine(self._request(endpoint, path, message, received)))
-
-    async def _request(
-        self, endpoint: str, path: str, message: Any, received: Callable[[bytes], None]
-    ) -> int:
-        token = {"Authorization": self._token} if self._token else {}
-        try:
-            body = msgspec.json.encode(message)
-            response = await self._connections.request(
-                "POST", endpoint + path, _HEADERS | token, body
-            )
-            await receive_body(response, received)
-        except (ConnectError, DNSLookupError) as error:
-            raise NoAnswerError(f"{endpoint} can't be reached: {error}", sent=False) from None
-        except (RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed) as error:
-            if problem := tls_problem(error):
-                reason = f"{endpoint} and this machine don't agree on TLS: {problem}"
-            else:
-                reason = f"the connection to {endpoint} broke: {'; '.join(map(str, causes(error)))}"
-            raise NoAnswerError(reason) from None
-        except (OSError, SSL.Error) as error:
-            raise NoAnswerError(f"{endpoint} can't be asked: {error}", sent=False) from None
-        code: int = response.code
-        return code
+    def _headers(self) -> dict[str, str]:
+        return _HEADERS | ({"Authorization": self._token} if self._token else {})
 
     def close(self) -> Deferred[None]:
         """Abort all connections; return a Deferred that fires when they are closed."""
         return Deferred.fromCoroutine(self._connections.close())
+
+
+@contextmanager
+def _translating_errors(endpoint: str) -> Iterator[None]:
+    """Raise :class:`NoAnswerError` for the HTTP client's errors."""
+    try:
+        yield
+    except TooLongError:
+        raise NoAnswerError("etcd's answer is far too long") from None
+    except (ConnectError, DNSLookupError) as error:
+        raise NoAnswerError(f"{endpoint} can't be reached: {error}", sent=False) from None
+    except (RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed) as error:
+        if problem := tls_problem(error):
+            reason = f"{endpoint} and this machine don't agree on TLS: {problem}"
+        else:
+            reason = f"the connection to {endpoint} broke: {'; '.join(map(str, causes(error)))}"
+        raise NoAnswerError(reason) from None
+    except (OSError, SSL.Error) as error:
+        raise NoAnswerError(f"{endpoint} can't be asked: {error}", sent=False) from None
 
 
 class _Token(msgspec.Struct):

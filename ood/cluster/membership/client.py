@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -21,7 +21,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 
-from ood.common.background import cancellable
+from ood.common.background import with_timeout
 from ood.errors import (
     Choice,
     ConflictError,
@@ -75,6 +75,8 @@ HEAD_BYTES_MAX = 16 << 10
 ACCEPTED = b"HTTP/1.1 101 Switching Protocols\r\n"
 HEAD_END = b"\r\n\r\n"
 
+T = TypeVar("T")
+
 
 class UnreachableError(UnavailableError):
     """Another machine doesn't answer."""
@@ -84,37 +86,39 @@ class BrokenError(UnreachableError):
     """The connection was lost before the response was complete."""
 
 
-Way = Callable[[str], "tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]"]
-"""``way(machine)`` returns a machine's endpoint and TLS options; it may raise OodError."""
+MachineConnector = Callable[[str], "tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]"]
+"""Returns a machine's TCP endpoint and TLS options; may raise an OodError."""
 
 
 class Client:
     """:param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
-    :param way: returns a machine's endpoint and TLS options.
     """
 
-    def __init__(self, reactor: Any, clock: IReactorTime, way: Way) -> None:
+    def __init__(self, reactor: Any, clock: IReactorTime, connector: MachineConnector) -> None:
         self._clock = clock
-        self._way = way
+        self._connector = connector
         self._connections = HttpsConnections(
-            reactor, lambda host, _port: way(host), kept=CONNECTIONS_KEPT, kept_seconds=KEPT_SECONDS
+            reactor,
+            lambda host, _port: connector(host),
+            kept=CONNECTIONS_KEPT,
+            kept_seconds=KEPT_SECONDS,
         )
-        self._places: dict[str, DeferredSemaphore] = {}
+        self._slots: dict[str, DeferredSemaphore] = {}
 
     async def ask(self, machine: str, method: str, path: str, body: Any, seconds: float) -> Any:
         """Return a machine's response.
 
         :raises OodError: it refuses, can't be reached, or takes too long.
         """
-        places = self._places.setdefault(machine, DeferredSemaphore(REQUESTS_AT_ONCE))
+        slots = self._slots.setdefault(machine, DeferredSemaphore(REQUESTS_AT_ONCE))
 
         async def exchange() -> Any:
-            async with places:
+            async with slots:
                 response = await self._send(machine, method, path, body)
-                return _decode(machine, response.code, await _whole_body(response))
+                return await _read(machine, response)
 
-        return await self._limited(machine, exchange, seconds)
+        return await self._limited(machine, exchange(), seconds)
 
     async def receive(self, machine: str, path: str, received: Received) -> None:
         """Pass on a machine's stream until it ends.
@@ -125,10 +129,10 @@ class Client:
         async def begin() -> Any:
             response = await self._send(machine, "GET", path, None)
             if response.code >= 400:
-                _decode(machine, response.code, await _whole_body(response))
+                await _read(machine, response)
             return response
 
-        response = await self._limited(machine, begin, HEAD_SECONDS)
+        response = await self._limited(machine, begin(), HEAD_SECONDS)
         try:
             await receive_body(response, received)
         except _BROKEN as error:
@@ -141,15 +145,14 @@ class Client:
         """
 
         async def begin() -> Side:
-            tcp, tls = self._way(machine)
+            tcp, tls = self._connector(machine)
             asking = Upgrade(quote(path))
             factory = TLSMemoryBIOFactory(tls, True, Factory.forProtocol(lambda: asking))
             await tcp.connect(factory)
             await asking.accepted
             return asking
 
-        side: Side = await self._limited(machine, begin, HEAD_SECONDS)
-        return side
+        return await self._limited(machine, begin(), HEAD_SECONDS)
 
     def _send(self, machine: str, method: str, path: str, body: Any) -> Deferred[Any]:
         host = f"[{machine}]" if ":" in machine else machine
@@ -159,15 +162,18 @@ class Client:
         headers = {"Content-Type": "application/json"}
         return self._connections.request(method, url, headers, msgspec.json.encode(body))
 
-    async def _limited(self, machine: str, begin: Callable[[], Any], seconds: float) -> Any:
-        """Run ``begin`` with a timeout; translate errors."""
-        work = cancellable(Deferred.fromCoroutine(begin()))
+    async def _limited(self, machine: str, work: Coroutine[Any, Any, T], seconds: float) -> T:
+        """Run ``work`` with a timeout; translate errors."""
         try:
-            return await work.addTimeout(seconds, self._clock)
+            return await with_timeout(work, seconds, self._clock)
         except TimeoutError:
             raise UnreachableError(
                 f"{machine} did not answer within {seconds:g} s",
                 "is it overloaded, or cut off? see: ood doctor",
+            ) from None
+        except TooLongError:
+            raise UnavailableError(
+                f"another machine's answer is longer than {ANSWER_BYTES_MAX} bytes", "ask for less"
             ) from None
         except (ConnectError, *_BROKEN) as error:
             raise _unreachable(machine, error) from None
@@ -179,15 +185,6 @@ class Client:
     async def close(self) -> None:
         """Abort all connections and wait until they are closed."""
         await self._connections.close()
-
-
-async def _whole_body(response: Any) -> bytes:
-    try:
-        return await whole_body(response, ANSWER_BYTES_MAX)
-    except TooLongError:
-        raise UnavailableError(
-            f"another machine's answer is longer than {ANSWER_BYTES_MAX} bytes", "ask for less"
-        ) from None
 
 
 def _unreachable(machine: str, error: Exception) -> UnreachableError:
@@ -219,11 +216,12 @@ class _Problem(msgspec.Struct):
     error: _Error
 
 
-def _decode(machine: str, status: int, content: bytes) -> Any:
+async def _read(machine: str, response: Any) -> Any:
     """Return the content of a response.
 
     :raises OodError: the other machine's error, which can be passed on.
     """
+    status, content = response.code, await whole_body(response, ANSWER_BYTES_MAX)
     try:
         if status >= 400:
             raise _error_of(status, msgspec.json.decode(content, type=_Problem).error)  # noqa: TID251 - ood's own answer

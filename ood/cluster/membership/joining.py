@@ -199,11 +199,11 @@ async def join(
     parsed = Token.parse(token)
     guest = _Guest(parsed, now())
 
-    def way(_: str) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
+    def connector(_: str) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         endpoint: Any = HostnameEndpoint
         return endpoint(reactor, host, port, timeout=CONNECT_SECONDS), guest
 
-    client = Client(reactor, clock, way)
+    client = Client(reactor, clock, connector)
     try:
         _check_clock(
             await _greeting(client, host, port, guest, expired=parsed.ends <= now()), now()

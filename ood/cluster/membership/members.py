@@ -68,7 +68,7 @@ class Members(TaskService):
         self._shared = shared
         self._identity = identity
         self._roster = roster
-        self._client = Client(reactor, clock, self._way)
+        self._client = Client(reactor, clock, self._connector)
         self._alive: frozenset[str] = frozenset()
         self._subscribers: list[Callable[[], None]] = []
         self._ends: list[Callable[[], None]] = []
@@ -126,7 +126,9 @@ class Members(TaskService):
     def upgrade(self, machine: str, path: str) -> Deferred[Side]:
         return self.tracked(lambda: self._client.upgrade(machine, path))
 
-    def _way(self, host: str) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
+    def _connector(
+        self, host: str
+    ) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         entry = self._roster.entries.get(host)
         if entry is None:
             raise NotFoundError(f"the cluster has no machine {host}", "see: ood cluster")

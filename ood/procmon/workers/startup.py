@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred, TimeoutError
 from twisted.internet.task import deferLater
 
 from ood.common.clock import Condition
-from ood.health import HEALTHY, NoAnswerError, ask_status
+from ood.health import HEALTHY, NoAnswerError, probe_status
 from ood.model.document import App
 from ood.net.connect import accepts
 from ood.procmon.baseapp import BaseApp
@@ -121,7 +121,7 @@ class Startup:
                     problem = "got no connection"
                 else:
                     sock, piped = upstream.sock, upstream.pipe
-                    question = ask_status(reactor, sock, path, host, connecting=not piped)
+                    question = probe_status(reactor, sock, path, host, connecting=not piped)
                     status = await question.answer.addTimeout(left, clock)
                     if status in HEALTHY:
                         return ""

@@ -15,7 +15,7 @@ from twisted.internet.task import deferLater
 from ood.common.background import Background
 from ood.common.clock import Throttle
 from ood.common.handshake import Handshake
-from ood.health import HEALTHY, NoAnswerError, Question, ask_status
+from ood.health import HEALTHY, NoAnswerError, Probe, probe_status
 from ood.interfaces import Backend, BackendConnection
 from ood.model.status import UpstreamStatus
 from ood.proxy import messages as m
@@ -201,12 +201,10 @@ class ExternalBackend(Backend):
         try:
             sock, handshake = self.begin(), self.handshake()
             if path is None:
-                question = Question(
-                    reactor, sock, b"", lambda _: HEALTHY.start, handshake=handshake
-                )
+                question = Probe(reactor, sock, b"", lambda _: HEALTHY.start, handshake=handshake)
             else:
                 host = self.server.host or app.hosts(self.app)[0].replace("*.", "")
-                question = ask_status(reactor, sock, path, host, handshake=handshake)
+                question = probe_status(reactor, sock, path, host, handshake=handshake)
             status = await question.answer.addTimeout(seconds, self._clock)
         except OSError as error:
             return f"it can't be reached: {error.strerror}"
