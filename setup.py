@@ -85,6 +85,7 @@ class BuildExtensions(build_ext):
             ["--follow-imports=silent", *modules()],
             group_name="ood",
             multi_file=True,
+            debug_level="0",
             target_dir=fresh_directory(),
         )
         command = build_ext(self.distribution)  # a new one, which knows of that code

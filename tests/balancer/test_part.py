@@ -23,9 +23,12 @@ from ood.model.schema import check_document
 from ood.model.schema.services import read_services
 from ood.store.file import FileStore
 from tests.balancer.fakekernel import FakeKernel
+from tests.support.ports import free_port
 
 TOKEN = "s3cret"
-SERVICE = {"host": "127.0.0.1", "port": 29_000, "servers": []}
+PORT = free_port()
+NAME = f"tcp-127_0_0_1-{PORT}"
+SERVICE = {"host": "127.0.0.1", "port": PORT, "servers": []}
 
 
 class Watched:
@@ -91,7 +94,7 @@ class PartTests(SynchronousTestCase):
         for fault in ("refused", ""):
             self.fault = fault
             self.clock.pump([1] * 3)
-        server = "127_0_0_1-29001 of tcp-127_0_0_1-29000"
+        server = f"127_0_0_1-29001 of {NAME}"
         texts = [f"{server} is down: refused", f"{server} is up again"]
         self.assertEqual([event.text for event in told], texts)
         self.assertEqual([event.data["up"] for event in told], [False, True])
@@ -105,22 +108,22 @@ class PartTests(SynchronousTestCase):
         """What the API is told is in the store and in the engine."""
         self.assertEqual(self.send("PUT", "/services", [SERVICE])[0], 200)
         self.assertEqual(self.store.document.services, read_services([SERVICE]))
-        self.assertEqual(self.statistics(), {"tcp-127_0_0_1-29000": True})
+        self.assertEqual(self.statistics(), {NAME: True})
         self.assertEqual(self.send("PUT", "/services", [])[0], 200)
         self.assertEqual(self.store.document, Document())
 
     def test_told_by_the_store(self):
         """A document that comes from elsewhere is applied just the same."""
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
-        self.assertEqual(self.statistics(), {"tcp-127_0_0_1-29000": True})
+        self.assertEqual(self.statistics(), {NAME: True})
 
     def test_moved(self):
         """What is served here can change before and after there are services."""
         self.part.serve(lambda _: False)
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
-        self.assertEqual(self.statistics(), {"tcp-127_0_0_1-29000": False})
+        self.assertEqual(self.statistics(), {NAME: False})
         self.part.serve(lambda _: True)
-        self.assertEqual(self.statistics(), {"tcp-127_0_0_1-29000": True})
+        self.assertEqual(self.statistics(), {NAME: True})
 
     def test_apps(self):
         """An app's server is there while the app runs."""
@@ -182,7 +185,7 @@ class SplitTests(SynchronousTestCase):
         self.successResultOf(self.balancer.configure(self.services({"app": "shop.example"})))
         self.assertEqual(self.carried(), [[7], [0]])
         found = self.successResultOf(self.balancer.statistics())
-        self.assertEqual(set(found), {"tcp-127_0_0_1-29000", "fwmark-7"})
+        self.assertEqual(set(found), {NAME, "fwmark-7"})
         self.successResultOf(self.balancer.configure(self.services()))
         self.assertEqual(self.carried(), [[0, 7], []])
 
@@ -194,7 +197,7 @@ class SplitTests(SynchronousTestCase):
         self.assertEqual(self.carried(), [[7], []])
         found = self.successResultOf(self.balancer.statistics())
         applied = {name: one["applied"] for name, one in found.items()}
-        self.assertEqual(applied, {"tcp-127_0_0_1-29000": False, "fwmark-7": True})
+        self.assertEqual(applied, {NAME: False, "fwmark-7": True})
         here.add(0)
         self.successResultOf(self.balancer.refilter())
         self.assertEqual(self.carried(), [[0, 7], []])
@@ -224,7 +227,7 @@ class SplitTests(SynchronousTestCase):
 
     def test_refusals(self):
         """Only the kernel can gateway, so an app and such a server don't go together."""
-        both = self.services({"app": "shop.example"}, {"host": "10.0.0.9", "port": 29_000})
+        both = self.services({"app": "shop.example"}, {"host": "10.0.0.9", "port": PORT})
         error = self.assertRaises(InvalidError, self.balancer.check, both)
         self.assertIn("for services that need a relay, the userspace engine", str(error))
-        self.balancer.check(self.services({"host": "10.0.0.9", "port": 29_000}))
+        self.balancer.check(self.services({"host": "10.0.0.9", "port": PORT}))
