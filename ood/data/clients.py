@@ -18,7 +18,7 @@ from ood.common.waiting import Waiters
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import ClientProgram
 from ood.procmon.system import accounts
-from ood.procmon.system.preflight import ResolvedCommand
+from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.process import RootProcess, spawn
 
 ERROR_BYTES_MAX = 4096
