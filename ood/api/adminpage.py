@@ -140,10 +140,10 @@ class AdminPage(LeafResource):
         code = next(iter(request.args.get(b"code", [])), b"").decode("utf-8", "replace")
         if not code or request.method == b"HEAD":
             return _redirect(request, UI_PATH)
-        made = self._sessions.use_code(code)
-        if made is None:
+        login = self._sessions.use_code(code)
+        if login is None:
             return _redirect(request, f"{UI_PATH}#expired")
-        return self._enter(request, made)
+        return self._redirect_with_session(request, login)
 
     def _log_in(self, request: WebRequest) -> bytes | int:
         """Handle a login from the form, or from the page's script, which gets a JSON response."""
@@ -151,33 +151,33 @@ class AdminPage(LeafResource):
         code, token, name = (fields.get(field, "") for field in ("code", "token", "user"))
         if name.strip():
             return respond(request, self._log_in_by_name(request, name.strip(), token))
-        made = self._sessions.use_code(code) if code else self._sessions.use_token(token.strip())
+        login = self._sessions.use_code(code) if code else self._sessions.use_token(token.strip())
         what = "the code is wrong, has been used or has expired" if code else "the token is wrong"
-        return self._logged_in(request, made, what)
+        return self._logged_in(request, login, what)
 
     async def _log_in_by_name(self, request: WebRequest, name: str, password: str) -> bytes:
         gone: list[Failure] = []
         _ = request.notifyFinish().addErrback(gone.append)
         user = await self._users.check(name, password)
-        who = user and Who(name=user.name, read_only=user.read_only)
-        made = self._sessions.begin(who) if who and not gone else None
-        return self._logged_in(request, made, "the name or the password is wrong")
+        identity = user and Who(name=user.name, read_only=user.read_only)
+        login = self._sessions.begin(identity) if identity and not gone else None
+        return self._logged_in(request, login, "the name or the password is wrong")
 
-    def _logged_in(self, request: WebRequest, made: LogIn | None, refused: str) -> bytes:
+    def _logged_in(self, request: WebRequest, login: LogIn | None, refused: str) -> bytes:
         """Respond to a login; ``refused`` says why it failed."""
         form = "text/html" in (request.getHeader("accept") or "")
-        if made is None and form:
+        if login is None and form:
             return _redirect(request, f"{UI_PATH}#refused")
-        if made is None:
+        if login is None:
             raise NoTokenError(refused, "make a new link: ood web")
         if form:
-            return self._enter(request, made)
-        set_cookie(request, made.cookie)
-        return answer(request, 200, {"key": made.key})
+            return self._redirect_with_session(request, login)
+        set_cookie(request, login.cookie)
+        return answer(request, 200, {"key": login.key})
 
-    def _enter(self, request: WebRequest, made: LogIn) -> bytes:
-        set_cookie(request, made.cookie)
-        return _redirect(request, f"{UI_PATH}#key={made.key}")
+    def _redirect_with_session(self, request: WebRequest, login: LogIn) -> bytes:
+        set_cookie(request, login.cookie)
+        return _redirect(request, f"{UI_PATH}#key={login.key}")
 
     def _log_out(self, request: WebRequest) -> bytes:
         cookie = cookie_of(request)

@@ -56,7 +56,7 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
             "the request does not come from ood's page",
             f"with a session, send {PAGE_HEADER}: {PAGE_NAME}",
         )
-    who = sessions.fits(cookie, key)
+    who = sessions.authenticate(cookie, key)
     if who is None:
         raise NoTokenError(
             "the session has ended, or belongs to an earlier run of ood", "log in: ood web"
@@ -73,7 +73,7 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
         )
 
 
-def who_asks(request: WebRequest) -> Who:
+def requester(request: WebRequest) -> Who:
     """Return the session's user, or the token holder if the request has no session."""
     who: Who = getattr(request, "who", TOKEN_HOLDER)
     return who
@@ -84,7 +84,7 @@ def check_role(request: WebRequest, role: Role) -> None:
 
     :raises ForbiddenError: the user lacks the role.
     """
-    who = who_asks(request)
+    who = requester(request)
     if who.read_only and role > Role.VIEWER:
         raise ForbiddenError(f"{who.name} has read-only access: not to this", READ_ONLY_HINT)
 

@@ -36,7 +36,7 @@ RETRY_MS = 2000
 """Delay before a browser reconnects."""
 HEARTBEAT = b":\n\n"
 
-Look = Callable[[], Awaitable[Iterable[Plain]]]
+ReadStates = Callable[[], Awaitable[Iterable[Plain]]]
 
 _encode = msgspec.json.Encoder().encode
 
@@ -73,8 +73,8 @@ def message(kind: str, data: object, id_: str = "") -> bytes:
 class EventStreams:
     """All clients of the event stream.
 
-    :param look: returns the state of all apps; the controller's by default.
-    :param beside: returns more data for the state, by name.
+    :param read_states: returns the state of all apps; the controller's by default.
+    :param extras: returns more data for the state, by name.
     """
 
     def __init__(
@@ -83,19 +83,19 @@ class EventStreams:
         events: EventBus,
         clock: IReactorTime,
         *,
-        look: Look | None = None,
-        beside: Callable[[], Plain] = dict,
+        read_states: ReadStates | None = None,
+        extras: Callable[[], Plain] = dict,
     ) -> None:
         self._controller = controller
-        self._look = look or self._states
-        self._beside = beside
+        self._read_states = read_states or self._states
+        self._extras = extras
         self._events = events
         self._clock = clock
         self._run = secrets.token_hex(4)  # event ids restart with each run of the service
         self._streams: dict[Follower, EventFilter] = {}
-        self._may_go_on: dict[Follower, Callable[[], bool]] = {}
+        self._is_authorized: dict[Follower, Callable[[], bool]] = {}
         self._snapshot: SharedState | None = None
-        self._looking = DeferredLock()
+        self._reading = DeferredLock()
         self._background = Background()
         self._ticking = Periodic(clock, TICK_SECONDS, self._tick)
         self._ticks = 0
@@ -111,23 +111,26 @@ class EventStreams:
             stream.finish()
 
     async def serve(
-        self, request: WebRequest, wanted: EventFilter, may_go_on: Callable[[], bool] = lambda: True
+        self,
+        request: WebRequest,
+        wanted: EventFilter,
+        is_authorized: Callable[[], bool] = lambda: True,
     ) -> None:
         """Send events until either side ends the stream.
 
-        :param may_go_on: called each second; a logged out client gets no more.
+        :param is_authorized: called each second; a logged out client gets no more.
         :raises OodError: there is no such app, or there are too many clients.
         """
-        self._check_room()
+        self._check_capacity()
         if wanted.app is not None:
             self._controller.status(wanted.app)
         stream = Follower(request, EVENT_STREAM_TYPE, bytes)
-        state = await self._present() if wanted.status else None
-        self._check_room()
+        state = await self._current_state() if wanted.status else None
+        self._check_capacity()
         first = [*self._missed(request.getHeader("last-event-id"), wanted)]
         if state is not None:
             first.append(message(STATUS_EVENT, state.whole(wanted.app)))
-        self._add(stream, wanted, may_go_on)
+        self._add(stream, wanted, is_authorized)
         end = None
         if wanted.seconds is not None:
             end = self._clock.callLater(wanted.seconds, stream.finish)
@@ -139,21 +142,23 @@ class EventStreams:
                 end.cancel()
             self._remove(stream)
 
-    def _check_room(self) -> None:
+    def _check_capacity(self) -> None:
         if self._stopped or len(self._streams) >= STREAMS_MAX:
             raise UnavailableError(
                 f"there are already {len(self._streams)} readers of events", "close one of them"
             )
 
-    def _add(self, stream: Follower, wanted: EventFilter, may_go_on: Callable[[], bool]) -> None:
+    def _add(
+        self, stream: Follower, wanted: EventFilter, is_authorized: Callable[[], bool]
+    ) -> None:
         if not self._streams:
-            self._unsubscribe = self._events.subscribe(self._happened)
+            self._unsubscribe = self._events.subscribe(self._on_event)
             self._ticking.start()
         self._streams[stream] = wanted
-        self._may_go_on[stream] = may_go_on
+        self._is_authorized[stream] = is_authorized
 
     def _remove(self, stream: Follower) -> None:
-        del self._streams[stream], self._may_go_on[stream]
+        del self._streams[stream], self._is_authorized[stream]
         if self._streams:
             return
         self._unsubscribe()
@@ -188,7 +193,7 @@ class EventStreams:
             return None
         return self._events.after(int(number))
 
-    def _happened(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         encoded = self._message(event)
         for stream, wanted in tuple(self._streams.items()):
             if wanted.wants(event.kind, event.app):
@@ -199,32 +204,34 @@ class EventStreams:
             self._clock, (msgspec.to_builtins(one) for one in self._controller.statuses())
         )
 
-    async def _present(self) -> SharedState:
+    async def _current_state(self) -> SharedState:
         """Return the state last sent to clients, refreshing it for the first client."""
-        async with self._looking:
+        async with self._reading:
             if self._snapshot is None:
                 state = SharedState()
-                state.update(await self._look(), self._beside())
+                state.update(await self._read_states(), self._extras())
                 self._snapshot = state
             return self._snapshot
 
     def _tick(self) -> None:
         self._ticks += 1
-        for stream in [one for one, may in self._may_go_on.items() if not may()]:
+        for stream in [one for one, authorized in self._is_authorized.items() if not authorized()]:
             stream.finish()
         # Else the machine is slow, and changes are reported a second later.
-        if not self._looking.locked:
-            self._background.run("reporting the apps' state", self._tell_changes())
+        if not self._reading.locked:
+            self._background.run("reporting the apps' state", self._send_changes())
         if self._ticks % HEARTBEAT_TICKS == 0:
             for stream in tuple(self._streams):
                 stream.send(HEARTBEAT)
 
-    async def _tell_changes(self) -> None:
-        async with self._looking:
+    async def _send_changes(self) -> None:
+        async with self._reading:
             if not any(wanted.status for wanted in self._streams.values()):
                 self._snapshot = None
             state = self._snapshot
-            change = None if state is None else state.update(await self._look(), self._beside())
+            change = (
+                None if state is None else state.update(await self._read_states(), self._extras())
+            )
         if change is None:
             return
 

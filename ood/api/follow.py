@@ -22,8 +22,8 @@ BACKLOG_BYTES_MAX = 1 << 20
 A larger buffer would only hide that the client never catches up.
 """
 
-Apology = Callable[[int], object]
-"""``apology(count)`` returns a placeholder for ``count`` dropped objects."""
+Placeholder = Callable[[int], object]
+"""``placeholder(count)`` returns a placeholder for ``count`` dropped objects."""
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ class Follower:
 
     :param media_type: the response's media type.
     :param encode: encodes an object, by default as a JSON line.
-    :param apology: replaces objects that a slow client missed; without it, its connection is
+    :param placeholder: replaces objects that a slow client missed; without it, its connection is
         closed.
     :ivar done: fires when the response is complete or the client has disconnected.
     """
@@ -44,12 +44,12 @@ class Follower:
         request: WebRequest,
         media_type: str = LINES_TYPE,
         encode: Callable[[Any], bytes] = encode,
-        apology: Apology | None = None,
+        placeholder: Placeholder | None = None,
     ) -> None:
         self._request = request
         self._media_type = media_type
         self._encode = encode
-        self._apology = apology
+        self._placeholder = placeholder
         self._missed = 0
         self._lost = False
         self._paused = False
@@ -83,8 +83,8 @@ class Follower:
             self._request.write(line)
             return
         if self._backlog_bytes + len(line) <= BACKLOG_BYTES_MAX:
-            self._keep(line)
-        elif self._apology is not None:
+            self._buffer(line)
+        elif self._placeholder is not None:
             self._missed = 1
         else:
             self.stopProducing()
@@ -94,19 +94,19 @@ class Follower:
     def end(self, value: object) -> None:
         """Write a final ``value`` regardless of the backlog, and end the response."""
         if not self._finished:
-            self._apologize()
-            self._keep(self._encode(value))
+            self._report_missed()
+            self._buffer(self._encode(value))
             self._request.write(b"".join(self._backlog))
             self.finish()
 
-    def _keep(self, line: bytes) -> None:
+    def _buffer(self, line: bytes) -> None:
         self._backlog.append(line)
         self._backlog_bytes += len(line)
 
-    def _apologize(self) -> None:
+    def _report_missed(self) -> None:
         """Report missed objects to a client that has caught up."""
-        if self._missed and self._apology is not None:
-            self._keep(self._encode(self._apology(self._missed)))
+        if self._missed and self._placeholder is not None:
+            self._buffer(self._encode(self._placeholder(self._missed)))
             self._missed = 0
 
     def finish(self) -> None:
@@ -124,7 +124,7 @@ class Follower:
         self._paused = False
         while not self._paused and (self._backlog or self._missed):
             if not self._backlog:
-                self._apologize()
+                self._report_missed()
             line = self._backlog.popleft()
             self._backlog_bytes -= len(line)
             self._request.write(line)
@@ -157,12 +157,12 @@ class ProgressStream(Generic[T]):
 
     def __init__(self, request: WebRequest, *, detached: bool = False) -> None:
         self._detached = detached
-        self.follower = Follower(request, apology=self._missed)
+        self.follower = Follower(request, placeholder=self._missed)
         self._step = Step(step="", elapsed_ms=0)
         self._begun = False
         self._ended = False
 
-    async def carry_out(
+    async def run(
         self, begin: Callable[[Callable[[Step], None]], Deferred[T]], last_of: Callable[[T], object]
     ) -> None:
         """Run the work and stream its progress.
@@ -170,8 +170,8 @@ class ProgressStream(Generic[T]):
         :param last_of: returns the last object, which contains the result.
         :raises OodError: the work was refused.
         """
-        command = begin(self._told)
-        _ = self.follower.done.addCallback(lambda _: self._left(command))
+        command = begin(self._on_step)
+        _ = self.follower.done.addCallback(lambda _: self._on_disconnect(command))
         try:
             last = last_of(await command)
         except CancelledError:
@@ -185,7 +185,7 @@ class ProgressStream(Generic[T]):
         self._begin()
         self.follower.end(last)
 
-    def _told(self, step: Step) -> None:
+    def _on_step(self, step: Step) -> None:
         self._begin()
         self._step = step
         self.follower.send(step)
@@ -198,6 +198,6 @@ class ProgressStream(Generic[T]):
             self._begun = True
             self.follower.start(())
 
-    def _left(self, command: Deferred[T]) -> None:
+    def _on_disconnect(self, command: Deferred[T]) -> None:
         if not (self._ended or self._detached):
             command.cancel()

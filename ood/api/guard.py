@@ -90,7 +90,7 @@ class LimitedRequest(Request):
         _ = self.notifyFinish().addBoth(lambda _: working.discard(connection))
 
 
-PROXIES_SAY = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
+PROXY_HEADERS = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
 """Header fields that proxies add."""
 HOST_NAMES = (LOOPBACK, "localhost", "[::1]")
 """Names of the loopback interface in Host and Origin."""
@@ -169,47 +169,47 @@ class Guard(Branch):
                 raise NoRouteError(f"there is no {request.path.decode()} here")
             if request.path == b"/" and "text/html" in (request.getHeader("accept") or ""):
                 return RedirectToPage()
-            if not self._has_session(request, mount) and not self._may_pass(request, mount):
+            if not self._has_session(request, mount) and not self._needs_no_token(request, mount):
                 self._check_token(request, mount.token_header if mount else "")
             check_size(request)
         except OodError as error:
             return Refusal(error)
-        return self._answering(request, mount)
+        return self._resource_for(request, mount)
 
     def admit(self, path: bytes, request: WebRequest) -> IResource:
         """Return the resource for a request that needs no token, such as another machine's."""
         mount = self.mounts.get(path.decode("utf-8", "replace"))
         if mount is not None and mount.token_header:
             request.requestHeaders.setRawHeaders(mount.token_header, [self._token])
-        return self._answering(request, mount)
+        return self._resource_for(request, mount)
 
-    def _answering(self, request: WebRequest, mount: Mount | None) -> IResource:
+    def _resource_for(self, request: WebRequest, mount: Mount | None) -> IResource:
         if mount is not None:
             return mount.resource
         # The inner routes match the whole path, so put the consumed segment back.
         request.postpath.insert(0, request.prepath.pop())
         return self.inner
 
-    def _may_pass(self, request: WebRequest, mount: Mount | None) -> bool:
+    def _needs_no_token(self, request: WebRequest, mount: Mount | None) -> bool:
         """Whether the request needs no token."""
         if mount is not None and mount.checks_token:
             return True
-        if mount is not None and mount.is_open() and _is_from_here(request):
+        if mount is not None and mount.is_open() and is_local(request):
             return True
         return request.path.decode("utf-8") in self.public
 
     def _check_host(self, request: WebRequest) -> None:
         secure = request.isSecure()
-        own = self._tls_hosts if secure else _own_names(request)
+        allowed = self._tls_hosts if secure else _loopback_hosts(request)
         hosts = request.requestHeaders.getRawHeaders("host", [])
-        if len(hosts) != 1 or hosts[0].lower() not in own:
+        if len(hosts) != 1 or hosts[0].lower() not in allowed:
             raise ForbiddenError(
                 "the request's Host header does not name this API",
-                f"one of {', '.join(sorted(own))}",
+                f"one of {', '.join(sorted(allowed))}",
             )
         scheme = "https" if secure else "http"
         for origin in request.requestHeaders.getRawHeaders("origin", []):
-            if origin.lower() not in {f"{scheme}://{name}" for name in own}:
+            if origin.lower() not in {f"{scheme}://{name}" for name in allowed}:
                 raise ForbiddenError(
                     "the request comes from a page of another site",
                     "the API serves its own page only",
@@ -224,18 +224,18 @@ class Guard(Branch):
         """
         cookie = cookie_of(request)
         shows_token = request.getHeader("authorization") is not None
-        if cookie is None or shows_token or not self._needs_proof(request, mount):
+        if cookie is None or shows_token or not self._needs_credentials(request, mount):
             return False
         check_session(request, self._sessions, cookie)
         if mount is not None and mount.checks_token:
             request.requestHeaders.setRawHeaders(mount.token_header, [self._token])
         return True
 
-    def _needs_proof(self, request: WebRequest, mount: Mount | None) -> bool:
+    def _needs_credentials(self, request: WebRequest, mount: Mount | None) -> bool:
         """Whether the request still needs the token."""
         if mount is not None:
             return not mount.checks_token or bool(mount.token_header)
-        return not self._may_pass(request, mount)
+        return not self._needs_no_token(request, mount)
 
     def _check_token(self, request: WebRequest, token_header: str) -> None:
         given = request.getHeader("authorization") or ""
@@ -280,18 +280,18 @@ def check_target(request: WebRequest) -> None:
         raise BadRequestError("a header is not UTF-8") from None
 
 
-def _is_from_here(request: WebRequest) -> bool:
+def is_local(request: WebRequest) -> bool:
     """Whether a request comes from this machine, and to its loopback address.
 
     A proxy on this machine may forward requests from elsewhere.
     """
     address = getattr(request.getClientAddress(), "host", "")
-    passed_on = any(request.getHeader(name) is not None for name in PROXIES_SAY)
+    forwarded = any(request.getHeader(name) is not None for name in PROXY_HEADERS)
     local = address == "::1" or address.startswith("127.")
-    return local and not passed_on and not request.isSecure()
+    return local and not forwarded and not request.isSecure()
 
 
-def _own_names(request: WebRequest) -> set[str]:
+def _loopback_hosts(request: WebRequest) -> set[str]:
     """Return valid values of Host: the loopback interface's names with the port."""
     address = request.getHost()
     port = address.port if isinstance(address, IPv4Address | IPv6Address) else 0

@@ -93,10 +93,10 @@ def operation(route: str, answer: str = "", **fields: Any) -> Callable[[F], F]:
     return declare
 
 
-def available(part: T | None, lacking: str) -> T:
+def available(part: T | None, reason: str) -> T:
     """Return an optional part of the service, or raise UnavailableError if it is absent."""
     if part is None:
-        raise UnavailableError(f"this service {lacking}")
+        raise UnavailableError(f"this service {reason}")
     return part
 
 

@@ -27,7 +27,7 @@ CONNECTIONS_MAX = 256
 """Maximum number of HTTP connections; far more than a few terminals, pages and scrapers need."""
 LISTEN_BACKLOG = 64
 """Length of the kernel's accept queue."""
-GOODBYE_SECONDS = 2.0
+SHUTDOWN_GRACE_SECONDS = 2.0
 """Time for clients to read their last responses when the service stops."""
 
 TLS_HANDSHAKE = b"\x16"
@@ -40,17 +40,17 @@ TLS_REFUSAL = b"\x15\x03\x01\x00\x02\x02\x28"
 class _Connection(ProtocolWrapper):
     """Rejects TLS on a plain port immediately, because the client would otherwise hang.
 
-    :ivar proven: whether the client has an accepted certificate.
+    :ivar authenticated: whether the client has an accepted certificate.
     :ivar upgraded: whether it serves a protocol other than HTTP.
     """
 
     _begun = False
-    proven = False
+    authenticated = False
     upgraded = False
     _http: Any = None
 
     def handshakeCompleted(self) -> None:
-        self.proven = True
+        self.authenticated = True
 
     def dataReceived(self, data: bytes) -> None:
         """Pass data on, unless it begins a TLS handshake."""
@@ -108,7 +108,7 @@ class _Connections(WrappingFactory):
         if len(self.protocols) - others - len(self._aborted) < CONNECTIONS_MAX:
             return True
         # dicts keep insertion order, so the oldest comes first
-        for connection in sorted(self.protocols, key=lambda one: one.proven):
+        for connection in sorted(self.protocols, key=lambda one: one.authenticated):
             if connection not in self._aborted and connection not in self._site.working:
                 self._aborted.add(connection)
                 connection.abortConnection()
@@ -190,7 +190,7 @@ class ApiService(Service):
             await maybeDeferred(self._port.stopListening)
         self._site.api.stop()
         gone = self._connections.close()
-        impatient = self._clock.callLater(GOODBYE_SECONDS, self._connections.abort)
+        deadline = self._clock.callLater(SHUTDOWN_GRACE_SECONDS, self._connections.abort)
         await gone
-        if impatient.active():
-            impatient.cancel()
+        if deadline.active():
+            deadline.cancel()

@@ -99,7 +99,7 @@ class Sessions:
         """Log in with the API's token; return None if it is wrong."""
         return self.begin(TOKEN_HOLDER) if _same(token, self._token) else None
 
-    def fits(self, cookie: str, key: str) -> Who | None:
+    def authenticate(self, cookie: str, key: str) -> Who | None:
         """Return the user of the session that matches both secrets, if any, and record activity."""
         self._forget_idle()
         session = self._sessions.get(_digest(cookie))

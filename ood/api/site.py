@@ -62,7 +62,7 @@ class PageFiles:
     in_thread: InThread = maybeDeferred
 
 
-ALONE = ClusterAccess()
+NO_CLUSTER = ClusterAccess()
 """A machine that can't create or join a cluster."""
 NO_FILES = PageFiles()
 """No users, and no uploads."""
@@ -80,7 +80,7 @@ class Api:
     :param tls_hosts: valid values of Host in requests with TLS.
     :param cluster: the machine's cluster, or a way to create or join one.
     :ivar streams: the clients of the event stream.
-    :ivar beside: returns additional data for the event stream.
+    :ivar extras: returns additional data for the event stream.
     :ivar address_handlers: get the floating addresses in a cluster.
     :ivar cluster_handlers: get a way to query the other machines in a cluster.
     """
@@ -102,12 +102,12 @@ class Api:
         events: EventBus | None = None,
         clock: IReactorTime | None = None,
         tls_hosts: frozenset[str] = frozenset(),
-        cluster: ClusterAccess = ALONE,
+        cluster: ClusterAccess = NO_CLUSTER,
     ) -> None:
         clock = clock or Clock()
         build_handlers = BuildHandlers(controller, builds)
-        self.beside = build_handlers.told
-        self.streams = EventStreams(controller, events or EventBus(), clock, beside=self.beside)
+        self.extras = build_handlers.stream_extras
+        self.streams = EventStreams(controller, events or EventBus(), clock, extras=self.extras)
         self.sessions = sessions = Sessions(clock, token)
         self.users = users = Users(page.users, clock, page.in_thread)
         self._uploads = Uploads(page.uploads, clock, page.certificates)

@@ -43,23 +43,23 @@ class SharedState:
 
     def __init__(self) -> None:
         self._apps: dict[str, Plain] = {}
-        self._beside: Plain = {}
+        self._extras: Plain = {}
 
     def whole(self, app: str | None = None) -> Plain:
         """Return the complete state, or that of one app."""
         named = app is not None
         apps = {name: one for name, one in self._apps.items() if not named or name == app}
-        return {"full": True, "apps": apps, "removed": [], **self._beside}
+        return {"full": True, "apps": apps, "removed": [], **self._extras}
 
-    def update(self, states: Iterable[Plain], beside: Plain | None = None) -> Plain | None:
+    def update(self, states: Iterable[Plain], extras: Plain | None = None) -> Plain | None:
         """Replace the state; return the change, None if there is none.
 
         :param states: each app's state, as plain values.
-        :param beside: additional data; sent in full whenever it changes.
+        :param extras: additional data; sent in full whenever it changes.
         """
-        beside = beside or {}
-        other = {name: value for name, value in beside.items() if self._beside.get(name) != value}
-        self._beside = beside
+        extras = extras or {}
+        other = {name: value for name, value in extras.items() if self._extras.get(name) != value}
+        self._extras = extras
         now = {one["name"]: one for one in states}
         before, self._apps = self._apps, now
         different = {name: one for name, one in now.items() if before.get(name) != one}
@@ -78,5 +78,5 @@ def only(change: Plain, app: str) -> Plain | None:
     """Return the part of ``change`` about ``app``, None if there is none."""
     apps = {name: one for name, one in change["apps"].items() if name == app}
     removed = [name for name in change["removed"] if name == app]
-    beside = change.keys() - {"full", "apps", "removed"}
-    return {**change, "apps": apps, "removed": removed} if apps or removed or beside else None
+    extras = change.keys() - {"full", "apps", "removed"}
+    return {**change, "apps": apps, "removed": removed} if apps or removed or extras else None

@@ -35,8 +35,8 @@ class ClientsWithCertificates:
         # A resumed session would not send its certificate again.
         self._context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         self._context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION)
-        self._load_own()
-        self._load_clients()
+        self._load_certificate()
+        self._load_client_cas()
 
     def getContext(self) -> SSL.Context:
         return self._context
@@ -66,15 +66,15 @@ class ClientsWithCertificates:
             raise _unusable(key, path, str(error)) from None
         return x509.load_pem_x509_certificates(pem)
 
-    def _load_own(self) -> None:
+    def _load_certificate(self) -> None:
         """Load the certificate and its key without OpenSSL's prompt for a password."""
-        own, *others = self._certificates("cert", self._tls.cert)
+        leaf, *others = self._certificates("cert", self._tls.cert)
         try:
             key = load_pem_private_key(read_key(_content("key", self._tls.key)), None)
         except ValueError as error:
             raise _unusable("key", self._tls.key, str(error)) from None
         try:
-            self._context.use_certificate(own)
+            self._context.use_certificate(leaf)
             for one in others:
                 self._context.add_extra_chain_cert(one)
             self._context.use_privatekey(key)  # type: ignore[arg-type]
@@ -83,7 +83,7 @@ class ClientsWithCertificates:
             what = "it is not the key of the certificate in cert"
             raise _unusable("key", self._tls.key, what) from None
 
-    def _load_clients(self) -> None:
+    def _load_client_cas(self) -> None:
         """Load the clients' CAs, and require certificates."""
         store = self._context.get_cert_store()
         assert store is not None, "a new context has one"

@@ -65,19 +65,19 @@ class Uploads:
         key = next((key for key, file in self._files.items() if str(file.path) == path), None)
         if key is None or self._kept is None:
             return path
-        place = self._kept / key
+        directory = self._kept / key
         try:
             self._kept.mkdir(parents=True, exist_ok=True, mode=0o700)
-            shutil.move(self._files.pop(key).path.parent, place)
+            shutil.move(self._files.pop(key).path.parent, directory)
         except OSError as error:
             raise _not_written(error) from None
-        return str(place / Path(path).name)
+        return str(directory / Path(path).name)
 
     def discard(self, paths: Iterable[str]) -> None:
         """Remove files stored by :meth:`keep`; ignore other paths."""
-        for place in {Path(path).parent for path in paths}:
-            if self._kept is not None and place.parent == self._kept:
-                shutil.rmtree(place, ignore_errors=True)
+        for directory in {Path(path).parent for path in paths}:
+            if self._kept is not None and directory.parent == self._kept:
+                shutil.rmtree(directory, ignore_errors=True)
 
     def begin(self, name: str, size: int) -> tuple[str, Path]:
         """Create a file; return its id and path.
@@ -114,7 +114,7 @@ class Uploads:
     def _remove(self, key: str) -> None:
         shutil.rmtree(self._files.pop(key).path.parent, ignore_errors=True)
 
-    def add(self, key: str, offset: int, piece: bytes) -> int:
+    def add(self, key: str, offset: int, chunk: bytes) -> int:
         """Write a chunk of a file; return the file's new size.
 
         :raises OodError: there is no such file, or the chunk doesn't fit.
@@ -123,15 +123,15 @@ class Uploads:
         if file is None:
             raise NotFoundError("the upload no longer exists", "send the file once more")
         try:
-            here = file.path.stat().st_size
-            if offset != here or offset + len(piece) > file.size:
-                raise InvalidError([Fault("offset", "is not right", f"{here}, of {file.size}")])
+            size = file.path.stat().st_size
+            if offset != size or offset + len(chunk) > file.size:
+                raise InvalidError([Fault("offset", "is not right", f"{size}, of {file.size}")])
             with file.path.open("ab") as target:
-                target.write(piece)
+                target.write(chunk)
         except OSError as error:
             raise _not_written(error) from None
         file.used = self._clock.seconds()
-        return offset + len(piece)
+        return offset + len(chunk)
 
 
 def _not_written(error: OSError) -> UnavailableError:

@@ -51,7 +51,7 @@ class Users:
         self._path = path
         self._clock = clock
         self._in_thread = in_thread
-        self._turn = DeferredSemaphore(1)
+        self._lock = DeferredSemaphore(1)
         self._entries: dict[str, _Entry] = {}
         self.read()
 
@@ -88,7 +88,7 @@ class Users:
             stored = await self.hashed(password)
         if read_only is None:
             read_only = known is not None and known.read_only
-        self._keep({**self._entries, name: _Entry(password=stored, read_only=read_only)})
+        self._save({**self._entries, name: _Entry(password=stored, read_only=read_only)})
         return self._user(name)
 
     async def hashed(self, password: str) -> str:
@@ -100,9 +100,9 @@ class Users:
         """:raises NotFoundError: there is no such user."""
         if name not in self._entries:
             raise NotFoundError(f"there is no user {name}", "see: ood user list")
-        self._keep({key: entry for key, entry in self._entries.items() if key != name})
+        self._save({key: entry for key, entry in self._entries.items() if key != name})
 
-    def _keep(self, entries: Mapping[str, _Entry]) -> None:
+    def _save(self, entries: Mapping[str, _Entry]) -> None:
         if self._path is not None:
             replace_file(self._path, msgspec.json.format(msgspec.json.encode(entries), indent=2))
         self._entries = dict(entries)
@@ -114,9 +114,9 @@ class Users:
 
         :raises TooManyError: too many logins are queued.
         """
-        if len(self._turn.waiting) >= WAITING_MAX:
+        if len(self._lock.waiting) >= WAITING_MAX:
             raise TooManyError("too many logins are in progress", "try again in a minute")
-        return await self._turn.run(lambda: Deferred.fromCoroutine(self._check(name, password)))
+        return await self._lock.run(lambda: Deferred.fromCoroutine(self._check(name, password)))
 
     async def _check(self, name: str, password: str) -> User | None:
         entry = self._entries.get(name)

@@ -82,7 +82,7 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
         raise not_running(home)
     if listener not in {owner, 0, ANY_USER}:
         raise NoAccessError(
-            f"port {port} is held by a program of {_user(listener)}, not by the ood of {home}",
+            f"port {port} is held by a program of {_user_name(listener)}, not by the ood of {home}",
             "stop that program, then start ood",
         )
     return ApiAccess(home, port, token)
@@ -154,12 +154,12 @@ def _no_token(home: Path) -> OodError:
             f"there is no ood in the home {home}, but there is one in {SYSTEM_HOME}",
             "to use that one: sudo ood, or specify a home with --home",
         )
-    if _is_something_else(home):
+    if _is_unrelated_directory(home):
         return NoAccessError(f"{home} is not a home of ood", "specify the right one with --home")
     return not_running(home)
 
 
-def _is_something_else(home: Path) -> bool:
+def _is_unrelated_directory(home: Path) -> bool:
     """Whether ``home`` contains files, but none that belong to ood."""
     try:
         names = {path.name for path in home.iterdir()}
@@ -170,7 +170,7 @@ def _is_something_else(home: Path) -> bool:
 
 def _forbidden(home: Path, path: Path) -> NoAccessError:
     try:
-        owner = _user(home.stat().st_uid)
+        owner = _user_name(home.stat().st_uid)
     except OSError:
         owner = "its owner"
     how = "sudo ood" if owner == "root" else f"sudo -u {quote(owner)} ood"
@@ -179,7 +179,7 @@ def _forbidden(home: Path, path: Path) -> NoAccessError:
     return NoAccessError(f"only {owner} can read {path}", f"run it as {owner}: {how}")
 
 
-def _user(number: int) -> str:
+def _user_name(number: int) -> str:
     try:
         return pwd.getpwuid(number).pw_name
     except KeyError:
@@ -188,8 +188,8 @@ def _user(number: int) -> str:
 
 def api_port(home: Path) -> int:
     """Return the running service's API port, or else the configured one."""
-    announced = _object(home / ADDRESS_FILE, linked=True).get("port")
-    settings = _object(home / DOCUMENT_FILE).get("settings")
+    announced = _read_object(home / ADDRESS_FILE, linked=True).get("port")
+    settings = _read_object(home / DOCUMENT_FILE).get("settings")
     configured = settings.get("apiPort") if isinstance(settings, dict) else None
     for port in (announced, configured):
         if isinstance(port, int) and 0 < port < 65536:
@@ -197,7 +197,7 @@ def api_port(home: Path) -> int:
     return DEFAULT_PORT
 
 
-def _object(path: Path, *, linked: bool = False) -> dict[str, object]:
+def _read_object(path: Path, *, linked: bool = False) -> dict[str, object]:
     """Return the JSON object in ``path``; an empty one if there is none.
 
     :param linked: also accept JSON stored as a symlink's target, the fallback on a full disk.

@@ -27,13 +27,13 @@ class UnconfirmedError(OodError):
     code = "unconfirmed"
 
 
-def somebody_there(output: Output) -> bool:
+def is_interactive(output: Output) -> bool:
     """Whether the user can be prompted."""
     return output.terminal and is_terminal(output.err) and not output.json and sys.stdin.isatty()
 
 
 @contextmanager
-def answering() -> Iterator[None]:
+def interruptible_prompt() -> Iterator[None]:
     """Let Ctrl-C and SIGTERM interrupt a prompt.
 
     Otherwise the reactor would handle them on its next iteration, which the prompt blocks.
@@ -62,7 +62,7 @@ def choose(question: str, choices: Sequence[Mapping[str, Any]]) -> str:
         click.echo(visible(f"  {number}  {choice['value']}{text}"), err=True)
     answer = ""
     prompt = "Number, or another value" if choices else "Answer"
-    with answering():
+    with interruptible_prompt():
         while not answer:
             answer = click.prompt(prompt, default="1" if choices else None, err=True).strip()
     if answer.isdecimal() and 0 < int(answer) <= len(choices):
@@ -70,12 +70,12 @@ def choose(question: str, choices: Sequence[Mapping[str, Any]]) -> str:
     return answer
 
 
-def answer_to(output: Output, error: ApiError) -> dict[str, str]:
+def ask_question(output: Output, error: ApiError) -> dict[str, str]:
     """Ask the question carried by an API error; return the answer, keyed by its option.
 
     :raises ApiError: the error isn't a question, or the user can't be prompted.
     """
-    if error.code != QUESTION or not somebody_there(output):
+    if error.code != QUESTION or not is_interactive(output):
         raise error
     return {error.error["option"]: choose(error.message, error.error.get("choices", ()))}
 
@@ -85,16 +85,16 @@ def confirm(question: str, *, default: bool = False) -> bool:
 
     :param default: the answer if the user just presses Enter.
     """
-    with answering():
+    with interruptible_prompt():
         return click.confirm(visible(question), default=default, err=True)
 
 
-def must_agree(output: Output, question: str, command: str) -> None:
+def require_confirmation(output: Output, question: str, command: str) -> None:
     """Ask for confirmation; scripts have to confirm it with ``--yes``.
 
     :raises UnconfirmedError: there is no terminal to prompt on.
     """
-    if not somebody_there(output):
+    if not is_interactive(output):
         raise UnconfirmedError("nothing was changed", f"confirm it with: {command} --yes")
     if not confirm(question):
         raise click.Abort
@@ -125,7 +125,7 @@ ROOT = frozenset({"root", "0"})
 """Ways to specify root as an app's user."""
 NEW = "new"
 """Value of ``user`` that requests a new account."""
-ROOT_MEANS = (
+ROOT_WARNING = (
     "As root, the app and all its dependencies can read and change everything on "
     "this machine, and so can anyone who exploits a vulnerability in them."
 )
@@ -137,26 +137,26 @@ class RootRefusedError(OodError):
     code = "root"
 
 
-def ask_about_root(output: Output) -> None:
+def confirm_root(output: Output) -> None:
     """Ask for confirmation that the app should run as root.
 
     :raises RootRefusedError: the user declined.
     """
-    if somebody_there(output):
-        if _confirmed(output, "Run it as root anyway?"):
+    if is_interactive(output):
+        if _warn_and_confirm(output, "Run it as root anyway?"):
             return
         raise RootRefusedError("nothing was changed", "without --user, it gets its own user")
     hint = "omit --user to give it its own user, or confirm with --yes"
-    raise RootRefusedError(f"--user root must be confirmed: {ROOT_MEANS}", hint)
+    raise RootRefusedError(f"--user root must be confirmed: {ROOT_WARNING}", hint)
 
 
 def choose_user(output: Output) -> str:
     """Return the user of an app whose directory belongs to root: a new one, if possible."""
     question = "Run it as root? Otherwise it gets its own user."
-    return "root" if _confirmed(output, question) else NEW
+    return "root" if _warn_and_confirm(output, question) else NEW
 
 
-def _confirmed(output: Output, question: str) -> bool:
-    for line in sentence_lines(output.err, ROOT_MEANS, 0):
+def _warn_and_confirm(output: Output, question: str) -> bool:
+    for line in sentence_lines(output.err, ROOT_WARNING, 0):
         output.remark(line)
     return confirm(question)

@@ -14,10 +14,10 @@ import click
 from ood.cli.access import ApiError
 from ood.cli.asking import (
     UnconfirmedError,
-    answer_to,
-    answering,
+    ask_question,
     confirm,
-    somebody_there,
+    interruptible_prompt,
+    is_interactive,
 )
 from ood.cli.input import absolute, read_line
 from ood.cli.names import APP
@@ -59,7 +59,7 @@ backup = group(
     "sudo ood backup --to sftp://backup@nas/ood",
     "ood backup list",
     "sudo ood backup key",
-    usual="now",
+    default="now",
     options=(TO, KEY_FILE),
 )
 subcommand = partial(command, parent=backup)
@@ -85,11 +85,11 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     place = absolute(to) or before["place"]
     await install_restic(session, place)
     if place != OFF and (to or not before["wanted"]):
-        order = {"place": place, "key": read_line(key_file) if key_file else ""}
+        body = {"place": place, "key": read_line(key_file) if key_file else ""}
         with session.waiting(f"preparing {place}"):
-            await session.client.ask("PUT", "/backups/place", order)
+            await session.client.ask("PUT", "/backups/place", body)
         if not session.output.json:
-            _tell_key(session, place)
+            _show_new_key(session, place)
     status = await follow(session, "/backups")
     if session.output.json:
         session.output.value(status)
@@ -104,7 +104,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
 @subcommand("list", "ood backup list", "sudo ood backup list --from sftp://backup@nas/ood")
 @FROM
 @KEY_FILE
-async def listed(session: CommandContext, place: str | None, key_file: str | None) -> None:
+async def list_backups(session: CommandContext, place: str | None, key_file: str | None) -> None:
     """Show all backups and their content."""
     await install_restic(session, place or "")
     _, found = await find(session, absolute(place), key_file)
@@ -146,7 +146,7 @@ async def check(session: CommandContext) -> None:
 def key(invocation: Invocation) -> None:
     """Show the recovery key, without which nobody can read the backups."""
 
-    invocation.must_be_here("backup key")
+    invocation.require_local("backup key")
     invocation.run(show_key)
 
 
@@ -187,8 +187,8 @@ async def restore(
     await install_restic(session, place or "")
     key, found = await find(session, place, key_file)
     if not files and not yes:
-        await _agree(session, found, sites, at)
-    order = {
+        await _confirm_restore(session, found, sites, at)
+    body = {
         "place": place or "",
         "key": key,
         "sites": sites,
@@ -196,10 +196,10 @@ async def restore(
         "machine": machine or "",
         "directory": os.path.abspath(files) if files else "",
     }
-    await _tell(session, await _carried_out(session, order), files)
+    await _show_restored(session, await _restore_with_prompts(session, body), files)
 
 
-def _tell_key(session: CommandContext, place: str) -> None:
+def _show_new_key(session: CommandContext, place: str) -> None:
     try:
         key = _read_key(session, place)
     except OodError:
@@ -241,22 +241,22 @@ async def find(
             return "", (await session.client.ask("GET", "/backups/saved"))["backups"]
     key = read_line(key_file) if key_file else ""
     while True:
-        order = {"place": place, "key": key}
+        body = {"place": place, "key": key}
         try:
             with session.waiting(f"reading the list of backups in {place}"):
-                found = await session.client.ask("POST", "/backups/saved", order)
+                found = await session.client.ask("POST", "/backups/saved", body)
         except ApiError as error:
-            if error.code != KEY_NEEDED or not somebody_there(session.output):
+            if error.code != KEY_NEEDED or not is_interactive(session.output):
                 raise
             from getpass import getpass
 
-            with answering():
+            with interruptible_prompt():
                 key = getpass("Recovery key: ")
         else:
             return key, found["backups"]
 
 
-async def _agree(
+async def _confirm_restore(
     session: CommandContext,
     found: Sequence[Mapping[str, Any]],
     sites: Sequence[str],
@@ -267,36 +267,40 @@ async def _agree(
     :raises UnconfirmedError: existing sites would be replaced, and the user can't be prompted.
     """
     what = ", ".join(sites) or "all sites and the settings"
-    if somebody_there(session.output):
-        _show(session, found, at)
+    if is_interactive(session.output):
+        _show_backup(session, found, at)
         if not confirm(f"Restore {what}? What is here now is kept as a copy.", default=True):
             raise click.Abort
         return
-    here = {app["name"] for app in (await session.client.ask("GET", "/apps"))["apps"]}
-    if here & set(sites) or (here and not sites):
-        reason = f"this replaces the data of {', '.join(sorted(here & set(sites) or here))}"
+    existing = {app["name"] for app in (await session.client.ask("GET", "/apps"))["apps"]}
+    if existing & set(sites) or (existing and not sites):
+        reason = f"this replaces the data of {', '.join(sorted(existing & set(sites) or existing))}"
         raise UnconfirmedError(reason, "confirm it with --yes")
 
 
-def _show(session: CommandContext, found: Sequence[Mapping[str, Any]], at: str | None) -> None:
+def _show_backup(
+    session: CommandContext, found: Sequence[Mapping[str, Any]], at: str | None
+) -> None:
     digits = "".join(filter(str.isdigit, at or ""))
-    fitting = [one for one in found if one["name"].replace("-", "").startswith(digits)]
-    for one in fitting[:1]:
+    matching = [one for one in found if one["name"].replace("-", "").startswith(digits)]
+    for one in matching[:1]:
         sites = ", ".join(
             f"{site['name']} ({decimal_size(site['bytes'])})" for site in one["sites"]
         )
         session.output.sentence(f"{one['machine']}, {moment(one['time'])}: {sites}")
 
 
-async def _carried_out(session: CommandContext, order: dict[str, Any]) -> Mapping[str, Any]:
+async def _restore_with_prompts(session: CommandContext, body: dict[str, Any]) -> Mapping[str, Any]:
     while True:
         try:
-            return await follow(session, "/backups/restore", order)
+            return await follow(session, "/backups/restore", body)
         except ApiError as error:
-            order |= answer_to(session.output, error)
+            body |= ask_question(session.output, error)
 
 
-async def _tell(session: CommandContext, result: Mapping[str, Any], files: str | None) -> None:
+async def _show_restored(
+    session: CommandContext, result: Mapping[str, Any], files: str | None
+) -> None:
     sites, failed = result["sites"], result["failed"]
     if session.output.json:
         session.output.value(result)
@@ -304,10 +308,10 @@ async def _tell(session: CommandContext, result: Mapping[str, Any], files: str |
         session.output.say(f"{files} has what {sites[0]} was at {moment(result['time'])}.")
     else:
         session.output.sentence(f"As at {moment(result['time'])}: {', '.join(sites) or 'no site'}")
-        from ood.cli.rollback import tell_way_back
+        from ood.cli.rollback import show_undo_hint
 
         for name in result["replaced"]:
-            await tell_way_back(session, name)
+            await show_undo_hint(session, name)
         apps = (await session.client.ask("GET", "/apps"))["apps"]
         # For example, the settings name files that another machine's backup doesn't contain.
         for text in shared_remarks(app for app in apps if app["name"] in sites):

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from ood.api.types import certificate_path
-from ood.cli.asking import confirm, somebody_there
+from ood.cli.asking import confirm, is_interactive
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import OodError
@@ -33,11 +33,11 @@ COLUMNS = ("name", "state", "until", "source", "apps", "issuer")
 Value = Mapping[str, Any]
 
 
-def _day(one: Value) -> str:
+def _expiry_date(one: Value) -> str:
     return (one["notAfter"] or "").partition("T")[0]
 
 
-def _trouble(one: Value) -> str:
+def _problem(one: Value) -> str:
     again = f"; next try {one['nextTry']}" if one["nextTry"] else ""
     return f"{one['trouble']}{again}"
 
@@ -55,7 +55,7 @@ def _show(session: CommandContext, one: Value) -> None:
         ("apps", "  ".join(one["apps"])),
         ("files", "  ".join(dict.fromkeys(one["files"]))),
         ("sha256", one["fingerprint"]),
-        ("trouble", _trouble(one)),
+        ("trouble", _problem(one)),
     ):
         if text:
             session.output.advise(f"  {label:<8} {text}")
@@ -66,7 +66,7 @@ async def ask_for_terms(session: CommandContext) -> None:
 
     Only asks on a terminal; the answer is stored in ``acmeAgreeTos``.
     """
-    if not somebody_there(session.output):
+    if not is_interactive(session.output):
         return
     settings = await session.client.ask("GET", "/settings")
     if settings["acmeAgreeTos"] is not None:
@@ -98,13 +98,20 @@ async def list_command(session: CommandContext) -> None:
         session.output.say("There are no certificates yet.")
         return
     rows = [
-        [one["name"], one["state"], _day(one), one["source"], " ".join(one["apps"]), one["issuer"]]
+        [
+            one["name"],
+            one["state"],
+            _expiry_date(one),
+            one["source"],
+            " ".join(one["apps"]),
+            one["issuer"],
+        ]
         for one in found
     ]
     session.output.table(COLUMNS, rows)
     for one in found:
         if one["trouble"]:
-            session.output.sentence(f"{one['name']}: {_trouble(one)}")
+            session.output.sentence(f"{one['name']}: {_problem(one)}")
 
 
 @subcommand("show", "ood cert show example.com")
@@ -141,8 +148,8 @@ def add_command(
     if invocation.host is None and password_file is None:
         from ood.cli.unlock import unlocked
 
-        paths[0], paths[1], made = unlocked(paths[0], paths[1])
-        for path in made:
+        paths[0], paths[1], copies = unlocked(paths[0], paths[1])
+        for path in copies:
             invocation.output.remark(f"Saved without its password: {path}")
     named = zip(("cert", "key", "chain", "passwordFile"), paths, strict=True)
     body = {name: path for name, path in named if path}

@@ -71,7 +71,7 @@ class _TunnelEndpoint:
 
 
 @implementer(IAgentEndpointFactory)
-class _Way:
+class _EndpointFactory:
     """Connects to the API's address without a resolver, or through a tunnel."""
 
     def __init__(self, reactor: Any, home: Path, tunnel: SshTunnel | None) -> None:
@@ -93,7 +93,7 @@ def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) ->
     :param tunnel: the ssh tunnel, if the service is remote.
     """
     untyped: Any = Agent
-    agent = untyped.usingEndpointFactory(reactor, _Way(reactor, access.home, tunnel))
+    agent = untyped.usingEndpointFactory(reactor, _EndpointFactory(reactor, access.home, tunnel))
     return ApiClient(HTTPClient(agent), access, MonotonicClock(reactor))
 
 
@@ -159,7 +159,7 @@ class ApiClient:
         :raises OodError: the request was refused, or the service isn't running.
         """
         response = await self._send(method, prefix + path, body, timeout=timeout)
-        content = await self._guarded(response.content())
+        content = await self._translating_errors(response.content())
         return self._read(response.code, content)
 
     async def stream(
@@ -191,10 +191,10 @@ class ApiClient:
     ) -> None:
         response = await self._send(method, PREFIX + path, body, unbuffered=True)
         if response.code != 200:
-            self._read(response.code, await self._guarded(response.content()))
+            self._read(response.code, await self._translating_errors(response.content()))
         lines = _Lines(line)
         response.deliverBody(lines)
-        await self._guarded(lines.ended)
+        await self._translating_errors(lines.ended)
 
     async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
         headers = {"Authorization": f"Bearer {self._token}"}
@@ -202,9 +202,11 @@ class ApiClient:
             headers["Content-Type"] = JSON_TYPE
             options["data"] = _encoded(body)
         url = f"http://{LOOPBACK}:{self.port}{path}"
-        return await self._guarded(self._http.request(method, url, headers=headers, **options))
+        return await self._translating_errors(
+            self._http.request(method, url, headers=headers, **options)
+        )
 
-    async def _guarded(self, sent: Deferred[Any]) -> Any:
+    async def _translating_errors(self, sent: Deferred[Any]) -> Any:
         """Wait for ``sent``; translate connection errors."""
         try:
             return await sent

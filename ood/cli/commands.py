@@ -92,7 +92,7 @@ ALIASES: Mapping[str, str] = {
 }
 """Equivalents of PM2, systemd, Docker, Heroku and git commands."""
 
-ELSEWHERE: Mapping[str, str] = {
+ALTERNATIVES: Mapping[str, str] = {
     "clone": "ood init NAME https://git.example/site.git",
     "conf": "ood config",
     "daemon-reload": "ood config --reload: applies edits made in config.json",
@@ -131,7 +131,7 @@ def all_commands() -> OodGroup:
     assert isinstance(ood, OodGroup)
     ood.sections = SECTIONS
     ood.aliases = ALIASES
-    ood.elsewhere = ELSEWHERE
+    ood.alternatives = ALTERNATIVES
     ood.notes = _topics
     return ood
 

@@ -20,16 +20,16 @@ from ood.cli.names import APP, KEY, KeyAndValue
 from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.text import restart_line, spell
+from ood.cli.text import format_value, restart_line
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
-from ood.model.units import doubt, with_unit
+from ood.model.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
 """Matches the start of ``KEY=VALUE``; a redirect's path may also contain an equals sign."""
 
-EARLIER = "~"
+BACKUP_SUFFIX = "~"
 """Suffix for the backup of a file that ``--export`` overwrites."""
 
 
@@ -50,11 +50,11 @@ class ConfigCommand(OodCommand):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split ``KEY=VALUE`` into two arguments."""
-        parted: list[str] = []
+        words: list[str] = []
         for before, word in pairwise(["", *args]):
             joined = before in ("-s", "--set") and KEY_IS_VALUE.match(word)
-            parted += word.split("=", 1) if joined else [word]
-        return super().parse_args(ctx, parted)
+            words += word.split("=", 1) if joined else [word]
+        return super().parse_args(ctx, words)
 
 
 @command(
@@ -160,7 +160,7 @@ async def get_config(session: CommandContext, app: str | None, key: str) -> None
     values = await session.client.ask("GET", path)
     if key:
         value = _lookup(values, key)
-        session.output.result(value, spell(value))
+        session.output.result(value, format_value(value))
     else:
         _show_values(session.output, values, values, _defaults(app=bool(app)))
 
@@ -187,7 +187,7 @@ def set_settings(invocation: Invocation, changes: Mapping[str, str | None]) -> N
         values = change_settings(invocation.home_path, changes, fault)
         _show_values(invocation.output, values, list(changes))
         if not invocation.output.json:
-            _show_doubts(invocation.output, changes)
+            _warn_of_missing_units(invocation.output, changes)
             invocation.output.say("ood isn't running; this takes effect at its next start.")
 
 
@@ -195,15 +195,15 @@ def reload_config(invocation: Invocation) -> None:
     """Make the service reload its configuration file; if it is down, just validate the file."""
 
     async def ask(session: CommandContext) -> None:
-        taken = await session.client.ask("POST", "/settings/reload")
+        result = await session.client.ask("POST", "/settings/reload")
         if session.output.json:
-            session.output.value(taken)
+            session.output.value(result)
             return
-        changed = taken["changed"]
+        changed = result["changed"]
         session.output.say(
             "config.json has been applied." if changed else "config.json has not changed."
         )
-        _show_waiting(session, taken["atNextStart"])
+        _show_deferred(session, result["atNextStart"])
 
     try:
         invocation.run(ask)
@@ -233,24 +233,26 @@ async def set_config(
     :param secret: keys whose values must not be shown.
     """
     path = app_path(app) if app else "/settings"
-    waits = bool(app) and (await session.client.ask("GET", path))["pendingRestart"]
+    was_pending = bool(app) and (await session.client.ask("GET", path))["pendingRestart"]
     values = await session.client.ask("PATCH", path, dict(changes))
     _show_values(session.output, values, [key for key in changes if key not in secret])
     if session.output.json:
         return
     if secret:
         session.output.sentence(f"Set: {', '.join(secret)}.")
-    _show_doubts(session.output, changes)
+    _warn_of_missing_units(session.output, changes)
     if app:
         status = await session.client.ask("GET", app_path(app))
         if changes.keys() & {"port", "cwd"}:
-            show_trouble(session, status)
-        if status["pendingRestart"] and not waits:  # else the restart may be due to another change
+            show_problems(session, status)
+        if (
+            status["pendingRestart"] and not was_pending
+        ):  # else the restart may be due to another change
             session.output.remark(restart_line(app))
     if app and "upstreams" in changes:
         show_unverified(session, values)
     if not app:
-        _show_waiting(session, changes)
+        _show_deferred(session, changes)
 
 
 def show_unverified(session: CommandContext, configuration: Mapping[str, Any]) -> None:
@@ -263,7 +265,7 @@ def show_unverified(session: CommandContext, configuration: Mapping[str, Any]) -
             )
 
 
-def _show_waiting(session: CommandContext, changes: Iterable[str]) -> None:
+def _show_deferred(session: CommandContext, changes: Iterable[str]) -> None:
     """Say which settings only take effect when the service starts."""
     from ood.model.schema import AT_START
 
@@ -285,8 +287,10 @@ def _show_values(
     for key in keys:
         value, unit = _lookup(values, key, None), _unit(key)
         quantity = type(value) is int and value and unit
-        text = with_unit(value, unit) if quantity else spell(value)
-        colour = "dim" if key in defaults and spell(defaults[key]) == spell(value) else ""
+        text = with_unit(value, unit) if quantity else format_value(value)
+        colour = (
+            "dim" if key in defaults and format_value(defaults[key]) == format_value(value) else ""
+        )
         output.painted(f"{key:<{width}}  {text}".rstrip(), colour)
 
 
@@ -297,13 +301,13 @@ def _unit(key: str) -> str:
     return APP_KEYS[key].kind.unit if key in APP_KEYS else ""
 
 
-def _show_doubts(output: Output, changes: Mapping[str, str | None]) -> None:
+def _warn_of_missing_units(output: Output, changes: Mapping[str, str | None]) -> None:
     """Warn of numbers without a unit that are certainly a mistake."""
     defaults = _defaults(app=True)
     for key, text in changes.items():
-        said = doubt(text or "", _unit(key), defaults.get(key))
-        if said:
-            output.remark(f"{key}: {said}")
+        warning = missing_unit_warning(text or "", _unit(key), defaults.get(key))
+        if warning:
+            output.remark(f"{key}: {warning}")
 
 
 _REQUIRED = object()
@@ -326,7 +330,7 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
     raise NotFoundError(f"there is no key {key}", hint)
 
 
-def show_trouble(session: CommandContext, status: Mapping[str, Any]) -> None:
+def show_problems(session: CommandContext, status: Mapping[str, Any]) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
         session.output.sentence(f"{status['name']}: {text}")
@@ -339,20 +343,20 @@ async def export_config(session: CommandContext, app: str, file: str) -> None:
     configuration = await session.client.ask("GET", app_path(app, "config"))
     defaults = _defaults(app=True)
     chosen = {key: value for key, value in configuration.items() if value != defaults.get(key)}
-    values, left = exported(app, chosen)
+    values, omitted = exported(app, chosen)
     text = json.dumps(values, indent=2, ensure_ascii=False) + "\n"
     if file == "-":
         session.output.out.write(text)
         return
     changed = _write(Path(file), text.encode())
     if session.output.json:
-        session.output.value({"file": file, "changed": changed, "left": left})
+        session.output.value({"file": file, "changed": changed, "left": omitted})
         return
     session.output.sentence(
         f"{file} contains the settings of {app}: {', '.join(values) or 'none yet'}."
     )
-    if left:
-        session.output.sentence(f"Left out because they may be secret: {', '.join(left)}.")
+    if omitted:
+        session.output.sentence(f"Left out because they may be secret: {', '.join(omitted)}.")
 
 
 def _write(path: Path, content: bytes) -> bool:
@@ -366,7 +370,7 @@ def _write(path: Path, content: bytes) -> bool:
             if before == content:
                 return False
             if before is not None:
-                path.replace(path.with_name(path.name + EARLIER))
+                path.replace(path.with_name(path.name + BACKUP_SUFFIX))
             replace_file(path, content, mode=FILE_MODE)
     except OSError as error:
         reason = f"can't write {path}: {error.strerror}"

@@ -18,7 +18,7 @@ import click
 
 from ood.api.types import app_path
 from ood.cli.access import ApiError
-from ood.cli.asking import choose, must_agree, somebody_there
+from ood.cli.asking import choose, is_interactive, require_confirmation
 from ood.cli.input import STDIN, read_line
 from ood.cli.names import APP
 from ood.cli.output import is_terminal
@@ -50,7 +50,7 @@ database = group(
     "ood database",
     "ood database add wiki.example postgres",
     "ood database dump wiki.example wiki.dump",
-    usual="list",
+    default="list",
 )
 subcommand = partial(command, parent=database)
 
@@ -80,7 +80,7 @@ async def list_databases(session: CommandContext) -> None:
         session.output.value(answer)
     elif answer["databases"]:
         rows = [
-            [one["app"], one["title"], one["database"], _place(one), _remark(one)]
+            [one["app"], one["title"], one["database"], _server(one), _note(one)]
             for one in answer["databases"]
         ]
         session.output.table(("app", "engine", "database", "server", ""), rows)
@@ -88,11 +88,11 @@ async def list_databases(session: CommandContext) -> None:
         session.output.advise("No site has one. To add one: ood database add APP postgres")
 
 
-def _place(one: Mapping[str, Any]) -> str:
+def _server(one: Mapping[str, Any]) -> str:
     return f"{one['machine'] or one['host']}:{one['port']}"
 
 
-def _remark(one: Mapping[str, Any]) -> str:
+def _note(one: Mapping[str, Any]) -> str:
     remarks = {"external": "not ood's", "deleted": "the app is deleted"}
     return ", ".join(text for key, text in remarks.items() if one[key])
 
@@ -142,7 +142,7 @@ async def provide_databases(
     if given is None:
         project = Project(Directory(Path(values["cwd"])))
         missing = SiteDatabases(project).needs(values.get("env", {})).engines
-        if missing and somebody_there(session.output):
+        if missing and is_interactive(session.output):
             asked = question(missing)
             given = choose(asked.text, [vars(one) for one in asked.choices])
         elif not session.output.json:
@@ -164,18 +164,18 @@ async def add_database(
 
     path = app_path(app, "databases")
     try:
-        made = await session.client.ask("POST", path, wanted)
+        added = await session.client.ask("POST", path, wanted)
     except ApiError as error:
         await install_missing(session.invocation, error)
-        made = await session.client.ask("POST", path, wanted)
+        added = await session.client.ask("POST", path, wanted)
     if silent:
         return
     if session.output.json:
-        session.output.value(made)
+        session.output.value(added)
         return
-    told = f"; it is in {', '.join(made['variables'])}" if made["variables"] else ""
-    name = "" if made["database"].isdecimal() else f"the database {made['database']} in "
-    session.output.sentence(f"{app} has {name}{made['title']}{told}")
+    variables = f"; it is in {', '.join(added['variables'])}" if added["variables"] else ""
+    name = "" if added["database"].isdecimal() else f"the database {added['database']} in "
+    session.output.sentence(f"{app} has {name}{added['title']}{variables}")
 
 
 @subcommand("shell", "ood database shell wiki.example")
@@ -183,8 +183,8 @@ async def add_database(
 @ENGINE
 def shell(invocation: Invocation, app: str, engine: str | None) -> None:
     """Open the database's own command line, as the app's user."""
-    invocation.must_be_here("database shell")
-    _run(_program(invocation, app, engine, dumps=False), None, talks=True)
+    invocation.require_local("database shell")
+    _run(_program(invocation, app, engine, dumps=False), None, interactive=True)
 
 
 @subcommand(
@@ -197,7 +197,7 @@ def shell(invocation: Invocation, app: str, engine: str | None) -> None:
 @ENGINE_OPTION
 def dump(invocation: Invocation, app: str, file: str | None, engine: str | None) -> None:
     """Write a consistent state of a database to FILE or stdout, while the app keeps running."""
-    invocation.must_be_here("database dump")
+    invocation.require_local("database dump")
     if file is None and is_terminal(sys.stdout):
         raise click.UsageError("specify a FILE: a dump is not for terminals")
     program = _program(invocation, app, engine, dumps=True)
@@ -235,8 +235,8 @@ async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
     :raises OodError: no database matches, or several do.
     """
     answer = await session.client.ask("GET", "/databases")
-    own = [str(one["engine"]) for one in answer["databases"] if one["app"] == app]
-    found = [one for one in own if engine in {None, one}]
+    engines = [str(one["engine"]) for one in answer["databases"] if one["app"] == app]
+    found = [one for one in engines if engine in {None, one}]
     if len(found) > 1:
         names = ", ".join(found)
         raise ConflictError(f"{app} has several databases", f"specify one of them: {names}")
@@ -247,10 +247,10 @@ async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
     return found[0]
 
 
-def _run(program: Mapping[str, Any], output: int | None, *, talks: bool = False) -> None:
+def _run(program: Mapping[str, Any], output: int | None, *, interactive: bool = False) -> None:
     """Run a database client, passing its secret in an anonymous file.
 
-    :param talks: whether the client is interactive, so that the user sees its errors.
+    :param interactive: whether the client is interactive, so that the user sees its errors.
     :raises ProgramError: the client failed.
     """
     secret = os.memfd_create("secret")
@@ -262,14 +262,14 @@ def _run(program: Mapping[str, Any], output: int | None, *, talks: bool = False)
         ("/bin/sh", "-c", WITH_SECRET, "sh", str(secret), *arguments),
         env=env,
         stdout=output,
-        stderr=None if talks else subprocess.PIPE,
+        stderr=None if interactive else subprocess.PIPE,
         pass_fds=[secret],
         check=False,
     )
     os.close(secret)
     if done.returncode:
-        said = " ".join((done.stderr or b"").decode("utf-8", "replace").split())
-        why = said or f"it ended with status {done.returncode}"
+        stderr = " ".join((done.stderr or b"").decode("utf-8", "replace").split())
+        why = stderr or f"it ended with status {done.returncode}"
         raise ProgramError(f"{os.path.basename(arguments[0])}: {why}")
 
 
@@ -287,10 +287,12 @@ def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes
 
     The dump may be of ood, or SQL from another machine. If it fails, nothing changes.
     """
-    invocation.must_be_here("database load")
+    invocation.require_local("database load")
     if not yes:
-        typed = f"ood database load {quote(app)} {quote(file)}"
-        must_agree(invocation.output, f"Replace everything in the database of {app}?", typed)
+        command_line = f"ood database load {quote(app)} {quote(file)}"
+        require_confirmation(
+            invocation.output, f"Replace everything in the database of {app}?", command_line
+        )
     with _on_disk(file) as path:
 
         async def work(session: CommandContext) -> None:
@@ -321,8 +323,10 @@ def _on_disk(file: str) -> Iterator[str]:
 def remove(invocation: Invocation, app: str, engine: str | None, *, yes: bool) -> None:
     """Remove an app's database with all its data."""
     if not yes:
-        typed = f"ood database remove {quote(app)}"
-        must_agree(invocation.output, f"Remove the database of {app} with all its data?", typed)
+        command_line = f"ood database remove {quote(app)}"
+        require_confirmation(
+            invocation.output, f"Remove the database of {app} with all its data?", command_line
+        )
 
     async def work(session: CommandContext) -> None:
         kind = await _engine(session, app, engine)

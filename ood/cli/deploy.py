@@ -10,14 +10,14 @@ import click
 from twisted.internet.defer import CancelledError
 
 from ood.api.types import app_path
-from ood.cli.asking import answer_to
-from ood.cli.config import show_trouble
+from ood.cli.asking import ask_question
+from ood.cli.config import show_problems
 from ood.cli.input import absolute
 from ood.cli.names import APP
 from ood.cli.packages import install_missing
 from ood.cli.progress import Steps
 from ood.cli.root import command
-from ood.cli.session import CommandContext, HereOnlyError, Invocation
+from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.status.describe import one_line_status
 from ood.errors import UnavailableError
 from ood.model.release import CARRIED_OUT
@@ -51,7 +51,7 @@ class DeployProgress(Steps):
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     """:param order: parameters for the API, with the source as it was typed."""
-    steps = await carry_out(session, app_path(app, "deploy"), with_source(session, order))
+    steps = await run_deployment(session, app_path(app, "deploy"), with_source(session, order))
     assert steps.result is not None, "it has ended well"
     show_release(session, {**steps.result, "changed": steps.changed, "notes": steps.notes})
 
@@ -59,17 +59,22 @@ async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) ->
 def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``order`` with a source that the service can find."""
     source = order.get("source")
-    return {**order, "source": absolute(source) if session.tunnel is None else _there(source)}
+    return {
+        **order,
+        "source": absolute(source) if session.tunnel is None else _remote_source(source),
+    }
 
 
-async def carry_out(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
+async def run_deployment(
+    session: CommandContext, path: str, body: dict[str, Any]
+) -> DeployProgress:
     """Create a release, prompting for answers and installing missing packages as needed.
 
     :raises OodError: the deployment failed, or the user can't be prompted.
     """
     installed: list[list[str]] = []
     while True:
-        steps = await _once(session, path, body)
+        steps = await _attempt(session, path, body)
         if steps.error is None:
             return steps
         packages = steps.error.error.get("packages")
@@ -77,11 +82,11 @@ async def carry_out(session: CommandContext, path: str, body: dict[str, Any]) ->
             installed.append(packages)
             await install_missing(session.invocation, steps.error)
         else:
-            answers = {**body.get("answers", {}), **answer_to(session.output, steps.error)}
+            answers = {**body.get("answers", {}), **ask_question(session.output, steps.error)}
             body = {**body, "answers": answers}
 
 
-async def _once(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
+async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
     steps = DeployProgress(session)
     try:
         with steps.progress:
@@ -100,7 +105,7 @@ async def _once(session: CommandContext, path: str, body: dict[str, Any]) -> Dep
     return steps
 
 
-def _there(source: str | None) -> str | None:
+def _remote_source(source: str | None) -> str | None:
     """Return a source that the service's machine can reach.
 
     :raises HereOnlyError: the source exists only on this machine.
@@ -108,7 +113,7 @@ def _there(source: str | None) -> str | None:
     if source is None or ":" in source or source.startswith("/"):
         return source
     hint = "use a git URL, or copy it there and use its full path"
-    raise HereOnlyError(f"{source} is on this machine, but the service isn't", hint)
+    raise LocalOnlyError(f"{source} is on this machine, but the service isn't", hint)
 
 
 def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
@@ -121,7 +126,7 @@ def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
         session.output.say(f"  {release}")
     else:
         session.output.say(f"{one_line_status(status)}  {release}")
-    show_trouble(session, status)
+    show_problems(session, status)
 
 
 @command(

@@ -73,10 +73,10 @@ class _Documented(click.Command):
             formatter.write_heading("Examples")
             for line in self.examples:  # not wrapped, so that they can be copied
                 formatter.write(f"  {line}\n")
-        typed = PAGES.get(ctx.command.name or "")
-        if typed and ctx.parent is not None and ctx.parent.parent is None:
+        topic = PAGES.get(ctx.command.name or "")
+        if topic and ctx.parent is not None and ctx.parent.parent is None:
             formatter.write_paragraph()
-            formatter.write_text(f"More: ood help {typed}")
+            formatter.write_text(f"More: ood help {topic}")
 
 
 class OodCommand(_Documented):
@@ -95,13 +95,13 @@ class OodGroup(_Documented, click.Group):
     :ivar sections: by heading of the help: names of commands, each with its module below
         ``ood.cli`` and its description; empty if all are loaded.
     :ivar aliases: other names of commands.
-    :ivar elsewhere: names that are no commands, with alternatives.
+    :ivar alternatives: names that are no commands, with alternatives.
     """
 
     command_class = OodCommand
     sections: Mapping[str, Mapping[str, tuple[str, str]]] = MappingProxyType({})
     aliases: Mapping[str, str] = MappingProxyType({})
-    elsewhere: Mapping[str, str] = MappingProxyType({})
+    alternatives: Mapping[str, str] = MappingProxyType({})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return a command; import it if necessary."""
@@ -147,9 +147,9 @@ class OodGroup(_Documented, click.Group):
             near = difflib.get_close_matches(name, names, n=1)
             guess = f"; did you mean: {ctx.command_path} {near[0]}" if near else ""
             wanted = name.partition(":")[0]  # Heroku's and Dokku's domains:add
-            if wanted in self.elsewhere:
+            if wanted in self.alternatives:
                 app = quote(rest[0]) if rest and not rest[0].startswith("-") else NAME
-                guess = f"; use: {self.elsewhere[wanted].replace(NAME, app)}"
+                guess = f"; use: {self.alternatives[wanted].replace(NAME, app)}"
             elif wanted != name and self.get_command(ctx, wanted) is not None:
                 guess = f"; use: {ctx.command_path} {self.aliases.get(wanted, wanted)}"
             elif not near and ctx.parent is not None:

@@ -49,7 +49,7 @@ class Filter:
     invert: bool = False
 
     @property
-    def narrow(self) -> bool:
+    def needs_search(self) -> bool:
         """Whether there are conditions that the service doesn't support."""
         asked = (self.since, self.until, self.pattern)
         return any(asked) or self.worker is not None

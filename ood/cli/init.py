@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.asking import ROOT, ask_about_root, choose_user, somebody_there
+from ood.cli.asking import ROOT, choose_user, confirm_root, is_interactive
 from ood.cli.config import show_unverified
 from ood.cli.envfile import variables_in
 from ood.cli.names import NEW_APP
@@ -19,20 +19,20 @@ from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.detect.core.plan import Server
-from ood.detect.core.saving import ALONE
+from ood.detect.core.saving import NO_OVERLAP_NOTE
 from ood.detect.directory import Directory
 from ood.detect.inplace import Found, detect, is_worker, saving
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE, PROGRAMS
 
-OF_SITES = ("domains", "port", "default")
+SITE_OPTIONS = ("domains", "port", "default")
 """Options that only apply to sites."""
-OF_PROGRAMS = (
+PROGRAM_OPTIONS = (
     *("script", "interpreter", "node", "instances", "user", "env", "worker", "schedule"),
     "database",
 )
 """Options that only apply to programs."""
-AS_GIVEN = (
+PLAIN_OPTIONS = (
     "script",
     "interpreter",
     "node",
@@ -44,7 +44,7 @@ AS_GIVEN = (
     "timezone",
 )
 """Options that map directly to settings of the same name."""
-OF_SOURCES = ("ref", "directory")
+SOURCE_OPTIONS = ("ref", "directory")
 """Options that require a source."""
 
 
@@ -124,7 +124,7 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
     if options["upstreams"]:
         _add_remote(invocation, app, values)
         return
-    invocation.must_be_here("init")
+    invocation.require_local("init")
     if options["static"]:
         _add_files(invocation, app, {**values, "cwd": str(_directory(options["static"]))})
         return
@@ -138,14 +138,14 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
     if found is not None:
         env = {**found.server.env, **values.get("env", {})}
         values = {**found.values(), **values, **({"env": env} if env else {})}
-    decided = "type" in values or any(options[one] for one in OF_SITES)
-    silent = not decided and is_worker(Directory(directory), values)
-    if silent:
+    decided = "type" in values or any(options[one] for one in SITE_OPTIONS)
+    portless = not decided and is_worker(Directory(directory), values)
+    if portless:
         values["type"] = "worker"
     saves = "overlap" not in values and saving(Directory(directory), values) is not None
     if saves:
         values["overlap"] = False
-    _settle_root(invocation.output, values, said_twice=options["yes"])
+    _confirm_user(invocation.output, values, confirmed=options["yes"])
 
     async def work(session: CommandContext) -> None:
         new = await _init(
@@ -163,17 +163,17 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
                 f"It runs in {directory}, and backups save all of that. For another directory:"
             )
             invocation.output.advise(f"  ood config -a {quote(app)} -s cwd DIR")
-        if silent:
+        if portless:
             invocation.output.say(
                 "It doesn't open a port, so it was added as a worker. If it does:"
             )
             invocation.output.advise(f"  ood config -a {quote(app)} -s type node")
         if saves:
-            invocation.output.sentence(ALONE)
-        _next(invocation, app, found, scheduled="schedule" in values)
+            invocation.output.sentence(NO_OVERLAP_NOTE)
+        _show_next_steps(invocation, app, found, scheduled="schedule" in values)
 
 
-def _settle_root(output: Output, values: dict[str, Any], *, said_twice: bool) -> None:
+def _confirm_user(output: Output, values: dict[str, Any], *, confirmed: bool) -> None:
     """Ask whether an app should really run as root.
 
     Scripts aren't prompted: for them, an app in a root-owned directory has always run as root.
@@ -182,22 +182,22 @@ def _settle_root(output: Output, values: dict[str, Any], *, said_twice: bool) ->
     """
     if os.geteuid() != 0:
         return
-    asks = somebody_there(output) and not said_twice
-    open_ = "user" not in values and Path(values["cwd"]).stat().st_uid == 0
-    if open_ and not asks:
+    asks = is_interactive(output) and not confirmed
+    root_owned = "user" not in values and Path(values["cwd"]).stat().st_uid == 0
+    if root_owned and not asks:
         values["user"] = "root"
     elif asks:
-        if open_:
+        if root_owned:
             values["user"] = choose_user(output)
         elif values.get("user") in ROOT:
-            ask_about_root(output)
+            confirm_root(output)
 
 
 def _check_one_kind(options: Mapping[str, Any]) -> None:
     """Check that the options specify only one kind of app."""
     kinds = [name for name in ("source", "static", "upstreams") if options[name]]
-    programs = [name for name in OF_PROGRAMS if options[name] and kinds != ["source"]]
-    of_source = [name for name in OF_SOURCES if options[name]]
+    programs = [name for name in PROGRAM_OPTIONS if options[name] and kinds != ["source"]]
+    of_source = [name for name in SOURCE_OPTIONS if options[name]]
     if of_source and not options["source"]:
         raise click.UsageError(f"--{of_source[0]} needs a SOURCE")
     _check_listening(options)
@@ -209,13 +209,13 @@ def _check_one_kind(options: Mapping[str, Any]) -> None:
 
 def _check_listening(options: Mapping[str, Any]) -> None:
     """Reject server-only options for a worker or job."""
-    for silent in ("worker", "schedule"):
-        others = [name for name in OF_SITES if options[name]]
-        if silent == "worker" and options["schedule"]:
+    for portless in ("worker", "schedule"):
+        others = [name for name in SITE_OPTIONS if options[name]]
+        if portless == "worker" and options["schedule"]:
             others.append("schedule")
-        if options[silent] and others:
+        if options[portless] and others:
             other = "domain" if others[0] == "domains" else others[0]
-            raise click.UsageError(f"--{silent} and --{other} can't be combined")
+            raise click.UsageError(f"--{portless} and --{other} can't be combined")
     if options["timezone"] and not options["schedule"]:
         raise click.UsageError("--timezone needs --schedule CRON")
 
@@ -235,7 +235,7 @@ def _add_without_workers(invocation: Invocation, app: str, values: Mapping[str, 
 
     invocation.run(work)
     if not invocation.output.json:
-        _next(invocation, app, None)
+        _show_next_steps(invocation, app, None)
 
 
 def _directory(cwd: str | None) -> Path:
@@ -248,7 +248,9 @@ def _directory(cwd: str | None) -> Path:
 
 
 def _given(options: Mapping[str, Any]) -> dict[str, Any]:
-    values: dict[str, Any] = {key: options[key] for key in AS_GIVEN if options[key] is not None}
+    values: dict[str, Any] = {
+        key: options[key] for key in PLAIN_OPTIONS if options[key] is not None
+    }
     if options["worker"] or options["schedule"]:
         values["type"] = "worker" if options["worker"] else "job"
     if options["upstreams"]:
@@ -280,7 +282,7 @@ def _find(directory: Path, values: Mapping[str, Any]) -> Found | None:
     return detect(Directory(directory))
 
 
-def _next(
+def _show_next_steps(
     invocation: Invocation,
     app: str,
     found: Found | None,
@@ -313,7 +315,7 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
     runs = configuration["type"] in PROGRAMS
     rows = [
         ("directory", configuration["cwd"]),
-        ("runs", found or (_runs(configuration) if runs else "")),
+        ("runs", found or (_command_line(configuration) if runs else "")),
         ("node", _node(configuration.get("nodeChoice"))),
         ("upstreams", ", ".join(one["address"] for one in configuration["upstreams"])),
         ("user", configuration["user"] or ""),
@@ -343,7 +345,7 @@ def _node(choice: Mapping[str, Any] | None) -> str:
     return f"{which} ({choice.get('lacking') or choice.get('because')})"
 
 
-def _runs(configuration: Mapping[str, Any]) -> str:
+def _command_line(configuration: Mapping[str, Any]) -> str:
     interpreter = configuration["interpreter"]
     words = [configuration["script"] or "", *configuration["args"]]
     return " ".join(words if interpreter == "none" else [interpreter, *words])

@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.asking import ROOT, ask_about_root, somebody_there
-from ood.cli.deploy import carry_out, with_source
+from ood.cli.asking import ROOT, confirm_root, is_interactive
+from ood.cli.deploy import run_deployment, with_source
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.model.logins import ASK, DATABASE
@@ -25,10 +25,10 @@ def init_from_source(
             "SOURCE and --cwd can't be combined: a release has its own directory"
         )
     if config.get("user") in ROOT and not options["yes"]:
-        ask_about_root(invocation.output)
+        confirm_root(invocation.output)
     names = ("directory", "script", DATABASE)
     answers = {name: options[name] for name in names if options[name]}
-    if DATABASE not in answers and somebody_there(invocation.output):
+    if DATABASE not in answers and is_interactive(invocation.output):
         answers[DATABASE] = ASK
     order = {
         "source": options["source"],
@@ -55,7 +55,7 @@ async def offer_sleep(session: CommandContext, app: str, status: Mapping[str, An
 async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     output = session.output
     body = with_source(session, order)
-    steps = await carry_out(session, app_path(app, "init"), body)
+    steps = await run_deployment(session, app_path(app, "init"), body)
     assert steps.result is not None, "it has ended well"
     if output.json:
         output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})

@@ -52,7 +52,7 @@ def read_text(path: str) -> str:
     try:
         return decode(read_bytes(path))
     except TextError as error:
-        raise _told(path, error) from None
+        raise _invalid(path, error) from None
 
 
 def read_line(path: str) -> str:
@@ -63,7 +63,7 @@ def read_line(path: str) -> str:
     try:
         return decode_line(_first_line() if path == STDIN else read_bytes(path))
     except TextError as error:
-        raise _told(path, error) from None
+        raise _invalid(path, error) from None
 
 
 def _first_line() -> bytes:
@@ -74,7 +74,7 @@ def _first_line() -> bytes:
     return line + sys.stdin.buffer.read(1) if cut else line
 
 
-def _told(path: str, error: TextError) -> InvalidError:
+def _invalid(path: str, error: TextError) -> InvalidError:
     name = "standard input" if path == STDIN else path
     return InvalidError([Fault(f"{name}, {error.position}", error.problem)])
 

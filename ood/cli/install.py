@@ -69,8 +69,8 @@ class NoSystemdError(OodError):
 
 
 def _find_twistd() -> Path:
-    beside = Path(sys.executable).parent / "twistd"
-    found = str(beside) if beside.exists() else shutil.which("twistd")
+    sibling = Path(sys.executable).parent / "twistd"
+    found = str(sibling) if sibling.exists() else shutil.which("twistd")
     if found is None:
         raise StartupError(f"there is no twistd next to {sys.executable}", "reinstall ood with pip")
     return Path(found)
@@ -119,8 +119,8 @@ class Machine:
     def packaged_unit(self, installation: Installation) -> Path | None:
         """Return the package's unit for this installation, if any."""
         path = self.packaged_units / UNIT_NAME
-        own = path.exists() and start_line(installation) in path.read_text("utf-8").splitlines()
-        return path if own else None
+        matches = path.exists() and start_line(installation) in path.read_text("utf-8").splitlines()
+        return path if matches else None
 
     def has_systemd(self) -> bool:
         return self.marker.is_dir() and shutil.which("systemctl") is not None
@@ -146,9 +146,9 @@ class Machine:
             pwd.getpwnam(EDGE_USER)
         except KeyError:
             if useradd is not None:
-                place = ("--no-create-home", "--home-dir", "/nonexistent")
+                home = ("--no-create-home", "--home-dir", "/nonexistent")
                 shell = ("--shell", "/usr/sbin/nologin", "--comment", "ood (connections)")
-                _run(useradd, "--system", "--user-group", *place, *shell, EDGE_USER)
+                _run(useradd, "--system", "--user-group", *home, *shell, EDGE_USER)
 
     def load_module(self) -> bool:
         """Load the kernel's module for TLS; return whether that worked."""
@@ -170,8 +170,8 @@ def _last_reason() -> str:
         )
     except OSError:
         return ""
-    said = [line for line in done.stdout.splitlines() if line.startswith(REASON)]
-    return said[-1].removeprefix(REASON) if said else ""
+    reasons = [line for line in done.stdout.splitlines() if line.startswith(REASON)]
+    return reasons[-1].removeprefix(REASON) if reasons else ""
 
 
 def _system_program(name: str) -> str | None:
@@ -213,11 +213,11 @@ def _check_ports(home: Path, machine: Machine) -> None:
     if machine.unit.exists():
         return  # the service itself, or systemd, listens there
     document, _ = document_of(home / DOCUMENT_FILE)
-    heard = machine.listeners()
+    listening = machine.listeners()
     for key, port in service_ports(document or Document(), {}).items():
-        if port in heard:
+        if port in listening:
             raise StartupError(
-                f"port {port} ({key}) is in use by {heard[port]}",
+                f"port {port} ({key}) is in use by {listening[port]}",
                 f"stop that program, or use another port: ood config --set {quote(key)} PORT",
             )
 
@@ -225,7 +225,7 @@ def _check_ports(home: Path, machine: Machine) -> None:
 def install(invocation: Invocation, machine: Machine) -> None:
     """Write, enable and start the service's unit."""
     home = Path(invocation.home).expanduser().absolute() if invocation.home else SYSTEM_HOME
-    invocation.must_be_here("install")
+    invocation.require_local("install")
     _check(machine, "ood install", home)
     known = _check_document(home)
     installation = Installation(_find_twistd(), home, _find_node(), code_of(machine.package))
@@ -235,12 +235,12 @@ def install(invocation: Invocation, machine: Machine) -> None:
     if packaged:
         if machine.unit.exists():
             _keep_node(machine.unit.read_text("utf-8"), home)
-        machine = _noting(machine, home)
+        machine = _recording_only(machine, home)
     _check_ports(home, machine)
     invocation.home = str(home)
     machine.make_user()
-    sealing = machine.load_module()  # load it first: the service probes for it at startup
-    if sealing:  # else each boot would report a missing module
+    kernel_tls = machine.load_module()  # load it first: the service probes for it at startup
+    if kernel_tls:  # else each boot would report a missing module
         _write(machine.modules, MODULES_TEXT)
     before = machine.unit.read_text("utf-8") if machine.unit.exists() else ""
     changed = _enable(machine, text)
@@ -250,7 +250,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
         lost = machine.bring_up(
             invocation,
             lambda: machine.systemctl(verb, UNIT_NAME),
-            changed and _runs_alike(before, text),
+            changed and _needs_no_restart(before, text),
         )
     except ApiError as error:
         if error.code == NEW_VERSION:  # the old service continues, with its unit
@@ -261,7 +261,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
             "unit": str(unit),
             "home": str(home),
             "changed": changed,
-            "kernelTls": sealing,
+            "kernelTls": kernel_tls,
             "lost": lost,
         },
         f"ood is running and starts at boot.  Home: {home}  Unit: {unit}",
@@ -302,8 +302,8 @@ def keep_node(unit: str, home: Path) -> None:
 def _wheels(prefix: Path) -> Iterator[Path]:
     """Yield an earlier installation's Node wheels, in place or where the package moved them."""
     moved = sorted(prefix.parent.glob(f"{prefix.name}.before-*"), reverse=True)
-    for place in (prefix, *moved):
-        yield from (one for one in place.glob(WHEELS) if (one / "bin/node").is_file())
+    for root in (prefix, *moved):
+        yield from (one for one in root.glob(WHEELS) if (one / "bin/node").is_file())
 
 
 def _keep_node(unit: str, home: Path) -> None:
@@ -314,20 +314,20 @@ def _keep_node(unit: str, home: Path) -> None:
         click.echo(f"can't keep the Node that apps ran on: {error}", err=True)
 
 
-def _noting(machine: Machine, home: Path) -> Machine:
+def _recording_only(machine: Machine, home: Path) -> Machine:
     """Return a machine that only records the unit in ood's home, for packaged installations.
 
     The record is the unit that the service was last started with. A unit left by an earlier
     ``ood install`` would override the package's, so it is moved to become the first record.
     """
-    noting = replace(machine, units=home)
+    recording = replace(machine, units=home)
     if machine.unit.exists() and (text := machine.unit.read_text("utf-8")).startswith(WRITTEN):
-        _write(noting.unit, text)
+        _write(recording.unit, text)
         machine.unit.unlink()
-    return noting
+    return recording
 
 
-def _runs_alike(before: str, now: str) -> bool:
+def _needs_no_restart(before: str, now: str) -> bool:
     """Whether the service can keep running when its unit changes from ``before`` to ``now``."""
     lines = [
         [line for line in text.splitlines() if not line.startswith(("#", *AT_NEXT_START))]
@@ -357,10 +357,10 @@ def _enable(machine: Machine, text: str) -> bool:
 def uninstall(invocation: Invocation, machine: Machine) -> None:
     """Stop and remove the service; its data remains."""
     home = invocation.home or str(SYSTEM_HOME)
-    invocation.must_be_here("install --uninstall")
+    invocation.require_local("install --uninstall")
     _check(machine, "ood install --uninstall", Path(home))
     packaged = machine.packaged_unit(Installation(_find_twistd(), Path(home), None))
-    machine = _noting(machine, Path(home)) if packaged else machine
+    machine = _recording_only(machine, Path(home)) if packaged else machine
     existed = packaged is not None or machine.unit.exists()
     done = "ood is not installed as a service."
     if existed:

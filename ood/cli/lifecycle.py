@@ -10,8 +10,8 @@ import click
 
 from ood.api.types import app_path
 from ood.cli.access import ApiError
-from ood.cli.asking import UnconfirmedError, confirm, somebody_there
-from ood.cli.config import set_config, show_trouble
+from ood.cli.asking import UnconfirmedError, confirm, is_interactive
+from ood.cli.config import set_config, show_problems
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
@@ -22,7 +22,7 @@ from ood.model.remarks import OPEN_PORTS
 
 ALL = "all"
 """Means every app, unless one has this name."""
-CONFIRMED = frozenset(("destroy", "remove", "rm"))
+CONFIRMED_ALIASES = frozenset(("destroy", "remove", "rm"))
 """Aliases of ``ood delete`` that need ``--yes`` in scripts. ``delete`` itself is exempt, because
 scripts written for earlier releases call it without.
 """
@@ -62,7 +62,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: Action) ->
 
     :raises OodError: the action failed for at least one app.
     """
-    names = await _named(session, apps, action)
+    names = await _select_apps(session, apps, action)
     if len(names) == 1 and apps != (ALL,):
         _show(session, await action(session, names[0]))
         return
@@ -83,7 +83,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: Action) ->
         raise SomeFailedError(f"{count(len(failed), 'app')} failed: {', '.join(failed)}")
 
 
-async def _named(session: CommandContext, apps: Sequence[str], action: Action) -> list[str]:
+async def _select_apps(session: CommandContext, apps: Sequence[str], action: Action) -> list[str]:
     """Return the apps to act on; ``all`` selects those that the action would affect."""
     if tuple(apps) != (ALL,):
         return list(dict.fromkeys(apps))
@@ -120,7 +120,7 @@ def _show(session: CommandContext, status: Status) -> None:
         session.output.value(status)
     else:
         session.output.sentence(one_line_status(status))
-        show_trouble(session, status)
+        show_problems(session, status)
         for text in closed_ports(status):
             session.output.sentence(f"{status['name']}: {text}")
 
@@ -166,7 +166,7 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
 
 async def offer(session: CommandContext, app: str, advice: Mapping[str, Any]) -> None:
     """Show a recommendation; apply it if the user agrees."""
-    if not advice["key"] or not somebody_there(session.output):
+    if not advice["key"] or not is_interactive(session.output):
         session.output.sentence(f"{app}: {advice_line(app, advice)}")
         return
     session.output.sentence(f"{app}: {advice['text']}.")
@@ -184,15 +184,15 @@ def delete_command(
     invocation: Invocation, app: str, *, purge: bool, yes: bool, if_exists: bool
 ) -> None:
     """Stop an app and remove it; its files, releases, data and logs are kept."""
-    typed = click.get_current_context().info_name
-    must_confirm = typed in CONFIRMED and not somebody_there(invocation.output)
+    alias = click.get_current_context().info_name
+    must_confirm = alias in CONFIRMED_ALIASES and not is_interactive(invocation.output)
     if must_confirm and not yes:
         raise UnconfirmedError(
-            f"{app} was not deleted", f"confirm it with: ood {typed} {quote(app)} --yes"
+            f"{app} was not deleted", f"confirm it with: ood {alias} {quote(app)} --yes"
         )
 
     async def act(session: CommandContext) -> None:
-        if yes or await _agreed(session, app, purge=purge, if_exists=if_exists):
+        if yes or await _confirm_delete(session, app, purge=purge, if_exists=if_exists):
             await _delete(session, app, purge=purge, if_exists=if_exists)
         else:
             session.output.remark("Nothing was changed.")
@@ -200,20 +200,26 @@ def delete_command(
     invocation.run(act)
 
 
-async def _agreed(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> bool:
+async def _confirm_delete(
+    session: CommandContext, app: str, *, purge: bool, if_exists: bool
+) -> bool:
     """Ask for confirmation on a terminal; scripts aren't asked.
 
     :raises ApiError: there is no such app.
     """
-    if not somebody_there(session.output):
+    if not is_interactive(session.output):
         return True
     try:
-        whole = with_parts(await session.client.ask("GET", app_path(app)))
+        name_and_parts = with_parts(await session.client.ask("GET", app_path(app)))
     except ApiError as error:
         if if_exists and error.code == NotFoundError.code:
             return True
         raise
-    what = f"Delete {whole} with its releases, data and logs?" if purge else f"Delete {whole}?"
+    what = (
+        f"Delete {name_and_parts} with its releases, data and logs?"
+        if purge
+        else f"Delete {name_and_parts}?"
+    )
     return confirm(what)
 
 

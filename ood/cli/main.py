@@ -12,16 +12,16 @@ from collections.abc import Sequence
 import click
 
 from ood.cli.commands import all_commands
-from ood.cli.output import Output, advised, sentence_lines
+from ood.cli.output import Output, adapt_sudo, sentence_lines
 from ood.cli.root import VARIABLE
-from ood.cli.session import Invocation, NotAsWantedError, ServiceStoppedError
+from ood.cli.session import CommandInterruptedError, DegradedError, Invocation
 from ood.cli.text import one_line, visible
 from ood.common.bootstrap import use_utf8
 from ood.errors import OodError, without_logins
 
-DONE, FAILED, USAGE, NOT_AS_WANTED, INTERRUPTED = 0, 1, 2, 3, 130
+DONE, FAILED, USAGE, DEGRADED, INTERRUPTED = 0, 1, 2, 3, 130
 """Exit statuses; the last one as in shells after SIGINT."""
-NOT_WRITTEN = frozenset((errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EBADF))
+WRITE_ERRORS = frozenset((errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EBADF))
 """Output errors that aren't ood's fault."""
 
 ood = all_commands()
@@ -31,14 +31,14 @@ def main() -> None:
     use_utf8()
     hide_logins()
     home = os.environ.get("OOD_HOME") or None
-    _open_closed()
-    _write_everything()
+    _reopen_closed_streams()
+    _replace_unencodable()
     invocation = Invocation(Output(sys.stdout, sys.stderr), home)
     status = run(sys.argv[1:], invocation)
     try:
         sys.stdout.flush()
     except OSError as error:
-        status = _not_written(invocation.output, error)
+        status = _report_write_error(invocation.output, error)
     sys.exit(status)
 
 
@@ -51,13 +51,13 @@ def hide_logins() -> None:
         setproctitle(" ".join(shown))
 
 
-def _open_closed() -> None:
+def _reopen_closed_streams() -> None:
     """Open closed standard streams (``>&-``), so that their output is discarded."""
     sys.stdout = sys.stdout or open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115 - for good
     sys.stderr = sys.stderr or open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115
 
 
-def _write_everything() -> None:
+def _replace_unencodable() -> None:
     """Write characters that the locale can't encode as ``?``: a log may be in any language."""
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")
@@ -77,22 +77,22 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
         )
     except click.UsageError as error:
         output.json = output.json or "--json" in arguments  # it may not have been read yet
-        _report(output, _misuse(error))
+        _report(output, _usage_error(error))
         return USAGE
-    except (ServiceStoppedError, click.Abort, KeyboardInterrupt):
+    except (CommandInterruptedError, click.Abort, KeyboardInterrupt):
         return INTERRUPTED
-    except NotAsWantedError:
-        return NOT_AS_WANTED
+    except DegradedError:
+        return DEGRADED
     except OodError as error:
         _report(output, error)
         return FAILED
     except OSError as error:
-        if error.errno in NOT_WRITTEN:
-            return _not_written(output, error)
-        _report_fault(output, error)
+        if error.errno in WRITE_ERRORS:
+            return _report_write_error(output, error)
+        _report_bug(output, error)
         return FAILED
     except Exception as error:
-        _report_fault(output, error)
+        _report_bug(output, error)
         return FAILED
     return DONE
 
@@ -115,11 +115,11 @@ class UsageError(OodError):
     code = "usage"
 
 
-def _misuse(error: click.UsageError) -> UsageError:
+def _usage_error(error: click.UsageError) -> UsageError:
     """Translate click's error to one line that mentions help."""
     text = one_line(error.format_message()).removesuffix(".")
-    typed = "" if error.ctx is None else error.ctx.command_path.removeprefix("ood")
-    return UsageError(text[:1].lower() + text[1:], f"see: ood help{typed}")
+    subcommand = "" if error.ctx is None else error.ctx.command_path.removeprefix("ood")
+    return UsageError(text[:1].lower() + text[1:], f"see: ood help{subcommand}")
 
 
 def _report(output: Output, error: OodError) -> None:
@@ -132,7 +132,7 @@ def _report(output: Output, error: OodError) -> None:
         return
     for line in log:
         output.err.write(f"  | {visible(line)}\n")
-    hint = advised(error.hint)
+    hint = adapt_sudo(error.hint)
     message = f"{error.message} ({hint})" if hint else error.message
     lines = sentence_lines(output.err, f"ood: {one_line(message)}")
     if len(lines) > 1 and hint:  # advice is on its own line, to be copied
@@ -142,7 +142,7 @@ def _report(output: Output, error: OodError) -> None:
         output.err.write(f"{line}\n")
 
 
-def _report_fault(output: Output, error: Exception) -> None:
+def _report_bug(output: Output, error: Exception) -> None:
     """Report a bug in the command itself, with its location."""
     trace = error.__traceback__
     while trace is not None and trace.tb_next is not None:
@@ -155,7 +155,7 @@ def _report_fault(output: Output, error: Exception) -> None:
     output.err.write(f"ood: this is a bug in ood; please report it: {text}{where}\n")
 
 
-def _not_written(output: Output, error: OSError) -> int:
+def _report_write_error(output: Output, error: OSError) -> int:
     """Report an output error, unless the reader has gone away, as with ``| head``."""
     if error.errno != errno.EPIPE:
         output.err.write(f"ood: can't write the results: {error.strerror}\n")

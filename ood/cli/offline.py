@@ -15,7 +15,7 @@ from ood.common.home import Home
 from ood.errors import OodError, StartupError
 from ood.model.document import Document
 from ood.model.schema import changed_settings, check_settable
-from ood.model.schema.settings import settings_in_force
+from ood.model.schema.settings import effective_settings
 from ood.model.together import check_change
 from ood.store.file import FileStore
 
@@ -69,5 +69,5 @@ def _changed(path: Path, changes: Mapping[str, Any]) -> dict[str, Any]:
     _ = store.update(change).addErrback(failures.append)
     for failure in failures:
         failure.raiseException()
-    settings = settings_in_force(store.document.settings, root=os.geteuid() == 0)
+    settings = effective_settings(store.document.settings, root=os.geteuid() == 0)
     return {**settings, "changed": store.document != before}

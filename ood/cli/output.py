@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from shutil import get_terminal_size
 from typing import Any, TextIO
 
-from ood.cli.text import HANG, folded, visible, with_sudo
+from ood.cli.text import HANG, visible, with_sudo, wrap_sentence
 
 _ANSI = {"red": "31", "yellow": "33", "dim": "2"}
 
@@ -22,10 +22,10 @@ def is_terminal(stream: TextIO) -> bool:
 
 def sentence_lines(stream: TextIO, text: str, hang: int = HANG) -> list[str]:
     """Split ``text`` into lines for ``stream``: only wrapped on a terminal."""
-    return folded(text, get_terminal_size().columns, hang) if is_terminal(stream) else [text]
+    return wrap_sentence(text, get_terminal_size().columns, hang) if is_terminal(stream) else [text]
 
 
-def advised(text: str) -> str:
+def adapt_sudo(text: str) -> str:
     """Adapt the commands suggested in ood's messages to the current user."""
     return with_sudo(text, os.environ, os.geteuid())
 
@@ -56,14 +56,14 @@ class Output:
 
     def advise(self, text: str) -> None:
         """Write a line that suggests the next command."""
-        self.say(advised(text))
+        self.say(adapt_sudo(text))
 
     def sentence(self, text: str, *, hang: int = HANG) -> None:
         """Write a sentence, wrapped on a terminal.
 
         :param hang: indentation of continuation lines.
         """
-        for line in sentence_lines(self.out, visible(advised(text)), hang):
+        for line in sentence_lines(self.out, visible(adapt_sudo(text)), hang):
             self.out.write(line + "\n")
 
     def value(self, value: Any, *, indent: int | None = 2) -> None:
@@ -79,7 +79,7 @@ class Output:
 
     def remark(self, text: str) -> None:
         """Write a line that isn't part of the results."""
-        self.err.write(visible(advised(text)) + "\n")
+        self.err.write(visible(adapt_sudo(text)) + "\n")
 
     def painted(self, text: str, colour: str) -> None:
         """Write a line in colour, if colours are enabled."""

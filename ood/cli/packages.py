@@ -52,8 +52,8 @@ async def install_missing(invocation: Invocation, error: ApiError) -> None:
     names = error.error.get("packages", ())
     if not names or invocation.host is not None:
         raise error
-    there = [name for name in names if await deferToThread(_exists, name)]
-    await install(invocation.output, Package((there or names)[0]), error)
+    available = [name for name in names if await deferToThread(_exists, name)]
+    await install(invocation.output, Package((available or names)[0]), error)
 
 
 def _exists(name: str) -> bool:
@@ -81,8 +81,8 @@ def _install(package: Package) -> None:
         _run(("apt-get", "update"))
         done = _run(install)
     if done.returncode or (package.program and shutil.which(package.program) is None):
-        said = [line for line in done.stderr.splitlines() if line.startswith("E: ")]
-        reason = said[0].removeprefix("E: ") if said else f"status {done.returncode}"
+        errors = [line for line in done.stderr.splitlines() if line.startswith("E: ")]
+        reason = errors[0].removeprefix("E: ") if errors else f"status {done.returncode}"
         raise PackageError(
             f"can't install {package.name}: {reason}", f"run: sudo {shlex.join(install)}"
         )

@@ -20,9 +20,9 @@ FIRST_SECONDS = 0.5
 """Delay before the line appears."""
 STEP_SECONDS = 0.1
 """Interval between updates."""
-MARKS = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
+SPINNER = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 """Frames of the spinner."""
-BESIDE_CHARACTERS = 14
+DECORATION_WIDTH = 14
 """Width of the spinner and the time beside the text: a wrapped line can't be redrawn."""
 
 
@@ -56,10 +56,10 @@ class Progress:
             self._stream.flush()
 
     def _show(self) -> None:
-        mark = MARKS[self._shown % len(MARKS)]
+        mark = SPINNER[self._shown % len(SPINNER)]
         elapsed = self._clock.seconds() - self._began
-        room = max(get_terminal_size().columns - BESIDE_CHARACTERS, 0)
-        self._stream.write(f"\r\x1b[K{mark} {self._what[:room]} … {elapsed:.0f} s")
+        width = max(get_terminal_size().columns - DECORATION_WIDTH, 0)
+        self._stream.write(f"\r\x1b[K{mark} {self._what[:width]} … {elapsed:.0f} s")
         self._stream.flush()
         self._shown += 1
         self._next = self._clock.callLater(STEP_SECONDS, self._show)
@@ -76,7 +76,7 @@ def restarting(client: ApiClient, stream: TextIO, app: str, what: str) -> Iterat
         yield
         return
 
-    def told(kind: str, event: Mapping[str, Any]) -> None:
+    def on_event(kind: str, event: Mapping[str, Any]) -> None:
         if kind == "restart":
             data = event["data"]
             done = f"{data['done']} of {data['workers']} done" if data["done"] else ""
@@ -86,7 +86,7 @@ def restarting(client: ApiClient, stream: TextIO, app: str, what: str) -> Iterat
     async def follow() -> None:
         # Without progress events, the restart still takes place.
         with suppress(OodError, CancelledError):
-            await client.events({"kinds": "restart", "app": app}, told)
+            await client.events({"kinds": "restart", "app": app}, on_event)
 
     events = Deferred.fromCoroutine(follow())
     with progress:

@@ -31,9 +31,9 @@ POLL_SECONDS = 0.02
 """Polling interval while waiting for ssh to log in."""
 END_SECONDS = 5.0
 """Timeout for ssh to exit."""
-PLACE_BYTES_MAX = 70
+DIRECTORY_BYTES_MAX = 70
 """Socket paths are limited to 107 bytes; the directory and ssh's temporary name take 34."""
-SHORT_PLACE = "/tmp"  # noqa: S108 - the directory made there is this user's alone
+SHORT_DIRECTORY = "/tmp"  # noqa: S108 - the directory made there is this user's alone
 
 NO_TOKEN, NOT_RUNNING = 3, 4
 """Exit statuses of :data:`SCRIPT`."""
@@ -57,7 +57,7 @@ Run by sh on the remote machine.
 WAIT = "cat"
 """Remote command that runs until this process exits, even if killed; ssh then exits too."""
 
-PLAIN_WORDS = (
+KNOWN_ERRORS = (
     ("Permission denied", "access denied", "try it: ssh {host}; see: ssh-copy-id"),
     ("Could not resolve", "the host name can't be resolved", "check the name"),
     ("Connection refused", "no SSH server responds", "check that sshd is running, and its port"),
@@ -100,7 +100,7 @@ class SshTunnel:
         self.socket = directory / "api"
         self._ssh = ssh
         self._control = directory / "ssh"
-        self._said = directory / "said"
+        self._stderr = directory / "said"
         self._master: subprocess.Popen[bytes] | None = None
         self._home = ""
         self._port = 0
@@ -128,23 +128,23 @@ class SshTunnel:
 
     def command(self, *words: str) -> list[str]:
         """Return the command line that runs a program on the other machine."""
-        return [self._ssh, "-S", str(self._control), *self._there(words)]
+        return [self._ssh, "-S", str(self._control), *self._remote_arguments(words)]
 
-    def _there(self, words: Sequence[str]) -> tuple[str, ...]:
+    def _remote_arguments(self, words: Sequence[str]) -> tuple[str, ...]:
         # ssh passes the words to the remote shell, so they must be quoted.
         return "-T", "--", self.host, shlex.join(words)
 
     def check_owner(self, directory: str) -> None:
         """:raises SshError: the remote directory isn't owned by the login user."""
-        if self._run(*self._there(("test", "-O", directory))).returncode != 0:
+        if self._run(*self._remote_arguments(("test", "-O", directory))).returncode != 0:
             raise SshError(
                 f"{directory} on {self.host} belongs to another user",
                 "log in as the user that ood runs as there",
             )
 
-    def client_there(self) -> str:
+    def client_address(self) -> str:
         """Return this machine's address as the other one sees it; empty if that isn't known."""
-        done = self._run(*self._there(("sh", "-c", "echo $SSH_CONNECTION")))
+        done = self._run(*self._remote_arguments(("sh", "-c", "echo $SSH_CONNECTION")))
         return done.stdout.partition(" ")[0].strip()
 
     def address(self) -> str:
@@ -184,12 +184,12 @@ class SshTunnel:
             "StreamLocalBindMask": "0177",
         }
         words = [f"-o{name}={value}" for name, value in options.items()]
-        with self._said.open("wb") as said:
+        with self._stderr.open("wb") as stderr:
             self._master = subprocess.Popen(  # noqa: S603 - words, no shell; the host is checked
                 [self._ssh, "-S", str(self._control), "-T", *words, "--", self.host, WAIT],
                 stdin=subprocess.PIPE,  # never written to
                 stdout=subprocess.DEVNULL,
-                stderr=said,
+                stderr=stderr,
             )
         while not self._control.exists():
             try:
@@ -200,13 +200,13 @@ class SshTunnel:
 
     def _refused(self) -> SshError:
         """Translate ssh's error message to an SshError."""
-        said = self._said.read_text("utf-8", "replace").strip()
-        for part, meaning, hint in PLAIN_WORDS:
-            if part in said:
+        stderr = self._stderr.read_text("utf-8", "replace").strip()
+        for part, meaning, hint in KNOWN_ERRORS:
+            if part in stderr:
                 return SshError(
                     f"can't log in on {self.host}: {meaning}", hint.format(host=self.host)
                 )
-        last = said.splitlines()[-1] if said else "ssh exited without a message"
+        last = stderr.splitlines()[-1] if stderr else "ssh exited without a message"
         return SshError(
             f"can't log in on {self.host}: {last}", f"try it: ssh {shlex.quote(self.host)}"
         )
@@ -230,13 +230,13 @@ class SshTunnel:
 
         :raises OodError: they can't be read there.
         """
-        done = self._run(*self._there(("sh", "-c", SCRIPT, "ood", home)))
+        done = self._run(*self._remote_arguments(("sh", "-c", SCRIPT, "ood", home)))
         where, *rest = list(filter(None, done.stdout.splitlines())) or [""]
         if done.returncode == NOT_RUNNING:
             raise self._not_running(where)
         if done.returncode == NO_TOKEN:
-            said = (done.stderr.strip().splitlines() or ["it can't be read"])[-1]
-            reason = said.rpartition(": ")[2]
+            stderr = (done.stderr.strip().splitlines() or ["it can't be read"])[-1]
+            reason = stderr.rpartition(": ")[2]
             hint = (
                 "log in as the user who runs ood there, such as root, or specify its home with "
                 "--home"
@@ -263,17 +263,17 @@ class SshTunnel:
         done = self._run("-O", "forward", "-L", what, "--", self.host)
         if done.returncode == 0:
             return
-        said = done.stderr.strip() or "ssh gave no reason"
+        stderr = done.stderr.strip() or "ssh gave no reason"
         hint = (
             "check AllowTcpForwarding in sshd's configuration, and whether the port is in use here"
         )
-        raise SshError(f"no tunnel to {self.host}: {said.splitlines()[-1]}", hint)
+        raise SshError(f"no tunnel to {self.host}: {stderr.splitlines()[-1]}", hint)
 
 
-def _place() -> str:
+def _socket_parent() -> str:
     """Return the parent of the sockets' directory: TMPDIR, unless its path is too long."""
-    own = tempfile.gettempdir()
-    return own if len(os.fsencode(own)) <= PLACE_BYTES_MAX else SHORT_PLACE
+    default = tempfile.gettempdir()
+    return default if len(os.fsencode(default)) <= DIRECTORY_BYTES_MAX else SHORT_DIRECTORY
 
 
 @contextmanager
@@ -289,9 +289,9 @@ def tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
         raise SshError(
             "ssh is not installed on this machine", "install it (apt install openssh-client)"
         )
-    with tempfile.TemporaryDirectory(prefix="ood-", dir=_place()) as directory:
-        made = SshTunnel(host, Path(directory), ssh)
+    with tempfile.TemporaryDirectory(prefix="ood-", dir=_socket_parent()) as directory:
+        ssh_tunnel = SshTunnel(host, Path(directory), ssh)
         try:
-            yield made, made.open(home)
+            yield ssh_tunnel, ssh_tunnel.open(home)
         finally:
-            made.close()
+            ssh_tunnel.close()

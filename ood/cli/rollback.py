@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.asking import UnconfirmedError, confirm, somebody_there
+from ood.cli.asking import UnconfirmedError, confirm, is_interactive
 from ood.cli.deploy import show_release
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -42,7 +42,7 @@ async def rollback_command(
     before the update, while its visitors wait.
     """
     if data:
-        await take_back(session, app, release, yes=yes)
+        await restore_copy(session, app, release, yes=yes)
     else:
         await rollback(session, app, {"release": release})
 
@@ -57,7 +57,9 @@ async def rollback(session: CommandContext, app: str, body: Mapping[str, str | N
     show_release(session, status)
 
 
-async def take_back(session: CommandContext, app: str, release: str | None, *, yes: bool) -> None:
+async def restore_copy(
+    session: CommandContext, app: str, release: str | None, *, yes: bool
+) -> None:
     """Restore a copy, after the user has accepted the data loss.
 
     :param release: the wanted release; None: the one before the last update.
@@ -71,19 +73,21 @@ async def take_back(session: CommandContext, app: str, release: str | None, *, y
         f"{app} goes back to {_shown(copy['release'])} and its data of {moment}. What was written "
         f"in the {since} since then goes; ood keeps a copy of it. Visitors wait meanwhile."
     )
-    if not yes and not somebody_there(session.output):
-        typed = f"ood rollback {quote(app)} {quote(copy['release'] or OWN_DIRECTORY)} --data --yes"
-        raise UnconfirmedError(f"{app} was not changed", f"confirm it with: {typed}")
+    if not yes and not is_interactive(session.output):
+        command_line = (
+            f"ood rollback {quote(app)} {quote(copy['release'] or OWN_DIRECTORY)} --data --yes"
+        )
+        raise UnconfirmedError(f"{app} was not changed", f"confirm it with: {command_line}")
     if not yes and not confirm("Go back?"):
         session.output.remark("Nothing was changed.")
         return
     try:
         await rollback(session, app, {"copy": copy["name"]})
     finally:
-        await tell_way_back(session, app, copies[0]["name"])
+        await show_undo_hint(session, app, copies[0]["name"])
 
 
-async def tell_way_back(session: CommandContext, app: str, known: str = "") -> None:
+async def show_undo_hint(session: CommandContext, app: str, known: str = "") -> None:
     """Show how to undo a data replacement by restoring the copy that it made.
 
     :param known: the previously newest copy; if it is still the newest, nothing was replaced.
@@ -91,8 +95,8 @@ async def tell_way_back(session: CommandContext, app: str, known: str = "") -> N
     copies = await _copies(session, app)
     if copies and copies[0]["name"] != known:
         release = copies[0]["release"] or OWN_DIRECTORY
-        typed = f"ood rollback {quote(app)} {quote(release)} --data"
-        session.output.advise(f"To take that back: {typed}")
+        command_line = f"ood rollback {quote(app)} {quote(release)} --data"
+        session.output.advise(f"To take that back: {command_line}")
 
 
 async def _copies(session: CommandContext, app: str) -> Sequence[Mapping[str, Any]]:

@@ -23,7 +23,7 @@ VARIABLE = "_OOD_COMPLETE"
 def _set_home(ctx: click.Context, _: click.Parameter, value: str | None) -> None:
     if value is not None:
         invocation = invocation_of(ctx)
-        invocation.home = invocation.home_there = value
+        invocation.home = invocation.remote_home = value
 
 
 def _set_host(ctx: click.Context, _: click.Parameter, value: str | None) -> None:
@@ -112,9 +112,9 @@ def command(
             else:
                 function(invocation, **given)
 
-        made = parent.command(name, examples=examples, **options)(common(click.pass_obj(call)))
-        assert isinstance(made, OodCommand)
-        return made
+        created = parent.command(name, examples=examples, **options)(common(click.pass_obj(call)))
+        assert isinstance(created, OodCommand)
+        return created
 
     return decorate
 
@@ -123,12 +123,12 @@ def group(
     name: str,
     about: str,
     *examples: str,
-    usual: str = "",
+    default: str = "",
     options: Sequence[Callable[[Any], Any]] = (),
 ) -> click.Group:
     """Return a command with subcommands.
 
-    :param usual: the default subcommand; without it, help is shown.
+    :param default: the default subcommand; without it, help is shown.
     :param options: options of the default subcommand, which may then be left out.
     """
 
@@ -143,16 +143,16 @@ def group(
     )
     @common
     @click.pass_context
-    def made(ctx: click.Context, /, **given: object) -> None:
+    def created(ctx: click.Context, /, **given: object) -> None:
         if ctx.invoked_subcommand is not None:
             if any(given.values()):
                 raise click.UsageError(f"options belong behind {ctx.invoked_subcommand}")
             return
-        if usual:
-            ctx.invoke(made.commands[usual], **given)
+        if default:
+            ctx.invoke(created.commands[default], **given)
         else:
             click.echo(ctx.get_help())
 
     for option in options:
-        option(made)
-    return made
+        option(created)
+    return created

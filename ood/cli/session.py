@@ -22,19 +22,19 @@ if TYPE_CHECKING:
     from ood.cli.remote import SshTunnel
 
 
-class ServiceStoppedError(OodError):
+class CommandInterruptedError(OodError):
     """The user interrupted the command."""
 
     code = "stopped"
 
 
-class HereOnlyError(OodError):
+class LocalOnlyError(OodError):
     """The command only works locally, but a remote machine was specified."""
 
     code = "here_only"
 
 
-class NotAsWantedError(Exception):
+class DegradedError(Exception):
     """The result isn't the requested state; reported to scripts through the exit status."""
 
 
@@ -88,27 +88,27 @@ class Invocation:
     :ivar output: writes the results.
     :ivar runner: runs a command; tests replace it to avoid the network.
     :ivar host: another machine, in ssh's notation.
-    :ivar home_there: its home, if specified.
+    :ivar remote_home: its home, if specified.
     """
 
     output: Output
     home: str | None = None
     runner: Callable[[Invocation, Work], None] | None = None
     host: str | None = None
-    home_there: str = ""
+    remote_home: str = ""
 
     @property
     def home_path(self) -> Path:
         return resolve_home(self.home)
 
-    def must_be_here(self, command: str) -> None:
+    def require_local(self, command: str) -> None:
         """Check that no other machine was specified.
 
         :raises HereOnlyError: a remote machine was specified.
         """
         if self.host is not None:
             hint = f"run it there: ssh {quote(self.host)} ood {command}"
-            raise HereOnlyError(f"ood {command} only works on the local machine", hint)
+            raise LocalOnlyError(f"ood {command} only works on the local machine", hint)
 
     def run(self, work: Work) -> None:
         """Run a command to completion.
@@ -136,7 +136,7 @@ def run_on_reactor(invocation: Invocation, work: Work) -> None:
         else:
             from ood.cli.remote import tunnel
 
-            ssh, access = stack.enter_context(tunnel(invocation.host, invocation.home_there))
+            ssh, access = stack.enter_context(tunnel(invocation.host, invocation.remote_home))
         with quick_imports():
             from twisted.internet import reactor
 
@@ -163,7 +163,7 @@ def run_coroutine(begin: Callable[[], Coroutine[Any, Any, None]]) -> None:
     def interrupted() -> None:
         # Ignore errors caused by closing the connections.
         if not results:
-            results.append(ServiceStoppedError("stopped"))
+            results.append(CommandInterruptedError("stopped"))
             for one in running:
                 one.cancel()  # restores the terminal
 
@@ -174,7 +174,7 @@ def run_coroutine(begin: Callable[[], Coroutine[Any, Any, None]]) -> None:
     reactor.addSystemEventTrigger("before", "shutdown", interrupted)
     reactor.callWhenRunning(start)
     reactor.run()
-    if isinstance(results[0], ServiceStoppedError):
+    if isinstance(results[0], CommandInterruptedError):
         raise results[0]
     if isinstance(results[0], Failure):
         results[0].raiseException()

@@ -73,7 +73,7 @@ Separate the items of a list with commas, or write it as JSON. `args` and `nodeA
 words as in a shell.
 """
 
-BY_CIRCUMSTANCE = {
+DYNAMIC_DEFAULTS = {
     "httpPort": "80 for root, else 8080",
     "httpsPort": "443 for root, else 8443",
     "backupTo": "`/var/backups/ood` for the home `/var/lib/ood`, else in its own home",
@@ -86,8 +86,8 @@ BY_CIRCUMSTANCE = {
 
 
 def _default(name: str, value: object, entry: Key) -> str:
-    if name in BY_CIRCUMSTANCE:
-        return BY_CIRCUMSTANCE[name]
+    if name in DYNAMIC_DEFAULTS:
+        return DYNAMIC_DEFAULTS[name]
     if value is None or value in ((), {}):
         return ""
     if entry.kind is valuetypes.DURATION and isinstance(value, int):

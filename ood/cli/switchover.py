@@ -42,17 +42,17 @@ def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: boo
 
     lost: list[str] = []
 
-    async def bring() -> None:
+    async def switch() -> None:
         from twisted.internet import reactor
 
         service = _Service(reactor, invocation)
         before = await service.online()
         if not (renewable and await service.renew()):
             restart()
-        await service.answering()
+        await service.wait_until_up()
         lost.extend(await service.back_online(before))
 
-    run_coroutine(bring)
+    run_coroutine(switch)
     return lost
 
 
@@ -100,7 +100,7 @@ class _Service:
         except OSError:
             return 0
 
-    async def answering(self) -> None:
+    async def wait_until_up(self) -> None:
         """Wait until the service answers, and serves visitors.
 
         :raises OodError: the wait timed out; includes the last error.

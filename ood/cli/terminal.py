@@ -36,7 +36,7 @@ NAME = "name"
 """The column that is shortened before others are dropped."""
 NAME_PART = 3
 """A long name keeps one third of a terminal's width."""
-DISPENSABLE = (
+OPTIONAL_COLUMNS = (
     "issuer",
     "p50",
     "p99",
@@ -73,7 +73,7 @@ def make_table(
         header: max(map(len, chain([header], *(_pieces(header, row[at]) for row in rows))))
         for at, header in enumerate(headers)
     }
-    names, room = fitting(widths, DISPENSABLE, width, GAP)
+    names, name_width = fit_columns(widths, OPTIONAL_COLUMNS, width, GAP)
     shown = [headers.index(name) for name in names]
     table = Table(box=SIMPLE_HEAD, pad_edge=False, header_style="bold")
     for position in shown:
@@ -88,7 +88,7 @@ def make_table(
             min_width=widths[header] if wrapped else None,
         )
     for row in rows:
-        table.add_row(*(_cell(headers[position], row[position], room) for position in shown))
+        table.add_row(*(_cell(headers[position], row[position], name_width) for position in shown))
     return table
 
 
@@ -97,30 +97,30 @@ def _pieces(header: str, cell: str) -> list[str]:
     return cell.split() if header in WRAPPED else [cell]
 
 
-def fitting(
-    widths: Mapping[str, int], dispensable: Sequence[str], width: int, gap: int
+def fit_columns(
+    widths: Mapping[str, int], optional: Sequence[str], width: int, gap: int
 ) -> tuple[list[str], int]:
     """Return the columns that fit, and the maximum width of the name.
 
     :param widths: width of each column.
-    :param dispensable: columns that may be dropped, in this order.
+    :param optional: columns that may be dropped, in this order.
     """
     name = min(widths.get(NAME, 0), width // NAME_PART)
     shown = list(widths)
-    for one in dispensable:
-        if _room(widths, shown, width, gap) >= name:
+    for one in optional:
+        if _name_width(widths, shown, width, gap) >= name:
             break
         shown = [other for other in shown if other != one]
-    return shown, max(_room(widths, shown, width, gap), name)
+    return shown, max(_name_width(widths, shown, width, gap), name)
 
 
-def _room(widths: Mapping[str, int], shown: Sequence[str], width: int, gap: int) -> int:
+def _name_width(widths: Mapping[str, int], shown: Sequence[str], width: int, gap: int) -> int:
     """Return the width that the other columns leave for the name."""
     return width - sum((0 if one == NAME else widths[one]) + gap for one in shown)
 
 
-def _cell(header: str, cell: str, room: int) -> Text:
+def _cell(header: str, cell: str, name_width: int) -> Text:
     if header == NAME:
-        return Text(visible(shortened(cell, room)))
+        return Text(visible(shortened(cell, name_width)))
     style = STATE_COLOURS.get(cell, "") if header == "state" else ""
     return Text(visible(cell), style=style)

@@ -23,7 +23,7 @@ _COMMAND = re.compile(
 )
 _BEGIN = r"(?:^ *|(?<=[:;,→|] )|(?<= or )|(?<=&& )|(?<=\())"
 """Text before a command in advice."""
-_OURS = re.compile(_BEGIN + r"(?=ood [a-z-]+(?:[ ;,)]|$))")
+_OOD_COMMAND = re.compile(_BEGIN + r"(?=ood [a-z-]+(?:[ ;,)]|$))")
 _FOR_ROOT = re.compile(
     _BEGIN + "(?=(?:apt install|chown|journalctl|modprobe|sysctl|tee|timedatectl set-ntp"
     "|systemctl (?:enable|restart|start)) )"
@@ -38,10 +38,10 @@ def visible(text: str) -> str:
     An app's log contains text from anybody who sends requests. Control characters could retitle a
     terminal, hide lines or send commands to it, so they are escaped; colours are removed.
     """
-    return _CONTROL.sub(_spelled, without_colours(text)).expandtabs()
+    return _CONTROL.sub(_escaped, without_colours(text)).expandtabs()
 
 
-def _spelled(match: re.Match[str]) -> str:
+def _escaped(match: re.Match[str]) -> str:
     code = ord(match[0])
     return f"\\x{code:02x}" if code < 256 else f"\\u{code:04x}"
 
@@ -59,10 +59,10 @@ def with_sudo(text: str, env: Mapping[str, str], uid: int) -> str:
     if uid == 0 and "SUDO_USER" not in env:
         return _SUDO.sub(lambda match: match[0].removesuffix("sudo "), text)
     text = _FOR_ROOT.sub(lambda match: f"{match[0]}sudo ", text)
-    return _OURS.sub(lambda match: f"{match[0]}sudo ", text) if uid == 0 else text
+    return _OOD_COMMAND.sub(lambda match: f"{match[0]}sudo ", text) if uid == 0 else text
 
 
-def folded(text: str, columns: int, hang: int = HANG) -> list[str]:
+def wrap_sentence(text: str, columns: int, hang: int = HANG) -> list[str]:
     """Wrap a sentence for a terminal.
 
     A command at its end gets a line of its own without wrapping, so that it can be copied.
@@ -83,7 +83,7 @@ def restart_line(name: str) -> str:
     return f"restart it to apply changed settings: ood restart {quote(name)}"
 
 
-def spell(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a configured value as ``--set`` accepts it."""
     if value is None:
         return ""

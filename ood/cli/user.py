@@ -62,12 +62,12 @@ def add(invocation: Invocation, name: str, read_only: bool | None, keep_password
         wanted["readOnly"] = read_only
 
     async def work(session: CommandContext) -> None:
-        made = await session.client.ask("PUT", _path(name), wanted)
+        saved = await session.client.ask("PUT", _path(name), wanted)
         if session.output.json:
-            session.output.value(made)
+            session.output.value(saved)
         else:
             session.output.say(
-                f"{made['name']} can log in to the web interface (access: {_access(made)})."
+                f"{saved['name']} can log in to the web interface (access: {_access(saved)})."
             )
             port = session.client.port
             session.output.remark(

@@ -33,21 +33,21 @@ RUNTIME = "XDG_RUNTIME_DIR"
 @click.option("--no-open", is_flag=True, help="Only print the link.")
 async def web_command(session: CommandContext, no_open: bool) -> None:
     """Open the web interface with a login link, which works once and expires soon."""
-    made = await session.client.ask("POST", "/login-code")
-    url = f"http://{LOOPBACK}:{session.client.port}{made['path']}"
+    login = await session.client.ask("POST", "/login-code")
+    url = f"http://{LOOPBACK}:{session.client.port}{login['path']}"
     if session.output.json:
-        session.output.value({"url": url, "seconds": made["seconds"]})
+        session.output.value({"url": url, "seconds": login["seconds"]})
         return
     if session.tunnel is not None:
         session.tunnel.forward_port(session.client.port)
     session.output.say(url)
     opened = not no_open and open_page(url, os.environ)
     done = "Opened in your browser. " if opened else ""
-    session.output.remark(f"{done}The link works once, within {made['seconds']} s.")
-    typed = None if opened or session.tunnel else ssh_command(session.client.port, os.environ)
-    if typed:
+    session.output.remark(f"{done}The link works once, within {login['seconds']} s.")
+    option = None if opened or session.tunnel else ssh_command(session.client.port, os.environ)
+    if option:
         session.output.remark("To open it on your own computer, run this there first:")
-        session.output.remark(f"  {typed}")
+        session.output.remark(f"  {option}")
     if session.tunnel is not None:
         session.output.flush()
         session.output.remark("The tunnel stays open until you press Ctrl-C.")
@@ -59,10 +59,10 @@ def ssh_command(port: int, env: Mapping[str, str]) -> str | None:
     words = env.get(SSH, "").split()
     if len(words) != SSH_WORDS:
         return None
-    address, own_port = words[2:]
-    typed = "" if own_port == "22" else f"-p {own_port} "
+    address, ssh_port = words[2:]
+    option = "" if ssh_port == "22" else f"-p {ssh_port} "
     login = f"{getpass.getuser()}@{address}"
-    return f"ssh {typed}-N -L {port:d}:{LOOPBACK}:{port:d} {quote(login)}"
+    return f"ssh {option}-N -L {port:d}:{LOOPBACK}:{port:d} {quote(login)}"
 
 
 def open_page(url: str, env: Mapping[str, str]) -> bool:

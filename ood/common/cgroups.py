@@ -20,7 +20,7 @@ CONTROLLERS = ("cpu", "memory")
 PERIOD_MICROSECONDS = 100_000
 """Accounting period for processor time; the kernel's default."""
 
-_OWN = Path("/proc/self/cgroup")
+_PROC_CGROUP = Path("/proc/self/cgroup")
 
 
 @dataclass(frozen=True)
@@ -82,12 +82,12 @@ def worker_group(app: str, token: str) -> WorkerGroup | None:
     return WorkerGroup(UNIT / f"{app}-{hashlib.sha256(token.encode()).hexdigest()[:12]}")
 
 
-def strays(own: Collection[WorkerGroup]) -> Iterator[tuple[str, int]]:
-    """Yield the app and pid of each process in a worker group that isn't in ``own``."""
+def strays(known: Collection[WorkerGroup]) -> Iterator[tuple[str, int]]:
+    """Yield the app and pid of each process in a worker group that isn't in ``known``."""
     if not _delegated():
         return
     for path in UNIT.glob("*-*/"):
-        if WorkerGroup(path) not in own:
+        if WorkerGroup(path) not in known:
             for pid in _members(path):
                 yield path.name.rpartition("-")[0], pid
 
@@ -95,7 +95,7 @@ def strays(own: Collection[WorkerGroup]) -> Iterator[tuple[str, int]]:
 def _delegated() -> bool:
     """Whether this process belongs to ood's unit."""
     with suppress(OSError):
-        for line in _OWN.read_text("utf-8", "replace").splitlines():
+        for line in _PROC_CGROUP.read_text("utf-8", "replace").splitlines():
             path = Path("/sys/fs/cgroup", line.removeprefix("0::/"))
             if line.startswith("0::/") and UNIT in (path, path.parent):
                 return True

@@ -77,7 +77,7 @@ class RunningProcess:
 
     def note(self, directory: Path) -> None:
         """Record the process in ``directory``, for :func:`running_in`."""
-        known = f"{self.pid} {_began(self.pid)}\n"
+        known = f"{self.pid} {_start_time(self.pid)}\n"
         replace_file(directory / PID_FILE, known.encode(), durable=False)
 
     async def end(
@@ -95,7 +95,7 @@ class RunningProcess:
                     await self.ended().addTimeout(seconds, clock)
 
 
-def _began(pid: int) -> str:
+def _start_time(pid: int) -> str:
     """Return a process's start time in the kernel's ticks, which a hardened service can read, too.
 
     :raises OSError: it doesn't exist, or is a zombie: in some containers, orphans are never reaped.
@@ -112,7 +112,7 @@ def running_in(reactor: Any, directory: Path) -> RunningProcess | None:
     """Return the process that an earlier ood recorded in ``directory``; None if it has exited."""
     try:
         number, began = (directory / PID_FILE).read_text("ascii").split()
-        if _began(int(number)) == began:  # else the id has been reused
+        if _start_time(int(number)) == began:  # else the id has been reused
             return RunningProcess(reactor, int(number))
     except (OSError, ValueError):
         pass

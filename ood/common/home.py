@@ -75,7 +75,7 @@ class Home:
             self._make(self._certs, 0o700)
         self._take_lock()
         try:
-            self.apps = self._apps_in_sight()
+            self.apps = self._visible_apps_directory()
         except OSError as error:
             self.log.warn(
                 "apps stay in {path}, a hidden directory, where some find no files: {error}",
@@ -83,7 +83,7 @@ class Home:
                 error=error.strerror,
             )
 
-    def _apps_in_sight(self) -> Path:
+    def _visible_apps_directory(self) -> Path:
         """Return the real directory of the apps' files, whose path has no hidden component.
 
         Express and others answer 404 for files below one, such as ``~/.ood``. In this case the apps
@@ -99,7 +99,7 @@ class Home:
         moving = self.path / f"{APPS_DIRECTORY}.moving"  # records the target in case of a crash
         if not moving.is_symlink():
             name = "-".join((*(part.strip(".") for part in parts[hidden:]), APPS_DIRECTORY))
-            moving.symlink_to(_free(Path(*parts[:hidden], name)))
+            moving.symlink_to(_unused_path(Path(*parts[:hidden], name)))
         target = moving.readlink()
         if apps.exists():
             apps.rename(target)
@@ -117,9 +117,9 @@ class Home:
                 raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
         except OSError as error:
             reason = f"can't use {directory}: {error.strerror}"
-            raise StartupError(reason, self._way_out(directory, error)) from None
+            raise StartupError(reason, self._remedy(directory, error)) from None
 
-    def _way_out(self, directory: Path, error: OSError) -> str:
+    def _remedy(self, directory: Path, error: OSError) -> str:
         """Return what to do if ``directory`` can't be used."""
         try:
             owner, home_owner = directory.stat().st_uid, self.path.stat().st_uid
@@ -127,8 +127,8 @@ class Home:
             owner = home_owner = os.geteuid()
         if owner != home_owner == os.geteuid():  # as after a start by root, or for a restored copy
             path = quote(str(self.path))
-            typed = f"--reference={path} {path}"
-            return f"others own files in it; as root: chown -R {typed}"
+            arguments = f"--reference={path} {path}"
+            return f"others own files in it; as root: chown -R {arguments}"
         return remedy(error, "name a directory that you may write to with --home or OOD_HOME")
 
     def _take_lock(self) -> None:
@@ -191,7 +191,7 @@ class Home:
         self._lock = None
 
 
-def _free(wanted: Path) -> Path:
+def _unused_path(wanted: Path) -> Path:
     """Return ``wanted``, with a number appended if that path is taken."""
     others = (wanted.with_name(f"{wanted.name}-{number}") for number in count(2))
     return next(path for path in chain((wanted,), others) if not os.path.lexists(path))

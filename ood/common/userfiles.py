@@ -31,7 +31,7 @@ LINKS_MAX = 40
 NOBODY = 65534
 """Id of a user and group that own nothing, on every Linux."""
 
-PLACE_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+PATH_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 """Open an entry without side effects, even if it is a pipe or a device."""
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 FILE_FLAGS = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
@@ -76,12 +76,12 @@ def _identity_of(uid: int, _changed: tuple[int, ...]) -> Identity:
 class _Rights:
     """The identity of this thread; restored at the end of the block.
 
-    :ivar are_roots: whether it is still root's.
+    :ivar is_root: whether it is still root's.
     """
 
     def __init__(self) -> None:
         # an invalid id just returns the current one
-        self.are_roots = _libc.setfsuid(-1) == 0 and _can_become_others()
+        self.is_root = _libc.setfsuid(-1) == 0 and _can_switch_user()
         self._before: Identity | None = None
 
     def __enter__(self) -> _Rights:
@@ -93,15 +93,15 @@ class _Rights:
             # Keeps /proc of this process accessible to root's other processes.
             _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)
 
-    def yield_to(self, identity: Identity) -> None:
+    def switch_to(self, identity: Identity) -> None:
         """Take the identity of a user."""
         self._before = Identity(0, _libc.setfsgid(-1), tuple(os.getgroups()))
-        self.are_roots = False
+        self.is_root = False
         _set(identity)
 
 
 @cache
-def _can_become_others() -> bool:
+def _can_switch_user() -> bool:
     """Whether this process can act as other users, as it must to run sites as them."""
     with open("/proc/self/status", encoding="ascii", errors="replace") as file:
         lines = dict(line.split(":", 1) for line in file)
@@ -121,8 +121,8 @@ def _set(identity: Identity) -> None:
 def acting_as(identity: Identity) -> Iterator[None]:
     """Access files as a user within the block, if ood runs as root."""
     with _Rights() as rights:
-        if rights.are_roots and identity.uid != 0:
-            rights.yield_to(identity)
+        if rights.is_root and identity.uid != 0:
+            rights.switch_to(identity)
         yield
 
 
@@ -141,13 +141,13 @@ def entry(
         content must not be revealed.
     :raises OSError: the directory doesn't exist, or that user can't access it.
     """
-    with _reached(path, follow=follow, keys=keys) as walk:
-        walk.yield_rights()
+    with _resolve(path, follow=follow, keys=keys) as walk:
+        walk.drop_rights()
         yield walk.directory, walk.name
 
 
 @contextmanager
-def _reached(path: str | os.PathLike[str], *, follow: bool, keys: bool = False) -> Iterator[_Walk]:
+def _resolve(path: str | os.PathLike[str], *, follow: bool, keys: bool = False) -> Iterator[_Walk]:
     asked = os.fspath(path)
     with _Rights() as rights:
         walk = _Walk("/" if asked.startswith("/") else ".", rights, keys=keys)
@@ -171,7 +171,7 @@ class _Walk:
     """
 
     def __init__(self, start: str, rights: _Rights, *, keys: bool) -> None:
-        self.directory = os.open(start, PLACE_FLAGS)
+        self.directory = os.open(start, PATH_FLAGS)
         self.name = "."
         self.rights = rights
         self.uid = 0
@@ -188,13 +188,13 @@ class _Walk:
             except FileNotFoundError:
                 if names:
                     raise
-                self._look(None)
+                self._note_owner(None)
                 return
             status = os.fstat(found)
             try:
-                self._look(status)
+                self._note_owner(status)
                 if stat.S_ISLNK(status.st_mode) and (names or follow):
-                    self.yield_rights()
+                    self.drop_rights()
                     links += 1
                     if links > LINKS_MAX:
                         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
@@ -204,7 +204,7 @@ class _Walk:
                     if not target.startswith("/"):
                         continue
                     status = os.stat("/")
-                    found, link = os.open("/", PLACE_FLAGS), found
+                    found, link = os.open("/", PATH_FLAGS), found
                     os.close(link)
                 elif not names:
                     return
@@ -216,14 +216,14 @@ class _Walk:
     def open(self, name: str) -> int:
         """Open a subdirectory, which needn't be readable."""
         try:
-            return os.open(name, PLACE_FLAGS, dir_fd=self.directory)
+            return os.open(name, PATH_FLAGS, dir_fd=self.directory)
         except PermissionError:
-            if not self.rights.are_roots or self._status.st_uid == 0:
+            if not self.rights.is_root or self._status.st_uid == 0:
                 raise
-        self.rights.yield_to(identity_of(self._status.st_uid))  # root has no rights on NFS
-        return os.open(name, PLACE_FLAGS, dir_fd=self.directory)
+        self.rights.switch_to(identity_of(self._status.st_uid))  # root has no rights on NFS
+        return os.open(name, PATH_FLAGS, dir_fd=self.directory)
 
-    def _look(self, status: os.stat_result | None) -> None:
+    def _note_owner(self, status: os.stat_result | None) -> None:
         """Determine who can change an entry of the directory.
 
         In a directory of root that others can write to, such as /tmp, it is the entry's owner. A
@@ -237,10 +237,10 @@ class _Walk:
             uid = status.st_uid
         self.uid = uid or self.uid
 
-    def yield_rights(self) -> None:
+    def drop_rights(self) -> None:
         """Switch to the rights of the user who can change the found entry."""
-        if self.rights.are_roots and self.uid != 0:
-            self.rights.yield_to(identity_of(self.uid))
+        if self.rights.is_root and self.uid != 0:
+            self.rights.switch_to(identity_of(self.uid))
 
 
 def _names(path: str) -> list[str]:
@@ -255,17 +255,17 @@ def directory(path: str | os.PathLike[str]) -> Iterator[int]:
 
     :raises OSError: it doesn't exist, or that user can't read it.
     """
-    with _reached(path, follow=True) as walk:
-        place = walk.open(walk.name)
+    with _resolve(path, follow=True) as walk:
+        handle = walk.open(walk.name)
         try:
-            status = os.fstat(place)
+            status = os.fstat(handle)
             walk.uid = status.st_uid or walk.uid
-            walk.yield_rights()
-            if walk.rights.are_roots and status.st_mode & _SHARED:
-                walk.rights.yield_to(Identity(NOBODY, status.st_gid, (status.st_gid,)))
-            opened = os.open(".", DIRECTORY_FLAGS, dir_fd=place)
+            walk.drop_rights()
+            if walk.rights.is_root and status.st_mode & _SHARED:
+                walk.rights.switch_to(Identity(NOBODY, status.st_gid, (status.st_gid,)))
+            opened = os.open(".", DIRECTORY_FLAGS, dir_fd=handle)
         finally:
-            os.close(place)
+            os.close(handle)
         try:
             yield opened
         finally:
@@ -350,11 +350,11 @@ def owner_of(path: str | os.PathLike[str]) -> int:
 
     :raises OSError: it doesn't exist.
     """
-    with _reached(path, follow=True) as walk:
-        place = walk.open(walk.name)
-        found = os.fstat(place)
-        os.close(place)
-        if not walk.rights.are_roots:
+    with _resolve(path, follow=True) as walk:
+        handle = walk.open(walk.name)
+        found = os.fstat(handle)
+        os.close(handle)
+        if not walk.rights.is_root:
             return int(_libc.setfsuid(-1))
         first, second = found.st_uid, walk.uid
         return first or second if stat.S_ISDIR(found.st_mode) else second or first
@@ -409,22 +409,22 @@ def directory_owner(path: str) -> str | None:
         return str(owner)
 
 
-def remove_tree(directory: str | Path, ending: Event) -> None:
+def remove_tree(directory: str | Path, interrupt: Event) -> None:
     """An interruptible :func:`shutil.rmtree`, for trees so large that removal takes minutes.
 
-    :param ending: set this to interrupt the removal, leaving part of the directory.
+    :param interrupt: set this to interrupt the removal, leaving part of the directory.
     """
     for _, directories, files, handle in os.fwalk(directory, topdown=False):
         for name in files:
-            if ending.is_set():
+            if interrupt.is_set():
                 return
             os.unlink(name, dir_fd=handle)
         for name in directories:
-            if ending.is_set():
+            if interrupt.is_set():
                 return
             try:
                 os.rmdir(name, dir_fd=handle)
             except NotADirectoryError:  # a link to one
                 os.unlink(name, dir_fd=handle)
-    if not ending.is_set():
+    if not interrupt.is_set():
         os.rmdir(directory)

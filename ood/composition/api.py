@@ -6,7 +6,7 @@ from functools import partial
 
 from twisted.internet.threads import deferToThread
 
-from ood.api.browser import who_asks
+from ood.api.browser import requester
 from ood.api.guard import Mount
 from ood.api.metrics import MetricsResource
 from ood.api.operations.cluster import ClusterAccess
@@ -34,7 +34,7 @@ def make_api(parts: Parts) -> Api:
     services = parts.balancer.resource(
         base.token,
         lambda: base.listeners(store.document),
-        lambda request: not who_asks(request).read_only,
+        lambda request: not requester(request).read_only,
     )
     metrics = MetricsResource(partial(_measure, parts), base.clock)
     tls = base.listening.api_tls

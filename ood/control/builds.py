@@ -65,7 +65,7 @@ class _Recording:
         if self._log is not None and self._size <= LOG_BYTES_MAX:
             with suppress(OSError):
                 self._log.write(line)
-        self._tell(line)
+        self._notify(line)
 
     def end(self, state: str, release: str = "", error: OodError | None = None) -> None:
         # Command output was reported as it arrived; output from the app's workers wasn't.
@@ -79,14 +79,14 @@ class _Recording:
         if self._log is not None:
             self._log.close()
         self._save()
-        self._tell(_encode(self.build) + b"\n")
-        self._tell(b"")
+        self._notify(_encode(self.build) + b"\n")
+        self._notify(b"")
 
     def _save(self) -> None:
         with suppress(OSError):
             (self._directory / f"{self.build.name}.json").write_bytes(_encode(self.build))
 
-    def _tell(self, line: bytes) -> None:
+    def _notify(self, line: bytes) -> None:
         for follower in tuple(self.followers):
             follower(line)
 
@@ -101,9 +101,9 @@ class Builds:
         self._directory = directory
         self._is_app = is_app
         self._running: dict[str, tuple[_Recording, Deferred[AppStatus]]] = {}
-        self._unborn: dict[str, Build] = {}
+        self._without_app: dict[str, Build] = {}
 
-    def record(self, app: str, order: Order, told: Told, work: Work) -> Deferred[AppStatus]:
+    def record(self, app: str, order: Order, report: Told, work: Work) -> Deferred[AppStatus]:
         """Call ``work``, which builds an app, and record the steps that it reports.
 
         Work that fails before its first step isn't recorded.
@@ -117,7 +117,7 @@ class Builds:
                 self._running[app] = (recordings[0], command)
             for recording in recordings:
                 recording.take(step)
-            told(step)
+            report(step)
 
         async def recorded() -> AppStatus:
             await started
@@ -143,7 +143,7 @@ class Builds:
         return command
 
     def _begin(self, app: str, order: Order) -> _Recording:
-        self._unborn.pop(app, None)
+        self._without_app.pop(app, None)
         began = wall_time()
         earlier = self.listed(app)
         for old in earlier[BUILDS_KEPT - 1 :]:
@@ -159,7 +159,7 @@ class Builds:
 
     def _ended(self, build: Build) -> None:
         if build.state != CANCELLED and not self._is_app(build.app):
-            self._unborn[build.app] = build
+            self._without_app[build.app] = build
 
     def _forget(self, build: Build) -> None:
         for suffix in ("json", "log"):
@@ -170,8 +170,8 @@ class Builds:
 
     def present(self) -> list[Build]:
         """Return running builds, and the last failed builds of apps that don't exist yet."""
-        unborn = (one for name, one in self._unborn.items() if not self._is_app(name))
-        return [*(recording.build for recording, _ in self._running.values()), *unborn]
+        without_app = (one for name, one in self._without_app.items() if not self._is_app(name))
+        return [*(recording.build for recording, _ in self._running.values()), *without_app]
 
     def listed(self, app: str) -> list[Build]:
         """Return an app's builds, newest first."""
@@ -193,8 +193,8 @@ class Builds:
                     )
                 yield build
 
-    def follow(self, app: str, name: str, told: Callable[[bytes], None]) -> bytes:
-        """Return a build's output so far, and call ``told`` with each new line."""
+    def follow(self, app: str, name: str, report: Callable[[bytes], None]) -> bytes:
+        """Return a build's output so far, and call ``report`` with each new line."""
         build = self._find(app, name)
         try:
             text = (self._directory / app / f"{build.name}.log").read_bytes()
@@ -202,14 +202,14 @@ class Builds:
             text = b""
         if not self.is_running(app, name):
             return text + _encode(build) + b"\n"
-        self._running[app][0].followers.append(told)
+        self._running[app][0].followers.append(report)
         return text
 
-    def leave(self, app: str, told: Callable[[bytes], None]) -> None:
-        """Stop calling ``told``."""
+    def leave(self, app: str, report: Callable[[bytes], None]) -> None:
+        """Stop calling ``report``."""
         if app in self._running:
             with suppress(ValueError):
-                self._running[app][0].followers.remove(told)
+                self._running[app][0].followers.remove(report)
 
     def is_running(self, app: str, name: str) -> bool:
         return app in self._running and self._running[app][0].build.name == name
@@ -221,8 +221,8 @@ class Builds:
             self._running[app][1].cancel()
             return
         self._forget(build)
-        if self._unborn.get(app) == build:
-            del self._unborn[app]
+        if self._without_app.get(app) == build:
+            del self._without_app[app]
 
     def purge(self, app: str) -> None:
         shutil.rmtree(self._directory / app, ignore_errors=True)

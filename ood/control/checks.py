@@ -32,13 +32,13 @@ SCRIPT_INTERPRETERS = ("node",)
 """Interpreters whose ``script`` is a file, relative to ``cwd``."""
 
 
-def newly_made(app: App) -> App:
+def normalize_new(app: App) -> App:
     """Normalize a new app: drop an unnecessary port and enable its schedule."""
     port = app.port if app.is_site else 0
     return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
 
 
-def check_unneeded(document: Document, name: str) -> None:
+def check_no_routes_to(document: Document, name: str) -> None:
     """Check that no other app routes to this one.
 
     :raises ConflictError: another app does.
@@ -47,8 +47,8 @@ def check_unneeded(document: Document, name: str) -> None:
         for path, route in app.routes.items():
             if route.app == name and other != name:
                 reason = f"{other} routes {path} to {name}"
-                typed = shlex.quote(f"routes.{path}")
-                hint = f"first run: ood config -a {shlex.quote(other)} --unset {typed}"
+                arguments = shlex.quote(f"routes.{path}")
+                hint = f"first run: ood config -a {shlex.quote(other)} --unset {arguments}"
                 raise ConflictError(reason, hint)
 
 
@@ -101,13 +101,15 @@ def check_same(name: str, app: App, values: Mapping[str, Any]) -> None:
     other = [key for one, key in fields.items() if getattr(wanted, one) != getattr(app, one)]
     if other:
         reason = f"the app {name} already exists, with different settings: {', '.join(other)}"
-        typed = " ".join(
-            f"-s {key} {_typed(value)}" for key, value in values.items() if key in other
+        arguments = " ".join(
+            f"-s {key} {_shell_quoted(value)}" for key, value in values.items() if key in other
         )
-        raise ConflictError(reason, f"change it with: ood config -a {shlex.quote(name)} {typed}")
+        raise ConflictError(
+            reason, f"change it with: ood config -a {shlex.quote(name)} {arguments}"
+        )
 
 
-def _typed(value: Any) -> str:
+def _shell_quoted(value: Any) -> str:
     """Quote a value for a shell."""
     return shlex.quote(value if isinstance(value, str) else json.dumps(value))
 
@@ -156,7 +158,7 @@ def check_files(app: App) -> None:
         raise InvalidError(faults)
 
 
-def check_several(name: str, before: App, after: App) -> tuple[Advice, ...]:
+def check_scalable(name: str, before: App, after: App) -> tuple[Advice, ...]:
     """Return advice if an app goes from one worker to several.
 
     :param after: with its real working directory.
@@ -175,7 +177,7 @@ def check_several(name: str, before: App, after: App) -> tuple[Advice, ...]:
     return tuple(advice)
 
 
-def only_one(app: App) -> str:
+def single_machine_reason(app: App) -> str:
     """Return why an app can run on one machine only; empty if it can run on several.
 
     :param app: with its real working directory.

@@ -10,10 +10,10 @@ from typing import Any
 
 import msgspec
 
-from ood.control.checks import check_files, check_same, check_user, newly_made
+from ood.control.checks import check_files, check_same, check_user, normalize_new
 from ood.control.deployments import Deployments
 from ood.control.machines import Machines
-from ood.control.origins import chosen
+from ood.control.origins import with_user_changes
 from ood.control.parts import Parts, changed
 from ood.control.users import NEW, choose_user
 from ood.errors import ConflictError, OodError
@@ -28,16 +28,16 @@ from ood.model.schema import (
     check_settable,
 )
 from ood.model.schema.key import every_key
-from ood.model.schema.settings import settings_in_force
+from ood.model.schema.settings import effective_settings
 from ood.model.together import check_change, check_listeners
 from ood.net import interfaces
 
-CHOOSES_NODE = frozenset({"node", "nodeArgs", "cwd", "interpreter"})
+NODE_KEYS = frozenset({"node", "nodeArgs", "cwd", "interpreter"})
 """Keys of an app that influence the choice of its Node."""
-NEEDS_FILES = CHOOSES_NODE | {"type", "script", "user"}
+NEEDS_FILES = NODE_KEYS | {"type", "script", "user"}
 """Keys of an app that are checked against its files."""
 
-OWNS_FILES = frozenset({"user", "group"})
+OWNER_KEYS = frozenset({"user", "group"})
 """Keys of an app that determine its files' owner."""
 
 
@@ -54,7 +54,7 @@ class Configuration:
         """Return the settings, or an app's keys, including defaults."""
         document = self._store.document
         if name is None:
-            shown = settings_in_force(document.settings, root=os.geteuid() == 0)
+            shown = effective_settings(document.settings, root=os.geteuid() == 0)
             return {**shown, **self._overrides}
         return every_key(document.app(name), APP_KEYS)
 
@@ -68,7 +68,7 @@ class Configuration:
             return {**self.show(name), "changed": False}
 
         def planned(document: Document) -> App:
-            return newly_made(check_app(name, {"port": self.free_port(document), **values}))
+            return normalize_new(check_app(name, {"port": self.free_port(document), **values}))
 
         user = await choose_user(self._parts.data, name, planned(self._store.document))
 
@@ -110,14 +110,14 @@ class Configuration:
             return self.checked(self._with_changes(document, name, changes))
 
         before = self._store.document
-        if name is None or not CHOOSES_NODE & set(changes):
+        if name is None or not NODE_KEYS & set(changes):
             after = await self._store.update(change)
         else:
             node = await self._machines.choose_node(name, change(before).apps[name])
             after = await self._store.update(
                 lambda document: changed(change(document), name, node_choice=node)
             )
-        if name is not None and OWNS_FILES & set(changes):
+        if name is not None and OWNER_KEYS & set(changes):
             with suppress(OodError):  # the settings are saved; the app's status shows the rest
                 await self._machines.settled(name, again=True)
         return {**self.show(name), "changed": after != before}
@@ -126,10 +126,10 @@ class Configuration:
         before = document.app(name)
         if not before.port and changes.get("type", before.type) != before.type:
             before = msgspec.structs.replace(before, port=self.free_port(document))
-        app = chosen(changed_app(name, before, changes), changes)
+        app = with_user_changes(changed_app(name, before, changes), changes)
         if app.origins:  # keys that are reset get the release's values
             app = self._deployments.as_released(name, app)
-        if OWNS_FILES & set(changes):
+        if OWNER_KEYS & set(changes):
             check_user(app)
         if {"type", "cwd", "script", "interpreter"} & set(changes):
             check_files(self._parts.releases.placed(name, app))

@@ -18,7 +18,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.background import deferred
-from ood.control.checks import check_has_workers, check_several, check_unneeded
+from ood.control.checks import check_has_workers, check_no_routes_to, check_scalable
 from ood.control.configuration import NEEDS_FILES, Configuration
 from ood.control.datacopies import DataCopies
 from ood.control.deployments import DeploymentProgress, Deployments, Told
@@ -169,7 +169,7 @@ class Controller:
 
         async def here() -> tuple[Advice, ...]:
             before, after = self._app(name), change(self._store.document).apps[name]
-            advice = check_several(name, before, self._parts.releases.placed(name, after))
+            advice = check_scalable(name, before, self._parts.releases.placed(name, after))
             await self._store.update(change)
             if self._app(name).running:
                 await self.machines.settled(name)
@@ -263,7 +263,7 @@ class Controller:
 
     async def _delete(self, name: str, *, purge: bool) -> None:
         async with self._deployments.alone(name):
-            check_unneeded(self._store.document, name)
+            check_no_routes_to(self._store.document, name)
             if self._app(name).running:
                 await self._stop(name)
             user = self._app(name).user

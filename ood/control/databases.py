@@ -55,15 +55,15 @@ class DatabaseAdmin:
         """Return the databases of all sites, including deleted ones."""
         databases = self._databases
         return [
-            *(self._shown(app, one) for app in databases.names() for one in databases.of(app)),
+            *(self._describe(app, one) for app in databases.names() for one in databases.of(app)),
             *(
-                self._shown(app, one.login, one.machine)
+                self._describe(app, one.login, one.machine)
                 for app in databases.remote_names()
                 for one in databases.remote(app)
             ),
         ]
 
-    def _shown(self, name: str, login: Login, machine: str = "") -> Database:
+    def _describe(self, name: str, login: Login, machine: str = "") -> Database:
         app = self._store.document.apps.get(name)
         return Database(
             app=name,
@@ -75,7 +75,7 @@ class DatabaseAdmin:
             user=login.user,
             external=login.external,
             deleted=app is None,
-            variables=() if app is None else tuple(_told(app, login.engine)),
+            variables=() if app is None else tuple(_login_variables(app, login.engine)),
             machine=machine,
         )
 
@@ -105,7 +105,7 @@ class DatabaseAdmin:
         }
         if new:
             await self._configure(app, new)
-        return self._shown(app, login)
+        return self._describe(app, login)
 
     def _login(self, url: str) -> Login:
         scheme = url.partition(":")[0]
@@ -130,7 +130,7 @@ class DatabaseAdmin:
 
     async def remove(self, app: str, engine: str) -> None:
         """Remove a site's database; an external one is only forgotten."""
-        other = self._elsewhere(app, engine)
+        other = self._remote(app, engine)
         if other is not None:
             path = f"/apps/{app}/databases/{engine}"
             await self._machines.ask(other.machine, RemoteRequest("DELETE", path))
@@ -138,20 +138,20 @@ class DatabaseAdmin:
         self._find(app, engine)
         await self._databases.remove(app, engine)
         site = self._store.document.apps.get(app)
-        gone = {} if site is None else dict.fromkeys(_told(site, engine))
+        gone = {} if site is None else dict.fromkeys(_login_variables(site, engine))
         if gone:
             await self._configure(app, {f"env.{name}": None for name in gone})
 
     def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
-        other = self._elsewhere(app, engine)
+        other = self._remote(app, engine)
         login = self._find(app, engine) if other is None else other.here
         server = self._databases.engine(engine)
         return server.dumping(login) if dumps else server.shell(login)
 
     async def load(self, app: str, engine: str, path: str) -> None:
         """Replace the content of a database with a dump."""
-        other = self._elsewhere(app, engine)
+        other = self._remote(app, engine)
         if other is not None:
             where = f"the database of {app} is on {other.machine}"
             raise ConflictError(where, "copy the dump to it, and repeat the command there")
@@ -167,7 +167,7 @@ class DatabaseAdmin:
         finally:
             os.close(dump)
 
-    def _elsewhere(self, app: str, engine: str) -> RemoteDatabase | None:
+    def _remote(self, app: str, engine: str) -> RemoteDatabase | None:
         """Return a site's database if it is on another machine."""
         others = self._databases.remote(app)
         return next((one for one in others if one.login.engine == engine), None)
@@ -181,7 +181,7 @@ class DatabaseAdmin:
         return found
 
 
-def _told(app: App, engine: str) -> Iterator[str]:
+def _login_variables(app: App, engine: str) -> Iterator[str]:
     """Yield the variables that contain the login."""
     for name, value in app.env.items():
         if any(one[0].startswith(f"{{{engine}.") for one in DATABASE.finditer(value)):

@@ -27,20 +27,20 @@ class UpdateCopy:
         self._copies = copies
         self._app = app
         self._note = note
-        self._made: str | None = None
+        self._copy_name: str | None = None
         self._migrated = False
 
     async def keep(self) -> None:
         """Create the copy, once. Failures are only reported: a full disk must not block updates."""
-        if self._copies is None or self._made is not None:
+        if self._copies is None or self._copy_name is not None:
             return
         try:
             copy = await self._copies.keep(self._app)
         except OodError as error:
-            self._made = ""
+            self._copy_name = ""
             self._note(f"no copy of its data from before the update is kept: {error.message}")
             return
-        self._made = copy.name
+        self._copy_name = copy.name
         if copy.outside:
             self._note(f"links lead to {', '.join(copy.outside)}; of that, no copy is kept")
 
@@ -49,15 +49,15 @@ class UpdateCopy:
         await self.keep()
         self._migrated = True
 
-    async def give_up(self) -> None:
+    async def discard(self) -> None:
         """Remove the copy after a failed update, unless the data may have changed."""
-        if self._made and self._migrated:
+        if self._copy_name and self._migrated:
             self._note(
                 "the release command may have changed its data; to return to what was there "
                 f"before: ood rollback {quote(self._app)} --data"
             )
-        elif self._made and self._copies is not None:
-            await self._copies.forget(self._app, self._made)
+        elif self._copy_name and self._copies is not None:
+            await self._copies.forget(self._app, self._copy_name)
 
 
 class DataCopies:

@@ -18,7 +18,7 @@ from ood.common.background import to_the_end
 from ood.control.checks import check_files, check_has_files, check_index
 from ood.control.datacopies import OWN_DIRECTORY, DataCopies, UpdateCopy
 from ood.control.machines import Machines
-from ood.control.origins import by_hand, notes, on_release, remembered, with_written
+from ood.control.origins import notes, on_release, remembered, with_written, without_release
 from ood.control.parts import Parts, changed
 from ood.errors import (
     ConflictError,
@@ -46,42 +46,42 @@ from ood.model.written import Written
 Told = Callable[[Step], None]
 
 
-def _of_part(name: str, told: Told) -> Told:
+def _of_part(name: str, report: Told) -> Told:
     """Return a function that reports steps as those of a site's part."""
 
-    def tell(step: Step) -> None:
+    def prefixed(step: Step) -> None:
         note = f"{name}: {step.note}" if step.note else ""
-        told(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note))
+        report(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note))
 
-    return tell
+    return prefixed
 
 
 class DeploymentProgress:
     """Reports the progress of a deployment, with the time since it began."""
 
-    def __init__(self, told: Told, clock: IReactorTime) -> None:
-        self._told = told
+    def __init__(self, report: Told, clock: IReactorTime) -> None:
+        self._report = report
         self._clock = clock
         self._began = clock.seconds()
         self._step = ""
 
     def of_part(self, name: str) -> DeploymentProgress:
         """Return a progress reporter for another app, whose steps appear here under its name."""
-        return DeploymentProgress(_of_part(name, self._told), self._clock)
+        return DeploymentProgress(_of_part(name, self._report), self._clock)
 
     def step(self, step: str, line: str = "") -> None:
         """Report the current step, or a line of a command's output."""
         self._step = step
-        self._tell(line=line)
+        self._send(line=line)
 
     def note(self, text: str) -> None:
         """Report something that was detected or done."""
-        self._tell(note=text)
+        self._send(note=text)
 
-    def _tell(self, **what: str) -> None:
+    def _send(self, **what: str) -> None:
         elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
         shown = {key: without_logins(text) for key, text in what.items()}
-        self._told(Step(step=without_logins(self._step), elapsed_ms=elapsed_ms, **shown))
+        self._report(Step(step=without_logins(self._step), elapsed_ms=elapsed_ms, **shown))
 
 
 class Deployments:
@@ -108,20 +108,20 @@ class Deployments:
         parts = document.parts(name) if source is not None else ()
         return [one for one in parts if document.apps[one].source == source]
 
-    async def deploy(self, name: str, order: Order, told: Told) -> None:
+    async def deploy(self, name: str, order: Order, report: Told) -> None:
         """Deploy a site's parts and then the site; roll the parts back on failure."""
         before: dict[str, str | None] = {}
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
         try:
             for part in self._of_same_source(name):
                 before[part] = self._app(part).release
-                await self._deploy(part, part_order, _of_part(part, told))
-            await self._deploy(name, order, told)
+                await self._deploy(part, part_order, _of_part(part, report))
+            await self._deploy(name, order, report)
         except BaseException:
-            await to_the_end(self._return_to(before))
+            await to_the_end(self._roll_back_parts(before))
             raise
 
-    async def _return_to(self, releases: Mapping[str, str | None]) -> None:
+    async def _roll_back_parts(self, releases: Mapping[str, str | None]) -> None:
         for part, release in releases.items():
             new = self._app(part).release
             if new != release:
@@ -148,12 +148,12 @@ class Deployments:
 
     # -- one app
 
-    async def _deploy(self, name: str, order: Order, told: Told) -> None:
+    async def _deploy(self, name: str, order: Order, report: Told) -> None:
         """Create and activate a release.
 
         It can be cancelled until the new workers are started.
         """
-        progress = DeploymentProgress(told, self._clock)
+        progress = DeploymentProgress(report, self._clock)
         app = self._app(name)
         check_has_files(name, app)
         order = remembered(app, order)
@@ -161,24 +161,24 @@ class Deployments:
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
         async with self.alone(name):
-            with self._told(name, "deploy", "deployment"):
-                await self._settle_user(name)
-                app = by_hand(self._app(name))
+            with self._publishing(name, "deploy", "deployment"):
+                await self._ensure_user(name)
+                app = without_release(self._app(name))
                 copy = self._copies.for_update(name, progress.note)
                 try:
                     release = await self._releases.build(
                         name, app, order, progress.step, copy.before_migration
                     )
                 except OodError:
-                    await copy.give_up()
+                    await copy.discard()
                     raise
                 if release == self._app(name).release:
                     progress.note(f"there is nothing new: {name} already runs this")
                 else:
-                    work = self._use_new(name, release, order, progress, copy)
+                    work = self._activate_new(name, release, order, progress, copy)
                     await to_the_end(work, final=True)
 
-    async def _settle_user(self, name: str) -> None:
+    async def _ensure_user(self, name: str) -> None:
         """Create a user for a static site, so that root doesn't build its sources."""
         app = self._app(name)
         if os.geteuid() != 0 or app.is_program or app.user is not None:
@@ -195,10 +195,10 @@ class Deployments:
             check_has_files(name, self._app(name))
         async with self.alone(name):
             wanted = None if copy else self._earlier(name, release)
-            with self._told(name, "rollback", "roll-back"):
-                await to_the_end(self._go_back(name, wanted, copy), final=True)
+            with self._publishing(name, "rollback", "roll-back"):
+                await to_the_end(self._activate_earlier(name, wanted, copy), final=True)
 
-    async def _go_back(self, name: str, release: str | None, copy: str | None) -> None:
+    async def _activate_earlier(self, name: str, release: str | None, copy: str | None) -> None:
         if copy:
             self._machines.check_alone(name)
             await self._copies.take_back(name, copy)
@@ -206,7 +206,7 @@ class Deployments:
             return
         record = None if release is None else self.record(name, release)
         if record is not None:
-            await self._bring_data(name, record, None, lambda _: None)
+            await self._share_data(name, record, None, lambda _: None)
         await self._switch(name, record)
 
     def listed(self, name: str) -> list[Release]:
@@ -230,31 +230,31 @@ class Deployments:
             self._busy.discard(name)
 
     @contextmanager
-    def _told(self, name: str, action: str, noun: str) -> Iterator[None]:
+    def _publishing(self, name: str, action: str, noun: str) -> Iterator[None]:
         """Publish the result of a block as an event."""
         began = self._clock.seconds()
         before = self._app(name).release or OWN_DIRECTORY
 
-        def tell(outcome: str, text: str, reason: str = "") -> None:
+        def publish(outcome: str, text: str, reason: str = "") -> None:
             now = self._store.document.apps.get(name)
             release = (now.release if now is not None else None) or OWN_DIRECTORY
             elapsed_ms = round((self._clock.seconds() - began) * 1000)
-            told = {"before": before, "release": release, "elapsedMs": elapsed_ms}
-            data = {"action": action, "outcome": outcome, "reason": reason, **told}
+            details = {"before": before, "release": release, "elapsedMs": elapsed_ms}
+            data = {"action": action, "outcome": outcome, "reason": reason, **details}
             self._events.publish("deploy", text.replace("RELEASE", release), name, **data)
 
         try:
             yield
         except OodError as error:
             text = f"the {noun} of {name} failed; RELEASE stays in use: {error.message}"
-            tell("failed", text, error.message)
+            publish("failed", text, error.message)
             raise
         except BaseException:
-            tell("cancelled", f"the {noun} of {name} was cancelled; RELEASE stays in use")
+            publish("cancelled", f"the {noun} of {name} was cancelled; RELEASE stays in use")
             raise
-        tell("succeeded", f"{name} runs RELEASE after a {noun}")
+        publish("succeeded", f"{name} runs RELEASE after a {noun}")
 
-    async def _use_new(
+    async def _activate_new(
         self,
         name: str,
         release: str,
@@ -269,37 +269,37 @@ class Deployments:
             _, overruled = on_release(name, self._app(name), record, order)
             for note in notes(name, record, overruled):
                 progress.note(note)
-            await self._bring_data(name, record, order, progress.note)
+            await self._share_data(name, record, order, progress.note)
             app = self._app(name)
             starting = STARTING if app.overlaps else REPLACING
             step = starting if app.running and app.has_workers else SWITCHING
             progress.step(step)
-            with self._details(name, lambda doing: progress.step(step, doing)):
+            with self._restart_progress(name, lambda doing: progress.step(step, doing)):
                 await self._switch(name, record, order)
         except BaseException:
             with suppress(OodError):  # the rest is removed with the next deployment
                 await self._releases.remove(name, release)
-                await copy.give_up()
+                await copy.discard()
             raise
         progress.step(REMOVING)
         with suppress(OodError):
             await self._releases.prune(name, release)
 
     @contextmanager
-    def _details(self, name: str, told: Callable[[str], None]) -> Iterator[None]:
+    def _restart_progress(self, name: str, report: Callable[[str], None]) -> Iterator[None]:
         """Report the progress of the app's restart during a block."""
 
-        def heard(event: Event) -> None:
+        def on_event(event: Event) -> None:
             if event.kind == "restart" and event.app == name and event.data["doing"]:
-                told(event.data["doing"])
+                report(event.data["doing"])
 
-        unsubscribe = self._events.subscribe(heard)
+        unsubscribe = self._events.subscribe(on_event)
         try:
             yield
         finally:
             unsubscribe()
 
-    async def _bring_data(
+    async def _share_data(
         self, name: str, release: Release, order: Order | None, note: Callable[[str], None]
     ) -> None:
         """Prepare ``release`` on the app's machines, and share the data written so far with it."""
@@ -375,7 +375,7 @@ class Deployments:
         listed = self._releases.listed(name, None)
         found = next((one for one in listed if one.name == release), None)
         if found is None:
-            raise NotFoundError(f"{name} has no release {release}", _choice(name, []))
+            raise NotFoundError(f"{name} has no release {release}", _release_hint(name, []))
         return found
 
     def _earlier(self, name: str, wanted: str | None) -> str | None:
@@ -389,11 +389,13 @@ class Deployments:
             return _before(name, current, names, has_directory=bool(self._app(name).cwd))
         target = None if wanted == OWN_DIRECTORY else wanted
         if target is None and not self._app(name).cwd:
-            raise NotFoundError(f"{name} has no directory but its releases", _choice(name, names))
+            raise NotFoundError(
+                f"{name} has no directory but its releases", _release_hint(name, names)
+            )
         if target is not None and target not in names:
-            raise NotFoundError(f"{name} has no release {wanted}", _choice(name, names))
+            raise NotFoundError(f"{name} has no release {wanted}", _release_hint(name, names))
         if target == current:
-            raise ConflictError(f"{name} already runs {wanted}", _choice(name, names))
+            raise ConflictError(f"{name} already runs {wanted}", _release_hint(name, names))
         return target
 
     def _app(self, name: str) -> App:
@@ -407,19 +409,19 @@ def _before(name: str, current: str | None, names: list[str], *, has_directory: 
     """
     if current is None:
         raise NoReleaseError(
-            f"{name} runs in its own directory, without a release", _choice(name, names)
+            f"{name} runs in its own directory, without a release", _release_hint(name, names)
         )
     found = next((one for one in names if one < current), None)
     if found is None:
-        own = ""
+        own_directory = ""
         if has_directory:
-            own = f"; for the app's own directory: ood rollback {quote(name)} cwd"
-        hint = f"{_choice(name, names)}{own}"
+            own_directory = f"; for the app's own directory: ood rollback {quote(name)} cwd"
+        hint = f"{_release_hint(name, names)}{own_directory}"
         raise NoReleaseError(f"{name} has no release before {current}", hint)
     return found
 
 
-def _choice(name: str, names: list[str]) -> str:
+def _release_hint(name: str, names: list[str]) -> str:
     if not names:
         return f"make one with: ood deploy {quote(name)}"
     return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"

@@ -11,7 +11,13 @@ from typing import Any
 import msgspec
 
 from ood.common.background import to_the_end
-from ood.control.checks import check_files, check_same, check_user, newly_made, only_one
+from ood.control.checks import (
+    check_files,
+    check_same,
+    check_user,
+    normalize_new,
+    single_machine_reason,
+)
 from ood.control.configuration import Configuration
 from ood.control.deployments import DeploymentProgress, Deployments
 from ood.control.machines import Machines
@@ -34,7 +40,7 @@ from ood.model.release import Order, Release
 from ood.model.schema import check_app, check_settable
 from ood.procmon.releases.ownapi import API, ApiAddress
 
-OF_BOTH = ("env", "user", "node")
+SHARED_WITH_API = ("env", "user", "node")
 """Settings of a new site that also apply to its API."""
 
 
@@ -83,9 +89,9 @@ class InitialDeployments:
         progress.note(
             f"{site.api} is its API: an app of its own, {api}, for {', '.join(site.paths)}"
         )
-        own = {key: values[key] for key in OF_BOTH if key in values}
+        inherited = {key: values[key] for key in SHARED_WITH_API if key in values}
         is_new = await self._init(
-            api, _for(order, site.api), {**own, "partOf": name}, progress.of_part(api)
+            api, _for(order, site.api), {**inherited, "partOf": name}, progress.of_part(api)
         )
         try:
             address = str(ApiAddress.of(site, self._store.document.app(api).port))
@@ -95,10 +101,10 @@ class InitialDeployments:
             return await self._init(name, pages, {**values, "routes": routes}, progress)
         except BaseException:
             if is_new:
-                await to_the_end(self._take_back(api))
+                await to_the_end(self._undo(api))
             raise
 
-    async def _take_back(self, name: str) -> None:
+    async def _undo(self, name: str) -> None:
         user = self._store.document.app(name).user
         await self._store.update(lambda document: document.without_app(name))
         with suppress(OodError):  # report the first failure
@@ -108,8 +114,8 @@ class InitialDeployments:
         self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> bool:
         check_settable(values)
-        own_user = values.get("user") in {None, NEW} and os.geteuid() == 0
-        values = {key: value for key, value in values.items() if key != "user" or not own_user}
+        new_user = values.get("user") in {None, NEW} and os.geteuid() == 0
+        values = {key: value for key, value in values.items() if key != "user" or not new_user}
         app = self._planned(name, order, values)
         existing = self._store.document.apps.get(name)
         if existing is not None:
@@ -121,7 +127,7 @@ class InitialDeployments:
             is_new = not self._releases.listed(name, None)
             user, known = "", self._engines(name)
             try:
-                if own_user:
+                if new_user:
                     progress.step("creating its user")
                     user = await self._data.make_user(name)
                     app = msgspec.structs.replace(app, user=user)
@@ -147,14 +153,14 @@ class InitialDeployments:
         """
         if order.source is None:
             raise InvalidError([Fault("source", "is missing", "the location of the app")])
-        place = {"source": order.source, **({} if order.ref is None else {"ref": order.ref})}
+        origin = {"source": order.source, **({} if order.ref is None else {"ref": order.ref})}
         port = self._configuration.free_port(self._store.document)
-        app = check_app(name, {"port": port, **place, **values})
+        app = check_app(name, {"port": port, **origin, **values})
         check_user(app)
         if app.type == PROXY:
             problem = "is proxy, which has no source, because its servers run elsewhere"
             raise InvalidError([Fault("type", problem, "node, static")])
-        return newly_made(app)
+        return normalize_new(app)
 
     async def _add(
         self,
@@ -178,7 +184,7 @@ class InitialDeployments:
         final = msgspec.structs.replace(final, node_choice=record.node)
         placed = self._releases.placed(name, final)
         check_files(placed)
-        why = "its database is here" if self._engines(name) else only_one(placed)
+        why = "its database is here" if self._engines(name) else single_machine_reason(placed)
         pinned = self._machines.pinned(final) if why else final
         if pinned != final:
             hint = f"to run it on all: ood config -a {shlex.quote(name)} --unset machines"

@@ -26,7 +26,7 @@ NOT_READY = 503
 """Status from an app that listens but is still initializing, for example a new database."""
 READY_SECONDS_MAX = 120.0
 """Maximum wait for such an app, because the user is waiting."""
-ASK_AGAIN_SECONDS = 1.0
+RETRY_SECONDS = 1.0
 """Interval between requests to such an app."""
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
@@ -59,32 +59,32 @@ class FirstStart:
         decided: Deferred[bool] = Deferred()
         awaited = {"page", "time"}
 
-        def decide(stays: bool) -> None:
+        def decide(survived: bool) -> None:
             if not decided.called:
-                decided.callback(stays)
+                decided.callback(survived)
 
-        def came(what: str) -> None:
+        def completed(what: str) -> None:
             awaited.discard(what)
             if not awaited:
-                decide(stays=True)
+                decide(survived=True)
 
-        def heard(event: Event) -> None:
+        def on_event(event: Event) -> None:
             if (event.kind, event.app) == ("death", name):
-                self._clock.callLater(0, decide, stays=False)  # the death is recorded by then
+                self._clock.callLater(0, decide, survived=False)  # the death is recorded by then
 
-        timer = self._clock.callLater(seconds, came, "time")
-        unsubscribe = self._events.subscribe(heard)
+        timer = self._clock.callLater(seconds, completed, "time")
+        unsubscribe = self._events.subscribe(on_event)
         pages = [Page(0)]
         page = Deferred.fromCoroutine(self._home_page(name, app)).addCallback(pages.append)
-        _ = page.addCallback(lambda _: came("page"))
+        _ = page.addCallback(lambda _: completed("page"))
         try:
-            stays = await decided
+            survived = await decided
         finally:
             unsubscribe()
             page.cancel()
             if timer.active():
                 timer.cancel()
-        if not stays:
+        if not survived:
             self._raise_death(name, app)
         if pages[-1].status >= SERVER_ERROR:
             await self._raise_page(name, pages[-1].status)
@@ -108,7 +108,7 @@ class FirstStart:
         latest = self._clock.seconds() + READY_SECONDS_MAX
         page = await self._ask_page(app, name, "/")
         while page.status == NOT_READY and self._clock.seconds() < latest:
-            await deferLater(self._clock, ASK_AGAIN_SECONDS)
+            await deferLater(self._clock, RETRY_SECONDS)
             page = await self._ask_page(app, name, "/")
         return page
 

@@ -73,8 +73,12 @@ def _bind_api(port: int) -> socket.socket:
         return bind(LOOPBACK, port, what=API)
     except StartupError as error:
         taken = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
-        own = {0, os.geteuid()}
-        if not taken or not are_known() or listening_user(socket.AF_INET, LOOPBACK, port) in own:
+        trusted = {0, os.geteuid()}
+        if (
+            not taken
+            or not are_known()
+            or listening_user(socket.AF_INET, LOOPBACK, port) in trusted
+        ):
             raise
         sock = bind(LOOPBACK, 0, what=API)
         log.warn("{error}; using port {port}", error=error, port=sock.getsockname()[1])

@@ -48,17 +48,17 @@ class LogSearch:
         self._controller = controller
         self._home = home
         self._runner = Runner(reactor, MonotonicClock(reactor))
-        self._turn = DeferredSemaphore(PROCESSES_MAX)
+        self._slots = DeferredSemaphore(PROCESSES_MAX)
 
     async def here(self, request: WebRequest, app: str) -> bytes:
         """Respond with the matching lines from this machine."""
-        return answer(request, 200, {"lines": await self.search(app, wanted_of(request))})
+        return answer(request, 200, {"lines": await self.search(app, parse_search(request))})
 
     async def search(self, app: str, wanted: Search) -> Any:
         """Return the last matching lines."""
         self._controller.status(app)  # raises if there is no such app
         argv = (sys.executable, "-m", PROGRAM, str(self._home), app)
-        async with self._turn:
+        async with self._slots:
             with open(file_with(b""), "rb") as output:
                 done = await self._runner.run(
                     ResolvedCommand(argv, ".", accounts.find(None, None)),
@@ -78,7 +78,7 @@ class LogSearch:
         return msgspec.json.decode(lines)  # noqa: TID251 - of ood
 
 
-def wanted_of(request: WebRequest) -> Search:
+def parse_search(request: WebRequest) -> Search:
     """Parse a request's parameters.
 
     :raises InvalidError: they are invalid.

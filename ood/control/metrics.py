@@ -27,7 +27,7 @@ def app_metrics(statuses: Iterable[AppStatus]) -> list[Metric]:
                 "ood_app_asleep", "1 while it waits for a visitor.", status.state == "asleep", app
             ),
         ]
-        for worker in _one_each(status.workers):
+        for worker in _one_per_instance(status.workers):
             labels = {**app, "instance": str(worker.instance)}
             metrics += [
                 Metric("ood_worker_cpu_percent", "Processor use.", worker.cpu_percent, labels),
@@ -98,7 +98,7 @@ def _upstream_metrics(upstream: UpstreamStatus, labels: Mapping[str, str]) -> li
     ]
 
 
-def _one_each(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
+def _one_per_instance(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
     """Return one worker per instance number; during a replacement, the one that is online."""
     chosen: dict[int, WorkerStatus] = {}
     for worker in workers:
@@ -186,9 +186,9 @@ def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
     for entry in traffic.every():
         proxied = {"app": entry.app, "via": "proxied"}
         metrics.append(Metric(IN_FLIGHT, IN_FLIGHT_DOC, entry.in_flight, proxied))
-        for way, tally in sorted(entry.tallies.items()):
-            labels = {"app": entry.app, "via": way}
-            if way == HANDED:
+        for via, tally in sorted(entry.tallies.items()):
+            labels = {"app": entry.app, "via": via}
+            if via == HANDED:
                 metrics.append(Metric(IN_FLIGHT, IN_FLIGHT_DOC, tally.in_flight, labels))
             metrics += _tally_metrics(tally, labels)
     metrics += [

@@ -30,7 +30,7 @@ def with_written(app: App, paths: Iterable[str]) -> App:
     return msgspec.structs.replace(app, shared=(*app.shared, *paths), origins=origins)
 
 
-def by_hand(app: App) -> App:
+def without_release(app: App) -> App:
     """Return ``app`` without its release's settings."""
     if not app.origins:
         return app
@@ -47,19 +47,19 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
 
     :raises InvalidError: the values conflict.
     """
-    own = by_hand(app)
-    plain, origins = to_plain(own), dict(own.origins)
-    brought = {
+    base = without_release(app)
+    plain, origins = to_plain(base), dict(base.origins)
+    supplied = {
         key: (value, origin)
         for values, origin in ((release.found, FOUND), (release.config, release.config_file))
         for key, value in _entries(values, origin)
     }
     overruled = []
-    own_paths = plain.get(SHARED, [])
-    if own_paths and SHARED in brought:  # the app's data is in both, and neither may be lost
-        value, _ = brought.pop(SHARED)
-        plain[SHARED] = list(dict.fromkeys((*own_paths, *value)))
-    for key, (value, origin) in brought.items():
+    app_paths = plain.get(SHARED, [])
+    if app_paths and SHARED in supplied:  # the app's data is in both, and neither may be lost
+        value, _ = supplied.pop(SHARED)
+        plain[SHARED] = list(dict.fromkeys((*app_paths, *value)))
+    for key, (value, origin) in supplied.items():
         if key in origins or _has(plain, key):
             if _get(plain, key) != value:
                 overruled.append(key)
@@ -69,7 +69,7 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
     return _checked(name, plain, origins), tuple(overruled)
 
 
-def chosen(app: App, changes: Mapping[str, Any]) -> App:
+def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
     """Return ``app`` after a user's ``changes``, with their origin."""
     if app.release is None:
         return app
@@ -184,7 +184,9 @@ def on_release(
     elif order is not None and order.script is not None:
         changes.update(script=order.script)
     changed = msgspec.structs.replace(app, **changes)
-    return (by_hand(changed), ()) if release is None else with_release(name, changed, release)
+    return (
+        (without_release(changed), ()) if release is None else with_release(name, changed, release)
+    )
 
 
 def notes(name: str, release: Release, overruled: tuple[str, ...]) -> Iterator[str]:

@@ -53,7 +53,7 @@ class PushHooks(Service):
         self._key = key
         self._remark = remark
         self._background = Background()
-        self._wanted: dict[str, bool] = {}
+        self._pending: dict[str, bool] = {}
 
     def stopService(self) -> Deferred[None]:
         """Fire when running deployments have ended."""
@@ -76,19 +76,19 @@ class PushHooks(Service):
         wanted = found.ref or push.default
         if wanted not in {"", push.branch}:
             return HTTPStatus.OK, f"{app} runs {wanted}: nothing to do."
-        begun = app in self._wanted
-        self._wanted[app] = True
+        begun = app in self._pending
+        self._pending[app] = True
         if not begun:
             self._background.run(f"deploying {app} after a push", self._work(app))
         return HTTPStatus.ACCEPTED, f"{app} is being deployed."
 
     async def _work(self, app: str) -> None:
         try:
-            while self._wanted[app]:
-                self._wanted[app] = False
+            while self._pending[app]:
+                self._pending[app] = False
                 await self._deploy_once(app)
         finally:
-            del self._wanted[app]
+            del self._pending[app]
 
     async def _deploy_once(self, app: str) -> None:
         self._remark(app, "its repository was pushed to: looking for changes")

@@ -39,11 +39,11 @@ async def choose_user(data: IAppData, name: str, app: App) -> str | None:
     if app.release is None:
         if not userfiles.is_directory(app.cwd):
             return None  # the caller rejects a missing directory
-        _check_open(name, Path(app.cwd))
+        _check_accessible(name, Path(app.cwd))
     return await data.make_user(name)
 
 
-def _check_open(name: str, directory: Path) -> None:
+def _check_accessible(name: str, directory: Path) -> None:
     """Check that a new user can access an app's directory; under root's home it can't.
 
     :raises InvalidError: the directory is inaccessible.
@@ -55,18 +55,18 @@ def _check_open(name: str, directory: Path) -> None:
             raise InvalidError([Fault("cwd", problem)], f"to run a copy: {command}")
 
 
-def with_users(before: Document, document: Document, own: Callable[[str], str]) -> Document:
+def with_users(before: Document, document: Document, new_user: Callable[[str], str]) -> Document:
     """If ood is root, return a document in which programs have a user.
 
     Programs that an earlier version of ood ran as root continue to do so: they have no user in
     ``before``.
 
-    :param own: returns the name of a new user for an app whose directory belongs to root.
+    :param new_user: returns the name of a new user for an app whose directory belongs to root.
     """
     if os.geteuid() != 0:
         return document
     found = {
-        name: msgspec.structs.replace(app, user=directory_owner(app.cwd) or own(name))
+        name: msgspec.structs.replace(app, user=directory_owner(app.cwd) or new_user(name))
         for name, app in document.apps.items()
         if _lacks_user(app) and not _lacks_user(before.apps.get(name))
     }

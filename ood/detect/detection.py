@@ -101,7 +101,7 @@ def pages_beside(files: Files, found: Result) -> str:
     """Return the directory of pages that are built with a server but not served by it, if any."""
     if not isinstance(found.serving, Server):
         return ""
-    return frontends.left_behind(Project(files, found.directory), found.serving, detectors())
+    return frontends.unserved_pages(Project(files, found.directory), found.serving, detectors())
 
 
 def is_built(project: Project) -> bool:

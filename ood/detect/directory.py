@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.text.encoding import decode_anyhow
+from ood.text.encoding import decode_leniently
 
 TEXT_BYTES_MAX = 1 << 20
 """Bytes to read from a file: lock files are longer, but only their first lines matter."""
@@ -35,30 +35,30 @@ class Directory:
 
     def text(self, name: str) -> str | None:
         """Return the content of a file; None if there is none."""
-        path = self._place(name)
+        path = self._resolve(name)
         try:
             data = userfiles.read_file(path, TEXT_BYTES_MAX) if path else None
         except OSError:
             return None
-        return None if data is None else decode_anyhow(data)
+        return None if data is None else decode_leniently(data)
 
     def has(self, name: str) -> bool:
-        path = self._place(name)
+        path = self._resolve(name)
         return path is not None and userfiles.is_file(path)
 
     def has_directory(self, name: str) -> bool:
-        path = self._place(name)
+        path = self._resolve(name)
         return path is not None and userfiles.is_directory(path)
 
     def names(self, directory: str) -> Sequence[str]:
         """Return the names in a directory, sorted; empty if there is none."""
-        path = self._place(directory)
+        path = self._resolve(directory)
         try:
             return sorted(userfiles.names_in(path))[:NAMES_MAX] if path else ()
         except OSError:
             return ()
 
-    def _place(self, name: str) -> str | None:
+    def _resolve(self, name: str) -> str | None:
         """Return the path of ``name``; None if it is outside of the tree."""
         if "\0" in name or name in self._hidden:
             return None

@@ -104,7 +104,7 @@ class IReleases(Interface):
         name: str,
         app: App,
         order: Order,
-        told: Callable[[str, str], None],
+        report: Callable[[str, str], None],
         before_migration: Callable[[], Awaitable[None]] | None = None,
         *,
         migrate: bool = True,
@@ -113,8 +113,8 @@ class IReleases(Interface):
 
         A cancelled or failed build leaves no release, only files that the next build can reuse.
 
-        :param told: called with each step and an empty line when it begins, then with each line of
-            output.
+        :param report: called with each step and an empty line when it begins, then with each line
+            of output.
         :param before_migration: called before a command that may change the app's data.
         :param migrate: whether to run that command at all.
         """
@@ -139,12 +139,12 @@ class INodeVersions(Interface):
     """Installs versions of Node for apps; none is downloaded twice."""
 
     def choose(
-        app: App, told: Callable[[str], None] = ..., *, installs: bool = False
+        app: App, report: Callable[[str], None] = ..., *, installs: bool = False
     ) -> Deferred[NodeChoice | None]:
         """Fire with the version for ``app``, once it is installed; None means the machine's own.
 
         :param app: with its real working directory.
-        :param told: called with progress if it takes long.
+        :param report: called with progress if it takes long.
         :param installs: whether npm is needed, too.
         """
 

@@ -32,10 +32,10 @@ class IBackups(Interface):
         :param key: recovery key of existing backups; may be empty.
         """
 
-    def make(told: Told) -> Deferred[BackupStatus]:
+    def make(report: Told) -> Deferred[BackupStatus]:
         """Create a backup of everything."""
 
-    def check(told: Told) -> Deferred[BackupStatus]:
+    def check(report: Told) -> Deferred[BackupStatus]:
         """Restore the newest backup into a temporary directory, and test it."""
 
     def saved(place: str, key: str) -> Deferred[list[BackupSet]]:
@@ -45,7 +45,7 @@ class IBackups(Interface):
         :param key: their recovery key; empty if this machine has it.
         """
 
-    def restore(order: RestoreOrder, told: Told) -> Deferred[Restored]:
+    def restore(order: RestoreOrder, report: Told) -> Deferred[Restored]:
         """Restore sites, after copying their present data."""
 
 
@@ -55,7 +55,7 @@ class IMoves(Interface):
     Each Deferred fails with :class:`~ood.errors.OodError`.
     """
 
-    def begin(app: str, order: MoveOrder, told: Told) -> Deferred[MoveState]:
+    def begin(app: str, order: MoveOrder, report: Told) -> Deferred[MoveState]:
         """Begin a move; fires at its end.
 
         If the Deferred is cancelled before the last step, the move is undone.

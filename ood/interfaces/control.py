@@ -102,7 +102,7 @@ class IController(Interface):
         """
 
     def init_from(
-        name: str, order: Order, values: Mapping[str, Any], told: Callable[[Step], None]
+        name: str, order: Order, values: Mapping[str, Any], report: Callable[[Step], None]
     ) -> Deferred[AppStatus]:
         """Create an app with a first release from a source; fires when it can be started.
 
@@ -123,13 +123,13 @@ class IController(Interface):
     def restart(name: str) -> Deferred[AppStatus]:
         """Replace the app's workers without interruption; start it if it is stopped."""
 
-    def deploy(name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+    def deploy(name: str, order: Order, report: Callable[[Step], None]) -> Deferred[AppStatus]:
         """Create and activate a release; fires when its workers answer.
 
         After a failure the old release remains active, and the new one is removed. It can be
         cancelled until the new workers are started.
 
-        :param told: called with progress; never before the order is accepted.
+        :param report: called with progress; never before the order is accepted.
         """
 
     def rollback(name: str, release: str | None, copy: str | None = None) -> Deferred[AppStatus]:
@@ -239,17 +239,17 @@ class IBuilds(Interface):
     def listed(app: str) -> list[Build]:
         """Return an app's builds, newest first."""
 
-    def follow(app: str, name: str, told: Callable[[bytes], None]) -> bytes:
+    def follow(app: str, name: str, report: Callable[[bytes], None]) -> bytes:
         """Return a build's output so far: one :class:`~ood.model.release.Step` a line, and finally
         the build.
 
-        :param told: called with each new line of a running build, and with nothing after the last
+        :param report: called with each new line of a running build, and with nothing after the last
             one.
         :raises NotFoundError: there is no such build.
         """
 
-    def leave(app: str, told: Callable[[bytes], None]) -> None:
-        """Stop calling ``told``."""
+    def leave(app: str, report: Callable[[bytes], None]) -> None:
+        """Stop calling ``report``."""
 
     def is_running(app: str, name: str) -> bool:
         """Whether a build is still running."""

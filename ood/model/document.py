@@ -249,8 +249,8 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     @property
     def told_port(self) -> int:
         """The app's ``PORT``."""
-        own = self.env.get("PORT", "")
-        return int(own) if own.isascii() and own.isdecimal() else self.port
+        own_address = self.env.get("PORT", "")
+        return int(own_address) if own_address.isascii() and own_address.isdecimal() else self.port
 
     @property
     def inspectors(self) -> list[str]:
@@ -329,9 +329,9 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         return known
 
     def _host_names(self, name: str) -> tuple[str, ...]:
-        own = (name,) if "." in name else ()
-        away = (source for source in self.redirects if not source.startswith("/"))
-        return tuple(dict.fromkeys((*own, *self.domains, *away, f"{name}.localhost")))
+        own_address = (name,) if "." in name else ()
+        redirected = (source for source in self.redirects if not source.startswith("/"))
+        return tuple(dict.fromkeys((*own_address, *self.domains, *redirected, f"{name}.localhost")))
 
     @cached_property
     def _hosts(self) -> dict[str, tuple[str, ...]]:
@@ -398,8 +398,10 @@ def urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
     if app.tls == "passthrough":  # the app only speaks TLS
         scheme, number, usual = "https", https, HTTPS_PORT
     port = "" if number == usual else f":{number}"
-    away = {*app.redirects}  # these hosts only redirect
-    names = (host for host in app.hosts(name) if not host.startswith("*") and host not in away)
+    redirected = {*app.redirects}  # these hosts only redirect
+    names = (
+        host for host in app.hosts(name) if not host.startswith("*") and host not in redirected
+    )
     hosts = names if number else ()
-    own = f"{scheme}://127.0.0.1:{app.port}"
-    return (*(f"{scheme}://{host}{port}" for host in hosts), own)
+    own_address = f"{scheme}://127.0.0.1:{app.port}"
+    return (*(f"{scheme}://{host}{port}" for host in hosts), own_address)

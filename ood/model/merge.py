@@ -11,7 +11,9 @@ from ood.model.schema import MACHINE_SETTINGS
 
 S = TypeVar("S", bound=msgspec.Struct)
 
-_OWN = tuple(name for key, name in names_by_key(Settings).items() if key in MACHINE_SETTINGS)
+_MACHINE_FIELDS = tuple(
+    name for key, name in names_by_key(Settings).items() if key in MACHINE_SETTINGS
+)
 
 
 def shared_part(document: Document) -> Document:
@@ -19,9 +21,9 @@ def shared_part(document: Document) -> Document:
     return on_machine(document, Settings())
 
 
-def on_machine(document: Document, own: Settings) -> Document:
-    """Return the document with the machine-specific settings from ``own``."""
-    values: dict[str, Any] = {name: getattr(own, name) for name in _OWN}
+def on_machine(document: Document, local: Settings) -> Document:
+    """Return the document with the machine-specific settings from ``local``."""
+    values: dict[str, Any] = {name: getattr(local, name) for name in _MACHINE_FIELDS}
     settings = msgspec.structs.replace(document.settings, **values)
     return msgspec.structs.replace(document, settings=settings)
 

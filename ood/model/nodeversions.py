@@ -39,7 +39,7 @@ LTS_NAMES = (
 )  # fmt: skip
 """Names of the LTS lines 4, 6, 8 and so on."""
 
-_NOWHERE: Version = (MAJOR_MAX, 0, 0)
+_UNBOUNDED: Version = (MAJOR_MAX, 0, 0)
 _NUMBER = r"(?:\d{1,9}|[xX*])"
 _PARTIAL = rf"[vV=\s]*{_NUMBER}?(?:\.{_NUMBER}){{0,2}}(?:[-+][\w.+-]*)?"
 _COMPARATOR = re.compile(rf"(?P<sign>>=|<=|>|<|=|~>?|\^)?\s*(?P<version>{_PARTIAL})")
@@ -139,7 +139,7 @@ class Range:
     def and_newer(self) -> Range:
         """Add all newer versions."""
         *older, newest = sorted(self.intervals)
-        return Range((*older, (newest[0], _NOWHERE)))
+        return Range((*older, (newest[0], _UNBOUNDED)))
 
 
 def parse_version(text: str) -> Version | None:
@@ -265,7 +265,7 @@ def _interval(text: str) -> tuple[Version, Version] | None:
     if hyphen:
         low, high = _floor(_parts(hyphen[1])), _after(_parts(hyphen[2]))
         return (low, high) if low < high else None
-    low, high, position = (0, 0, 0), _NOWHERE, 0
+    low, high, position = (0, 0, 0), _UNBOUNDED, 0
     text = text.strip().replace(",", " ")
     while position < len(text):
         match = _COMPARATOR.match(text, position)
@@ -298,16 +298,16 @@ def _floor(parts: tuple[int, ...]) -> Version:
 
 def _after(parts: tuple[int, ...]) -> Version:
     """Return the first version after those that begin with ``parts``."""
-    return _floor((*parts[:-1], parts[-1] + 1)) if parts else _NOWHERE
+    return _floor((*parts[:-1], parts[-1] + 1)) if parts else _UNBOUNDED
 
 
 def _compared(sign: str, parts: tuple[int, ...]) -> tuple[Version, Version]:
     """Return the interval for a comparator."""
     match sign:
         case ">":
-            return _after(parts), _NOWHERE
+            return _after(parts), _UNBOUNDED
         case ">=":
-            return _floor(parts), _NOWHERE
+            return _floor(parts), _UNBOUNDED
         case "<":
             return (0, 0, 0), _floor(parts)
         case "<=":

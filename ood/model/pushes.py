@@ -85,8 +85,8 @@ def read_push(body: bytes) -> Push:
         return Push()
     ref = plain.get("ref")
     branch = ref.removeprefix(_BRANCH) if isinstance(ref, str) and ref.startswith(_BRANCH) else ""
-    places = (plain.get("repository"), plain.get("project"))
-    named = (one.get("default_branch") for one in places if isinstance(one, dict))
+    repositories = (plain.get("repository"), plain.get("project"))
+    named = (one.get("default_branch") for one in repositories if isinstance(one, dict))
     return Push(branch, next((one for one in named if isinstance(one, str)), ""))
 
 

@@ -61,7 +61,7 @@ HOP_BY_HOP = frozenset(
     )
 )
 """Fields about the connection or the message's framing, which ood sets itself."""
-OODS_OWN = frozenset(
+SET_BY_OOD = frozenset(
     (
         "host",
         "expect",
@@ -343,7 +343,7 @@ REWRITES = object_of(
     {"type": "string"},
 )
 RESPONSE_HEADERS = _headers(HOP_BY_HOP, "--set headers.X-Frame-Options DENY")
-REQUEST_HEADERS = _headers(HOP_BY_HOP | OODS_OWN, "--set requestHeaders.X-Stage test")
+REQUEST_HEADERS = _headers(HOP_BY_HOP | SET_BY_OOD, "--set requestHeaders.X-Stage test")
 USERS = object_of(
     _user,
     "an object with a hash for each user, created by ood password",
@@ -425,7 +425,7 @@ _RULE_PARSERS: Mapping[str, Callable[[Any], Any]] = {
 }
 
 
-def _written(text: str) -> dict[str, Any]:
+def _from_words(text: str) -> dict[str, Any]:
     """Convert ``KEY=VALUE ...`` to an object."""
     found: dict[str, Any] = {}
     for word in shlex.split(text):
@@ -444,7 +444,9 @@ def _rule(name: str, value: Any) -> tuple[str, PathRule]:
     extension = _EXTENSION.fullmatch(name) is not None
     path = name.lower() if extension else parse_prefix(name)
     if isinstance(value, str):
-        value = valuetypes.from_json(value) if value.lstrip().startswith("{") else _written(value)
+        value = (
+            valuetypes.from_json(value) if value.lstrip().startswith("{") else _from_words(value)
+        )
     if not isinstance(value, dict) or not value:
         raise ValueError(f"must have some of: {', '.join(_RULE_PARSERS)}")
     unknown = sorted(set(value) - {*_RULE_PARSERS})

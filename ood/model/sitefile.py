@@ -27,7 +27,7 @@ PACKAGE_FILE = "package.json"
 """Alternative location of the configuration, under :data:`PACKAGE_KEY`."""
 PACKAGE_KEY = "ood"
 
-OF_THE_MACHINE = frozenset(
+MACHINE_KEYS = frozenset(
     {
         "user",
         "group",
@@ -84,10 +84,10 @@ def read_site_file(app: str, text: Callable[[str], str | None]) -> SiteFile:
 def _read(app: str, name: str, content: str, within: str) -> SiteFile:
     unread = content.find("\ufffd")
     if unread >= 0 and not within:
-        place = position(content, unread)
-        raise InvalidError([Fault(f"{name}, {place}", "this letter is not in UTF-8")])
+        where = position(content, unread)
+        raise InvalidError([Fault(f"{name}, {where}", "this letter is not in UTF-8")])
     try:
-        value, places = parse_json(content), positions(content)
+        value, key_positions = parse_json(content), positions(content)
     except TextError as error:
         if within:
             return SiteFile()  # the code that needs package.json reports its errors
@@ -98,17 +98,17 @@ def _read(app: str, name: str, content: str, within: str) -> SiteFile:
     if not isinstance(value, dict):
         raise InvalidError([Fault(name, "is not an object", "an object of an app's keys")])
     prefix = f"{within}." if within else ""
-    return _checked(app, name, value, lambda key: places.get(prefix + key))
+    return _checked(app, name, value, lambda key: key_positions.get(prefix + key))
 
 
 def _checked(
-    app: str, name: str, values: Mapping[str, Any], place: Callable[[str], Position | None]
+    app: str, name: str, values: Mapping[str, Any], position_of: Callable[[str], Position | None]
 ) -> SiteFile:
     config: dict[str, Any] = {}
     faults: list[Fault] = []
     notes = []
     for key, value in values.items():
-        where = place(key)
+        where = position_of(key)
         line = f"{name}, line {where.line}" if where else name
         try:
             plain = msgspec.to_builtins(parse_value(APP_KEYS, key, value))
@@ -117,7 +117,7 @@ def _checked(
                 Fault(f"{line}: {one.key}", one.problem, one.allowed) for one in error.faults
             )
             continue
-        reason = _beyond(app, key, plain)
+        reason = _why_forbidden(app, key, plain)
         if reason:
             notes.append(f"{line}: {key} is not taken from there: {reason}")
         else:
@@ -127,16 +127,16 @@ def _checked(
     return SiteFile(name, config, tuple(notes))
 
 
-def _beyond(app: str, key: str, value: Any) -> str:
+def _why_forbidden(app: str, key: str, value: Any) -> str:
     """Return why the site may not set a value; empty if it may."""
     by_hand = f"set it with: ood config -a {quote(app)} -s {quote(key)} VALUE"
     if APP_KEYS[key].internal:
         return f"it is set by {APP_KEYS[key].set_by}"
-    if key in OF_THE_MACHINE or (key == "type" and value == PROXY):
+    if key in MACHINE_KEYS or (key == "type" and value == PROXY):
         return f"it reaches beyond the site; {by_hand}"
     if key == "interpreter" and value not in WITHIN_RELEASE:
         return f"that program is not part of the release; {by_hand}"
-    outside = next(filter(_leads_out, _paths(key, value)), "")
+    outside = next(filter(_escapes, _paths(key, value)), "")
     if outside:
         return f"{outside} is not part of the release; {by_hand}"
     foreign = [host for host in _hosts(key, value) if not host.endswith(f".{app}")]
@@ -153,7 +153,7 @@ def _paths(key: str, value: Any) -> Iterable[str]:
     return value if key == "watch" and not isinstance(value, bool) else ()
 
 
-def _leads_out(path: str) -> bool:
+def _escapes(path: str) -> bool:
     return path.startswith("/") or posixpath.normpath(path).split("/")[0] == ".."
 
 
@@ -170,12 +170,12 @@ def exported(name: str, values: Mapping[str, Any]) -> tuple[dict[str, Any], list
     :return: the configuration, and keys that were left out because they may be secret: the file is
         meant for a repository.
     """
-    own = {key: values[key] for key in APP_KEYS if key in values}
-    own = {key: value for key, value in own.items() if not _beyond(name, key, value)}
-    env = own.pop("env", {})
+    config = {key: values[key] for key in APP_KEYS if key in values}
+    config = {key: value for key, value in config.items() if not _why_forbidden(name, key, value)}
+    env = config.pop("env", {})
     secret = [one for one, value in env.items() if _SECRET.search(one) or _PASSWORD.search(value)]
-    left = [f"env.{one}" for one in secret]
-    if own.pop("basicAuth", None):
-        left.append("basicAuth")
+    omitted = [f"env.{one}" for one in secret]
+    if config.pop("basicAuth", None):
+        omitted.append("basicAuth")
     plain = {one: value for one, value in env.items() if one not in secret}
-    return {**own, **({"env": plain} if plain else {})}, left
+    return {**config, **({"env": plain} if plain else {})}, omitted

@@ -11,7 +11,7 @@ from ood.model.document import App, Document, Settings
 from ood.model.services import Service
 from ood.model.upstreams import UpstreamAddress
 
-OWN = "an unused port"
+UNUSED_PORT = "an unused port"
 OWN_LISTENERS = "ports that the app itself listens on"
 PUBLIC = ("settings.httpPort", "settings.httpsPort")
 """Ports bound on all addresses; the others are loopback only."""
@@ -68,7 +68,7 @@ def together_faults(
     for name, app in document.apps.items():
         if app.port and app.port in ports:
             problem = f"{app.port} is already used by {ports[app.port]}"
-            faults.append(Fault(f"apps.{name}.port", problem, OWN))
+            faults.append(Fault(f"apps.{name}.port", problem, UNUSED_PORT))
         ports.setdefault(app.port, f"apps.{name}.port")
         for host in app.hosts(name):
             if host in hosts:
@@ -79,18 +79,18 @@ def together_faults(
             problem = f"the default app is already {default}"
             faults.append(Fault(f"apps.{name}.default", problem, "a single default app"))
         default = default or (name if app.default else "")
-    faults += _opened(document.apps, ports)
+    faults += _open_port_faults(document.apps, ports)
     if root is not None:
-        faults += _balanced(document.services, ports)
+        faults += _balancer_faults(document.services, ports)
         public = frozenset(document.settings.ports(root=root))
         faults += loop_faults(document.apps, public, machine)
-    faults += _circles(document.apps)
+    faults += _dependency_cycles(document.apps)
     for name, app in document.apps.items():
-        faults += _route_faults(name, app, document.apps) + _single_faults(name, app)
+        faults += _route_faults(name, app, document.apps) + _app_faults(name, app)
     return faults
 
 
-def _opened(apps: Mapping[str, App], ports: dict[int, str]) -> Iterator[Fault]:
+def _open_port_faults(apps: Mapping[str, App], ports: dict[int, str]) -> Iterator[Fault]:
     """Yield an error for each port that an app would open, but that is in use."""
     for name, app in apps.items():
         for port in app.open_ports:
@@ -100,10 +100,14 @@ def _opened(apps: Mapping[str, App], ports: dict[int, str]) -> Iterator[Fault]:
             ports.setdefault(port, f"apps.{name}.openPorts")
 
 
-def _balanced(services: Iterable[Service], ports: Mapping[int, str]) -> list[Fault]:
+def _balancer_faults(services: Iterable[Service], ports: Mapping[int, str]) -> list[Fault]:
     """Return an error for each of ood's own ports that an L4 service would intercept."""
     return [
-        Fault(ports[one.port], f"{one.port} is already used by the service {one.id} of ood lb", OWN)
+        Fault(
+            ports[one.port],
+            f"{one.port} is already used by the service {one.id} of ood lb",
+            UNUSED_PORT,
+        )
         for one in services
         if one.type == "tcp" and (ports.get(one.port) in PUBLIC or _is_local(one, ports))
     ]
@@ -119,20 +123,20 @@ def _listeners(settings: Settings, *, root: bool | None) -> tuple[list[Fault], d
     if settings.api_tls is not None:
         ports.setdefault(settings.api_tls.port, "settings.apiTls")
     chosen = (settings.http_port, settings.https_port)
-    in_force = chosen if root is None else settings.ports(root=root)
+    effective = chosen if root is None else settings.ports(root=root)
     faults = []
-    for key, port, own in zip(("httpPort", "httpsPort"), in_force, chosen, strict=True):
+    for key, port, configured in zip(("httpPort", "httpsPort"), effective, chosen, strict=True):
         if not port:
             continue
         if port in ports:
-            default = " (the default)" if own is None else ""
+            default = " (the default)" if configured is None else ""
             problem = f"{port}{default} is already used by {ports[port]}"
-            faults.append(Fault(f"settings.{key}", problem, OWN))
+            faults.append(Fault(f"settings.{key}", problem, UNUSED_PORT))
         ports.setdefault(port, f"settings.{key}")
     return faults, ports
 
 
-def _circles(apps: Mapping[str, App]) -> list[Fault]:
+def _dependency_cycles(apps: Mapping[str, App]) -> list[Fault]:
     """Return an error for each app that indirectly depends on itself."""
     faults = []
     for name in apps:
@@ -166,7 +170,7 @@ def _route_faults(name: str, app: App, apps: Mapping[str, App]) -> list[Fault]:
     return faults
 
 
-def _single_faults(name: str, app: App) -> list[Fault]:
+def _app_faults(name: str, app: App) -> list[Fault]:
     faults = []
     forcing = [key for key in app.proxied_because() if key != "maintenance"]
     if forcing and app.handoff in ("guard", "cluster"):
@@ -201,21 +205,23 @@ _OWN_PORTS_HOST = "127.0.0.1"
 class _Forwarding:
     """Follows requests that apps forward to ood itself.
 
-    :ivar back: for each app, the upstreams that point back at ood, each with the app that owns
-        the port; empty for a public port, where the unchanged Host header selects the app.
+    :ivar self_upstreams: for each app, the upstreams that point back at ood, each with the app that
+        owns the port; empty for a public port, where the unchanged Host header selects the app.
     """
 
     def __init__(self, apps: Mapping[str, App], public: Set[int], machine: Set[str]) -> None:
         self._apps = apps
         ports = {app.port: name for name, app in apps.items()}
-        self.back: dict[str, list[tuple[str, str]]] = {}
+        self.self_upstreams: dict[str, list[tuple[str, str]]] = {}
         for name, app in apps.items():
             for upstream in app.upstreams:
-                place = upstream.place()
-                if place.port in public and (_is_loopback(place) or place.host in machine):
-                    self.back.setdefault(name, []).append((upstream.address, ""))
-                elif place.port in ports and _reaches_own_ports(place):
-                    self.back.setdefault(name, []).append((upstream.address, ports[place.port]))
+                target = upstream.place()
+                if target.port in public and (_is_loopback(target) or target.host in machine):
+                    self.self_upstreams.setdefault(name, []).append((upstream.address, ""))
+                elif target.port in ports and _reaches_own_ports(target):
+                    self.self_upstreams.setdefault(name, []).append(
+                        (upstream.address, ports[target.port])
+                    )
 
     def loops(self, site: str, path: str) -> Iterator[tuple[str, str]]:
         """Yield the app and upstream that close each loop for a request to ``site``."""
@@ -234,7 +240,7 @@ class _Forwarding:
         known.add((name, path))
         passed.append((name, path))
         app, path = self._routed(name, path)
-        for address, entered in self.back.get(app, ()):
+        for address, entered in self.self_upstreams.get(app, ()):
             if (entered or site, path) in passed:
                 yield app, address
             else:
@@ -261,7 +267,7 @@ def loop_faults(apps: Mapping[str, App], public: Set[int], machine: Set[str]) ->
     :param machine: IP addresses of this machine other than loopback.
     """
     forwarding = _Forwarding(apps, public, machine)
-    if not forwarding.back:
+    if not forwarding.self_upstreams:
         return []
     found = {
         loop
@@ -280,18 +286,18 @@ def loop_faults(apps: Mapping[str, App], public: Set[int], machine: Set[str]) ->
     ]
 
 
-def _is_loopback(place: UpstreamAddress) -> bool:
-    if not place.literal:
-        return place.host == "localhost" or place.host.endswith(".localhost")
-    if not place.host:
+def _is_loopback(target: UpstreamAddress) -> bool:
+    if not target.literal:
+        return target.host == "localhost" or target.host.endswith(".localhost")
+    if not target.host:
         return False  # a unix socket
-    address = ipaddress.ip_address(place.host)
+    address = ipaddress.ip_address(target.host)
     mapped = getattr(address, "ipv4_mapped", None) or address
     return bool(mapped.is_loopback or mapped.is_unspecified)
 
 
-def _reaches_own_ports(place: UpstreamAddress) -> bool:
+def _reaches_own_ports(target: UpstreamAddress) -> bool:
     """Whether an address leads to 127.0.0.1, where apps' own ports are open."""
-    return place.host in (_OWN_PORTS_HOST, "0.0.0.0") or (  # noqa: S104
-        not place.literal and _is_loopback(place)
+    return target.host in (_OWN_PORTS_HOST, "0.0.0.0") or (  # noqa: S104
+        not target.literal and _is_loopback(target)
     )

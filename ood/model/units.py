@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 _DURATION_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
-_SPELLED = {
+_UNIT_WORDS = {
     "ms": "ms msec msecs millisecond milliseconds",
     "s": "s sec secs second seconds",
     "m": "m min mins minute minutes",
@@ -16,7 +16,7 @@ _SPELLED = {
     "d": "d day days",
     "w": "w week weeks",
 }
-_UNITS = {word: unit for unit, words in _SPELLED.items() for word in words.split()}
+_UNITS = {word: unit for unit, words in _UNIT_WORDS.items() for word in words.split()}
 _NUMBER = r"(\d+(?:[.,]\d+)?)"
 _PART = re.compile(rf"{_NUMBER}\s*([A-Za-z]+)\s*")
 _THOUSANDS = re.compile(r"\d{1,3}([.,])\d{3}")
@@ -106,14 +106,14 @@ def with_unit(value: int, unit: str) -> str:
     return plain if short.replace(" ", "") in ("", f"{value}{unit}") else f"{plain} ({short})"
 
 
-def doubt(text: str, unit: str, usual: object = None) -> str:
+def missing_unit_warning(text: str, unit: str, default: object = None) -> str:
     """Return a warning about a number without a unit that is certainly a mistake; otherwise empty.
 
-    :param usual: the default; if it is as small, small numbers are intended.
+    :param default: the default; if it is as small, small numbers are intended.
     """
     most, larger, words = _SUSPICIOUS.get(unit, (0, "", ""))
     number = text.strip()
-    small = isinstance(usual, int) and 0 < usual < most
+    small = isinstance(default, int) and 0 < default < most
     if small or not number.isdecimal() or not 0 < int(number) < most:
         return ""
     return f"a number alone is {unit}; {words} write {number}{larger}"

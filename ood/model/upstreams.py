@@ -163,7 +163,7 @@ def _name(host: str, text: str) -> str:
         raise ValueError(f"{text}: {host or 'nothing'} is not a host name or address") from None
 
 
-def _written(value: Any) -> dict[str, Any]:
+def _from_words(value: Any) -> dict[str, Any]:
     """Convert ``ADDRESS [weight=N] [backup] ...`` to an object."""
     if not isinstance(value, str):
         if not isinstance(value, dict):
@@ -187,7 +187,7 @@ def _written(value: Any) -> dict[str, Any]:
 
 
 def _upstream(value: Any) -> Upstream:
-    plain = _written(value)
+    plain = _from_words(value)
     unknown = sorted(set(plain) - {"address", "weight", "backup", "host", *TLS_KEYS})
     if unknown:
         raise ValueError(f"an upstream has no {unknown[0]}")

@@ -118,7 +118,7 @@ class FileStore:
         self._known: bytes | None = None
         self.unsaved = False
         self._complete = complete
-        self.document = instead or self._look() or Document()
+        self.document = instead or self._read_edits() or Document()
         if instead is None and before is not None:
             self.document = complete(before, self.document)
 
@@ -129,11 +129,11 @@ class FileStore:
         """
         known = self._known
         try:
-            return self._look()
+            return self._read_edits()
         finally:
             self._known = known
 
-    def _look(self) -> Document | None:
+    def _read_edits(self) -> Document | None:
         """Like :meth:`edited`, but mark the file's content as seen."""
         try:
             content = self._files.read(self.path)
@@ -160,12 +160,12 @@ class FileStore:
         await self._lock.acquire()
         known = self._known
         try:
-            edited = self._look() or self.document
+            edited = self._read_edits() or self.document
             wanted = change(edited)
             new = self.completed(wanted)
             if wanted != edited or self.unsaved:
                 await self._save(new, must_last=must_last)
-            self._put_in_force(new)
+            self._apply(new)
             return new
         except BaseException:
             self._known = known  # an edit that wasn't applied is checked again
@@ -198,13 +198,13 @@ class FileStore:
             )
             self.unsaved = True
         finally:
-            self._put_in_force(document)
+            self._apply(document)
             self._lock.release()
 
-    def _put_in_force(self, document: Document) -> None:
+    def _apply(self, document: Document) -> None:
         if document != self.document:
             self.document = document
-            self._tell(document)
+            self._notify(document)
 
     async def _save(self, document: Document, *, must_last: bool) -> None:
         content = encode(document)
@@ -224,7 +224,7 @@ class FileStore:
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
-    def _tell(self, document: Document) -> None:
+    def _notify(self, document: Document) -> None:
         """Notify every subscriber; the document remains even if one of them fails."""
         for subscriber in list(self._subscribers):
             try:
@@ -247,7 +247,7 @@ class FileStore:
         try:
             files.sync_directory(self.path.parent)
         except OSError as error:
-            self._put_back(kept)
+            self._undo_rename(kept)
             raise self._failed(error) from error
         self._prune()
 
@@ -295,7 +295,7 @@ class FileStore:
         with contextlib.suppress(OSError):  # the next write replaces it
             self._files.remove(fresh)
 
-    def _put_back(self, kept: Path | None) -> None:
+    def _undo_rename(self, kept: Path | None) -> None:
         """Undo a rename that may not be on disk."""
         try:
             if kept is None:
@@ -339,8 +339,8 @@ class WorkingDocument:
 
         A failure is ignored, because the copy only matters for a start with an invalid document.
         """
-        proved = {name: getattr(started, name) for name in AT_START_FIELDS}
-        settings = msgspec.structs.replace(document.settings, **proved)
+        verified = {name: getattr(started, name) for name in AT_START_FIELDS}
+        settings = msgspec.structs.replace(document.settings, **verified)
         content = encode(msgspec.structs.replace(document, settings=settings))
         try:
             self.path.parent.mkdir(mode=0o700, exist_ok=True)

@@ -31,7 +31,7 @@ from ood.model.schema import (
     scaled,
 )
 from ood.model.schema.key import every_key
-from ood.model.schema.settings import settings_in_force
+from ood.model.schema.settings import effective_settings
 from ood.model.status import AppStatus, LogLine, WorkerStatus
 from ood.model.together import check_together
 
@@ -97,7 +97,7 @@ class MemoryController:
         return self._carry_out(work, "init", name)
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], told: Callable[[Step], None]
+        self, name: str, order: Order, values: Mapping[str, Any], report: Callable[[Step], None]
     ) -> Deferred[AppStatus]:
         """Add an app from a source, and report one step and one note."""
 
@@ -109,8 +109,8 @@ class MemoryController:
             self._keep(self.document.with_app(name, check_app(name, plain)))
             return self._change(name, script="server.js", release="20260102-030400-0000")
 
-        told(Step(step="copying", elapsed_ms=0))
-        told(Step(step="copying", elapsed_ms=0, note="Express"))
+        report(Step(step="copying", elapsed_ms=0))
+        report(Step(step="copying", elapsed_ms=0, note="Express"))
         return self._carry_out(work, "init", name, str(order.source))
 
     def delete(self, name: str, *, purge: bool = False) -> Deferred[None]:
@@ -131,7 +131,9 @@ class MemoryController:
     def restart(self, name: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name, running=True), "restart", name)
 
-    def deploy(self, name: str, order: Order, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+    def deploy(
+        self, name: str, order: Order, report: Callable[[Step], None]
+    ) -> Deferred[AppStatus]:
         """Report two steps, wait if held, and run a release with the next number."""
 
         def work() -> AppStatus:
@@ -145,8 +147,8 @@ class MemoryController:
             self._app(name)
         except NotFoundError as error:
             return fail(error)
-        told(Step(step="copying", elapsed_ms=0))
-        told(Step(step="installing", elapsed_ms=1200, line="added 3 packages"))
+        report(Step(step="copying", elapsed_ms=0))
+        report(Step(step="installing", elapsed_ms=1200, line="added 3 packages"))
         return self._carry_out(work, "deploy", name, *filter(None, (order.source, order.ref)))
 
     def rollback(
@@ -207,7 +209,7 @@ class MemoryController:
     def configuration(self, name: str | None) -> dict[str, Any]:
         """Return the settings, or an app's configuration, including defaults."""
         if name is None:
-            return settings_in_force(self.document.settings, root=False)
+            return effective_settings(self.document.settings, root=False)
         return every_key(self._app(name), APP_KEYS)
 
     def configure(self, name: str | None, changes: Mapping[str, Any]) -> Deferred[dict[str, Any]]:

@@ -30,7 +30,7 @@ class MemoryNodeVersions:
     def choose(
         self,
         app: App,
-        told: Callable[[str], None] = lambda _: None,
+        report: Callable[[str], None] = lambda _: None,
         *,
         installs: bool = False,
     ) -> Deferred[NodeChoice | None]:

@@ -49,7 +49,7 @@ class MemoryReleases:
         name: str,
         app: App,
         order: Order,
-        told: Callable[[str, str], None],
+        report: Callable[[str, str], None],
         before_migration: Callable[[], Awaitable[None]] | None = None,
         *,
         migrate: bool = True,
@@ -58,7 +58,7 @@ class MemoryReleases:
         if self.failure is not None:
             failure, self.failure = self.failure, None
             return fail(failure)
-        told("copying", "")
+        report("copying", "")
         gate: Deferred[None] = succeed(None)
         if self.migrates and before_migration is not None:
             gate = Deferred.fromCoroutine(_awaited(before_migration()))

@@ -14,7 +14,7 @@ from typing import NamedTuple
 LEGACY = "windows-1252"
 """The code page of Windows in Western Europe and America; it includes all of Latin-1's letters."""
 
-_MARKS = (
+_BOMS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),  # starts with the UTF-16 BOM
     (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -65,7 +65,7 @@ def encoding_of(data: bytes) -> tuple[str, int]:
 
     :raises TextError: the encoding is unknown.
     """
-    for mark, name in _MARKS:
+    for mark, name in _BOMS:
         if data.startswith(mark):
             return name, len(mark)
     if len(data) > 1 and (data[0] == 0) != (data[1] == 0):
@@ -110,7 +110,7 @@ def decode(data: bytes) -> str:
         raise TextError(problem, position(before, len(before))) from None
 
 
-def decode_anyhow(data: bytes) -> str:
+def decode_leniently(data: bytes) -> str:
     """Decode ``data``, replacing invalid characters; for callers that can't report errors."""
     try:
         return decode(data)

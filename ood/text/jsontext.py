@@ -28,7 +28,7 @@ _LAST_COMMA = re.compile(rf"{_STRING}|,(?=\s*[}}\]])", re.DOTALL)
 _SPACE = re.compile(r"(?:\s+|//[^\n\r]*|/\*.*?\*/)*", re.DOTALL)
 _NUMBER = re.compile(r"-?(?:0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?(?![\w.])")
 _WORD = re.compile(r'"[^"\r\n]*"?|[^\s,:{}\[\]"]+')
-_HALF = re.compile(r"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)")
+_SURROGATE = re.compile(r"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)")
 """Matches a surrogate pair, or a lone surrogate in group 1."""
 _WORDS: Mapping[str, Any] = {"true": True, "false": False, "null": None}
 _TYPOGRAPHIC = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u201b\u2032\u2033«»"
@@ -41,11 +41,11 @@ _ESCAPE = "\\ begins no escape here; a \\ itself is written \\\\"
 _CLOSED_BY = {"{": "}", "[": "]"}
 
 
-class DoubledKeyError(TextError):
+class DuplicateKeyError(TextError):
     """An object has a key twice."""
 
 
-class _DoubledError(Exception):
+class _DuplicateError(Exception):
     """A duplicate key whose position isn't known yet."""
 
 
@@ -57,8 +57,8 @@ def parse_json(source: bytes | str) -> Any:
     """
     text = source.removeprefix("\ufeff") if isinstance(source, str) else decode(source)
     value = _parse(text)
-    if _HALF.search(text):
-        _check_halves(text, value)
+    if _SURROGATE.search(text):
+        _check_surrogates(text, value)
     return value
 
 
@@ -77,14 +77,14 @@ def parse_as_node(source: bytes | str) -> Any:
 def _parse(text: str) -> Any:
     try:
         return _load(text)
-    except (ValueError, RecursionError, _DoubledError):
+    except (ValueError, RecursionError, _DuplicateError):
         plain = _without_extras(text)
     try:
         return _load(plain)
-    except (ValueError, RecursionError, _DoubledError) as error:
+    except (ValueError, RecursionError, _DuplicateError) as error:
         if len(text) <= EXPLAINED_CHARACTERS_MAX:
             return _Reader(text).whole()
-        raise _roughly(plain, error) from None
+        raise _terse_error(plain, error) from None
 
 
 def positions(source: bytes | str) -> Mapping[str, Position]:
@@ -102,18 +102,18 @@ def positions(source: bytes | str) -> Mapping[str, Position]:
     return {path: position(text, index) for path, index in reader.keys.items()}
 
 
-def _check_halves(text: str, value: Any) -> None:
+def _check_surrogates(text: str, value: Any) -> None:
     """Check that no string contains half of a surrogate pair, which can't be encoded."""
     try:
         json.dumps(value, ensure_ascii=False).encode()
     except UnicodeEncodeError:
-        halves = (match.start() for match in _HALF.finditer(text) if match[1])
+        halves = (match.start() for match in _SURROGATE.finditer(text) if match[1])
         problem = "this is half of a character; the other half is missing"
         raise TextError(problem, position(text, next(halves, 0))) from None
 
 
 def _load(text: str) -> Any:
-    return json.loads(text, object_pairs_hook=_once, parse_constant=_no_constant)  # noqa: TID251 - the one way in
+    return json.loads(text, object_pairs_hook=_unique_keys, parse_constant=_no_constant)  # noqa: TID251 - the one way in
 
 
 def _without_extras(text: str) -> str:
@@ -122,7 +122,7 @@ def _without_extras(text: str) -> str:
     return _LAST_COMMA.sub(lambda match: match[1] or " ", bare)
 
 
-def _roughly(text: str, error: Exception) -> TextError:
+def _terse_error(text: str, error: Exception) -> TextError:
     """Return the library's own error for a text that is too long to explain in detail."""
     if isinstance(error, json.JSONDecodeError):
         return TextError(error.msg, position(text, error.pos))
@@ -130,14 +130,14 @@ def _roughly(text: str, error: Exception) -> TextError:
         return TextError("objects and lists lie too deep in one another", Position(1, 1))
     key = str(error)
     last = max(text.rfind(json.dumps(key, ensure_ascii=False)), 0)
-    return DoubledKeyError(f'"{key}" is there twice; remove one of them', position(text, last))
+    return DuplicateKeyError(f'"{key}" is there twice; remove one of them', position(text, last))
 
 
-def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
         names = [name for name, _ in pairs]
-        raise _DoubledError(next(name for name in found if names.count(name) > 1))
+        raise _DuplicateError(next(name for name in found if names.count(name) > 1))
     return found
 
 
@@ -223,8 +223,10 @@ class _Reader:
             text, self._at = scanstring(self._text, begin + 1, True)
         except json.JSONDecodeError as error:
             begun = error.msg.startswith("Unterminated")
-            told = next((problem for word, problem in _IN_STRING if word in error.msg), _ESCAPE)
-            raise self._error(told, begin if begun else error.pos) from None
+            explanation = next(
+                (problem for word, problem in _IN_STRING if word in error.msg), _ESCAPE
+            )
+            raise self._error(explanation, begin if begun else error.pos) from None
         return str(text)
 
     def _object(self) -> dict[str, Any]:
@@ -238,7 +240,7 @@ class _Reader:
             if key in found:
                 first = position(self._text, self.keys[path])
                 problem = f'"{key}" is there twice, first in {first}; remove one of them'
-                raise DoubledKeyError(problem, position(self._text, at))
+                raise DuplicateKeyError(problem, position(self._text, at))
             self.keys[path] = at
             self._path.append(key)
             found[key] = self._value()

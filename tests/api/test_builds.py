@@ -38,7 +38,7 @@ class BuildsTests(ApiCase):
     def test_follow(self) -> None:
         """A reader gets what was written before and after it came, and the build at the end."""
         (build,) = self.ask("GET", BUILDS).value["builds"]
-        self.assertEqual(self.api.beside()["builds"], [build])
+        self.assertEqual(self.api.extras()["builds"], [build])
         path = f"{BUILDS}/{build['name']}"
         sent = self.send("GET", path)
         self.treq.flush()

@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.test.requesthelper import DummyRequest
 
-from ood.api.guard import Mount, _is_from_here
+from ood.api.guard import Mount, is_local
 from ood.api.metrics import MetricsResource, families, render
 from ood.api.site import Api
 from ood.control.metrics import app_metrics, proxy_metrics, traffic_metrics
@@ -173,4 +173,4 @@ class AccessTests(ApiCase):
             request.client = IPv4Address("TCP", address, 1)
             request.isSecure = lambda: False
             request.getClientAddress = lambda request=request: request.client
-            self.assertEqual(_is_from_here(request), here, address)
+            self.assertEqual(is_local(request), here, address)

@@ -61,20 +61,20 @@ class SessionsTests(SynchronousTestCase):
     def test_both_secrets(self) -> None:
         """A cookie alone, or with another session's key, is nothing."""
         one, other = self.log_in(), self.log_in()
-        self.assertTrue(self.sessions.fits(one.cookie, one.key))
+        self.assertTrue(self.sessions.authenticate(one.cookie, one.key))
         for cookie, key in ((one.cookie, ""), (one.cookie, other.key), ("", one.key), ("", "")):
-            self.assertFalse(self.sessions.fits(cookie, key))
+            self.assertFalse(self.sessions.authenticate(cookie, key))
 
     def test_idle(self) -> None:
         """A session lasts as long as it is used."""
         made = self.log_in()
         for _ in range(3):
             self.clock.advance(IDLE_SECONDS - 1)
-            self.assertTrue(self.sessions.fits(made.cookie, made.key))
+            self.assertTrue(self.sessions.authenticate(made.cookie, made.key))
         self.clock.advance(IDLE_SECONDS - 1)
-        self.assertFalse(self.sessions.fits(made.cookie, "wrong"))  # which is no use of it
+        self.assertFalse(self.sessions.authenticate(made.cookie, "wrong"))  # which is no use of it
         self.clock.advance(1)
-        self.assertFalse(self.sessions.fits(made.cookie, made.key))
+        self.assertFalse(self.sessions.authenticate(made.cookie, made.key))
         self.assertEqual(len(self.sessions), 0)
 
     def test_bounded(self) -> None:
@@ -83,11 +83,11 @@ class SessionsTests(SynchronousTestCase):
         for _ in range(SESSIONS_MAX):
             made.append(self.log_in())
             self.clock.advance(1)
-        self.sessions.fits(made[0].cookie, made[0].key)
+        self.sessions.authenticate(made[0].cookie, made[0].key)
         self.clock.advance(1)
         self.log_in()
-        self.assertTrue(self.sessions.fits(made[0].cookie, made[0].key))
-        self.assertFalse(self.sessions.fits(made[1].cookie, made[1].key))
+        self.assertTrue(self.sessions.authenticate(made[0].cookie, made[0].key))
+        self.assertFalse(self.sessions.authenticate(made[1].cookie, made[1].key))
 
 
 class BrowserCase(ApiCase):

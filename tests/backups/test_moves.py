@@ -87,12 +87,17 @@ async def move(
 
     async def first() -> None:
         await step(new, moves.RECEIVE)
-        send(transfer.whole(results[moves.COPY]), f"{results[moves.RECEIVE]['directory']}/first")
+        send(
+            transfer.full_copy(results[moves.COPY]), f"{results[moves.RECEIVE]['directory']}/first"
+        )
         between()
 
     async def rest() -> None:
         await step(old, moves.HOLD)
-        send(transfer.rest(results[moves.HOLD]), f"{results[moves.RECEIVE]['directory']}/last")
+        send(
+            transfer.incremental_copy(results[moves.HOLD]),
+            f"{results[moves.RECEIVE]['directory']}/last",
+        )
 
     steps = (
         partial(step, old, moves.COPY),

@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.status.command import backup_sentence, is_trouble
+from ood.cli.status.command import backup_sentence, backups_failing
 from ood.model.backups import BackupStatus
 
 NOW = datetime(2026, 3, 4, 12, tzinfo=timezone.utc)
@@ -42,5 +42,5 @@ class SentenceTests(SynchronousTestCase):
             status = BackupStatus(**{"state": "good", "place": "/disk", **values})
             plain = msgspec.to_builtins(status)
             self.assertIn(expected, backup_sentence(plain, NOW))
-            self.assertFalse(is_trouble(plain))
-            self.assertEqual(is_trouble({**plain, "wanted": True}), trouble)
+            self.assertFalse(backups_failing(plain))
+            self.assertEqual(backups_failing({**plain, "wanted": True}), trouble)

@@ -112,7 +112,7 @@ class FormingTests(CliCase):
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
         with (
-            mock.patch("ood.cli.asking.somebody_there", return_value=True),
+            mock.patch("ood.cli.asking.is_interactive", return_value=True),
             mock.patch("ood.cli.asking.choose", return_value="192.0.2.1"),
         ):
             self.assertEqual(self.ood("cluster", "create").status, 0)

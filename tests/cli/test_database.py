@@ -120,7 +120,7 @@ class InitTests(AdminCase):
     def test_terminal(self) -> None:
         """A person is asked once."""
         with (
-            mock.patch("ood.cli.database.somebody_there", return_value=True),
+            mock.patch("ood.cli.database.is_interactive", return_value=True),
             mock.patch("click.prompt", return_value="1") as asked,
         ):
             self.init()

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import click
 
-from ood.cli.commands import ALIASES, ELSEWHERE, SECTIONS, all_commands
+from ood.cli.commands import ALIASES, ALTERNATIVES, SECTIONS, all_commands
 from tests.cli.support import CliCase
 
 COMMON = {"--home", "--host", "--json"}
@@ -105,12 +105,12 @@ class MisuseTests(CliCase):
         """What users of PM2 and systemd type works, or the message names what does."""
         for words in ("list", "ls", "ps", "show shop.example", "logs shop.example"):
             self.assertEqual(self.ood(*words.split()).status, 0, words)
-        for name in ELSEWHERE:
+        for name in ALTERNATIVES:
             result = self.ood(name)
             self.assertEqual(result.status, 2)
             self.assertIn("; use: ", result.err)
         known = {name for names in SECTIONS.values() for name in names}
-        self.assertEqual(known & {*ALIASES, *ELSEWHERE}, set())
+        self.assertEqual(known & {*ALIASES, *ALTERNATIVES}, set())
         self.assertEqual({*ALIASES.values()} - known, set())
 
     def test_words_with_an_app(self) -> None:

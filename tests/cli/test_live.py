@@ -18,10 +18,10 @@ from ood.api.snapshot import SharedState
 from ood.api.types import LOG_STREAMS
 from ood.cli.output import Output
 from ood.cli.status.command import app_report
-from ood.cli.status.describe import is_as_wanted, one_line_status, remarks
+from ood.cli.status.describe import is_healthy, one_line_status, remarks
 from ood.cli.status.live import LiveApps, at, merged
 from ood.cli.status.monit import View
-from ood.cli.status.screen import meanings
+from ood.cli.status.screen import actions
 from ood.cli.status.watch import draw
 from ood.model.remarks import HELD
 from ood.model.status import AppCertificate, AppStatus, UpstreamStatus, WorkerStatus
@@ -103,7 +103,7 @@ class AsWantedTests(CliCase):
             (app("a", worker(), certificate=AppCertificate(state="failed")), False),
             (app("a", worker(), certificate=AppCertificate(state="none")), True),
         ):
-            self.assertEqual(is_as_wanted(plain(status)), expected, status)
+            self.assertEqual(is_healthy(plain(status)), expected, status)
 
     def test_exit_status(self) -> None:
         """3 if anything is not as wanted, of all or of the one; the text is the same."""
@@ -294,7 +294,7 @@ class WatchTests(SynchronousTestCase):
         """Of an app whose servers are elsewhere, these are what is watched."""
         servers = (UpstreamStatus(address="10.0.0.5:8080", state="errored"),)
         known = plain([app("far", upstreams=servers)])
-        apps = SimpleNamespace(now=lambda: known, trouble="", cluster={})
+        apps = SimpleNamespace(now=lambda: known, warning="", cluster={})
         out = io.StringIO()
         Console(file=out, width=100).print(draw(cast("LiveApps", apps), 100, 20))
         self.assertIn("10.0.0.5:8080   errored", out.getvalue())
@@ -312,4 +312,4 @@ class KeyTests(SynchronousTestCase):
             (b"\x1b[5~x\xff", []),
             (b"\x1b", []),
         ):
-            self.assertEqual(meanings(data), expected, data)
+            self.assertEqual(actions(data), expected, data)

@@ -7,7 +7,7 @@ import socket
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.move.command import server_of
-from ood.cli.move.moving import PASSED, UnreachableError, check_reach, upstream_of
+from ood.cli.move.moving import PASSTHROUGH, UnreachableError, check_reachable, upstream_of
 from tests.support.ports import free_ports
 
 
@@ -26,11 +26,11 @@ class MoveTests(SynchronousTestCase):
         """Visitors go there encrypted only with a certificate that can be checked."""
         http, https = free_ports(2)
         target = {"httpPort": http, "httpsPort": https}
-        self.assertRaises(UnreachableError, check_reach, "127.0.0.1", target)
+        self.assertRaises(UnreachableError, check_reachable, "127.0.0.1", target)
         with socket.create_server(("127.0.0.1", http)):
-            check_reach("127.0.0.1", target)
+            check_reachable("127.0.0.1", target)
         self.assertEqual(
             upstream_of("127.0.0.1", target, "shop.example"), f"http://127.0.0.1:{http}"
         )
         self.assertEqual(upstream_of("::1", target, ""), f"http://[::1]:{http}")
-        self.assertEqual(upstream_of("::1", target, PASSED), f"[::1]:{https}")
+        self.assertEqual(upstream_of("::1", target, PASSTHROUGH), f"[::1]:{https}")

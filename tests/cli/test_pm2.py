@@ -12,8 +12,8 @@ from unittest import skipUnless
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.pm2.convert import fitting_name, translate
-from ood.cli.pm2.files import beside, entries_of, gather, load
+from ood.cli.pm2.convert import translate, valid_name
+from ood.cli.pm2.files import entries_of, gather, load, non_app_notes
 from ood.errors import InvalidError
 from ood.model.passwords import verify
 from ood.model.schema import APP_KEYS, check_app
@@ -145,8 +145,8 @@ class TranslateTests(SynchronousTestCase):
     def test_names(self) -> None:
         """Letters of other alphabets become Latin ones."""
         names = {"Магазин": "magazin", "Блог": "blog", "Shop Köln": "shop-koln", "Ελλάδα": "ellada"}
-        self.assertEqual({name: fitting_name(name) for name in names}, names)
-        self.assertEqual((fitting_name("商店"), fitting_name("a.-b")), ("app", "a.b"))
+        self.assertEqual({name: valid_name(name) for name in names}, names)
+        self.assertEqual((valid_name("商店"), valid_name("a.-b")), ("app", "a.b"))
 
     def test_values_fit(self) -> None:
         """Values have the types of ood's settings; what has no counterpart is said."""
@@ -277,9 +277,9 @@ class TranslateTests(SynchronousTestCase):
     def test_names_fit(self) -> None:
         """Any text becomes a name that an app may have."""
         for text in ("A b", "..", "-x-", "Ünï", "", "a..b", "example.com", "x" * 200):
-            name = fitting_name(text)
+            name = valid_name(text)
             check_app(name, {"cwd": "/", "port": 1})
-        self.assertEqual(fitting_name("example.com"), "example.com")
+        self.assertEqual(valid_name("example.com"), "example.com")
 
     def test_targets_exist(self) -> None:
         """What a key is translated to is accepted, or is said not to exist."""
@@ -407,10 +407,10 @@ class ReadTests(SynchronousTestCase):
 
     def test_beside_apps(self) -> None:
         """What a file holds beside its apps is named."""
-        [deploy, other] = beside({"apps": [], "deploy": {"production": {}}, "x": 1})
+        [deploy, other] = non_app_notes({"apps": [], "deploy": {"production": {}}, "x": 1})
         self.assertIn("ood deploy", deploy)
         self.assertIn("x: ood has no such setting", other)
-        self.assertEqual(beside([{"script": "x.js"}]), [])
+        self.assertEqual(non_app_notes([{"script": "x.js"}]), [])
 
     def test_refused(self) -> None:
         """What can't be read is named with what would be right."""

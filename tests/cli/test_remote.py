@@ -12,7 +12,7 @@ import psutil
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from ood.cli.remote import PLAIN_WORDS, SCRIPT, SshError, check_host
+from ood.cli.remote import KNOWN_ERRORS, SCRIPT, SshError, check_host
 from tests.cli.process import ProcessCase
 from tests.support.sshd import SshServer, is_missing
 
@@ -189,5 +189,5 @@ class WordsTests(SynchronousTestCase):
 
     def test_hints(self) -> None:
         """Every hint can be filled in."""
-        for _, meaning, hint in PLAIN_WORDS:
+        for _, meaning, hint in KNOWN_ERRORS:
             self.assertTrue(meaning and hint.format(host="server"))

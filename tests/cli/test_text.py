@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.output import Output, plain_table
-from ood.cli.text import count, duration, folded, size, spell, visible, with_sudo
+from ood.cli.text import count, duration, format_value, size, visible, with_sudo, wrap_sentence
 
 
 class VisibleTests(SynchronousTestCase):
@@ -68,13 +68,15 @@ class FoldingTests(SynchronousTestCase):
         """A line that is too long ends between words, and a command is in one piece."""
         command = "ood config --set acmeAgreeTos true"
         text = f"shop.example: nobody has accepted the terms yet: {command}"
-        self.assertEqual(folded(text, 90), [text])
-        lines = folded(text, 40)
+        self.assertEqual(wrap_sentence(text, 90), [text])
+        lines = wrap_sentence(text, 40)
         self.assertEqual(lines[-1], f"    {command}")
         self.assertEqual(" ".join(line.strip() for line in lines), text)
         self.assertLessEqual(max(map(len, lines)), 40)
         command = "cd /srv/shop/releases/20260102 && npm install moment && ood restart shop"
-        self.assertEqual(folded(f"until then: {command}", 40), ["until then:", f"    {command}"])
+        self.assertEqual(
+            wrap_sentence(f"until then: {command}", 40), ["until then:", f"    {command}"]
+        )
 
 
 class SpellingTests(SynchronousTestCase):
@@ -112,7 +114,7 @@ class SpellingTests(SynchronousTestCase):
         """Configured values are written as they could be set."""
         values = [None, "x", 1, True, ["a"], {"A": "1"}]
         self.assertEqual(
-            [spell(value) for value in values], ["", "x", "1", "true", '["a"]', '{"A": "1"}']
+            [format_value(value) for value in values], ["", "x", "1", "true", '["a"]', '{"A": "1"}']
         )
 
 

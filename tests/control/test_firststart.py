@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.firststart import ASK_AGAIN_SECONDS, READY_SECONDS_MAX, FirstStart
+from ood.control.firststart import READY_SECONDS_MAX, RETRY_SECONDS, FirstStart
 from ood.control.homepage import Page
 from ood.errors import WorkerError
 from ood.events import EventBus
@@ -75,7 +75,7 @@ class FirstStartTests(SynchronousTestCase):
             for _ in range(seconds):
                 self.answer(503)
                 self.assertNoResult(watched)
-                self.clock.advance(ASK_AGAIN_SECONDS)
+                self.clock.advance(RETRY_SECONDS)
             self.answer(last)
             if last == 200:
                 self.successResultOf(watched)

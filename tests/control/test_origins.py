@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from unittest import TestCase
 
-from ood.control.origins import by_hand, chosen, with_release, with_written
+from ood.control.origins import with_release, with_user_changes, with_written, without_release
 from ood.errors import InvalidError
 from ood.model.document import App
 from ood.model.release import Release
@@ -27,7 +27,7 @@ class OriginsTests(TestCase):
         self.app = App(port=3001, source="/srv/site", release=NAME, env={"TOKEN": "t"})
 
     def change(self, app: App, **values: Any) -> App:
-        return chosen(changed_app("a", app, values), values)
+        return with_user_changes(changed_app("a", app, values), values)
 
     def test_goes_with_its_release(self) -> None:
         """A server becomes a site of files, and nothing is left of the server."""
@@ -38,7 +38,7 @@ class OriginsTests(TestCase):
         second, _ = with_release("a", first, release({"type": "static", "root": "dist"}))
         self.assertEqual((second.type, second.root, second.script), ("static", "dist", None))
         self.assertEqual(second.env, {"TOKEN": "t"})
-        self.assertEqual(by_hand(second), self.app)
+        self.assertEqual(without_release(second), self.app)
 
     def test_people_win(self) -> None:
         """A value that somebody set stays, be it a default; who unsets it gets the release's."""

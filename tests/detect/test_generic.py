@@ -7,7 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.examples import missing_settings, package_elsewhere, required_settings
-from ood.detect.core.frontends import api_variables, vacancy
+from ood.detect.core.frontends import api_variables, missing_static_directory
 from ood.detect.core.plan import Plan, Question, Result, Server
 from ood.detect.core.project import Project
 from ood.detect.core.saving import Saving, saving_of
@@ -395,7 +395,7 @@ class WorkspaceTests(SynchronousTestCase):
             ("express.static('../../public')", ("", False)),
         ):
             project = Project(Tree({"api/src/a.js": code, "api/www/logo.png": ""}), "api")
-            self.assertEqual(vacancy(project, Server("src/a.js")), wanted, code)
+            self.assertEqual(missing_static_directory(project, Server("src/a.js")), wanted, code)
 
     def test_library_with_a_program(self) -> None:
         """A main file that only exports is started by the package's program."""

@@ -102,11 +102,11 @@ def layer4_paths() -> Schema:
 def layer4_security() -> Schema:
     """Return additional ways to send the token to these routes."""
     names = {"auth": "X-AUTH-TOKEN", "nanobox": "X-NANOBOX-TOKEN"}
-    places = {"Header": "header", "Query": "query"}
+    locations = {"Header": "header", "Query": "query"}
     return {
-        f"{key}{suffix}": {"type": "apiKey", "in": place, "name": name}
+        f"{key}{suffix}": {"type": "apiKey", "in": location, "name": name}
         for key, name in names.items()
-        for suffix, place in places.items()
+        for suffix, location in locations.items()
     }
 
 

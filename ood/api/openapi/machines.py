@@ -25,7 +25,7 @@ def _list_of(items: Schema, text: str) -> Schema:
 
 
 _MACHINE: Schema = text("In a cluster: the name of the machine.")
-_WHOLE: Schema = {
+_CLUSTER: Schema = {
     "machines": _list_of(reference("ClusterMachine"), "its machines, by name."),
     "majority": described(
         "boolean",
@@ -43,8 +43,8 @@ _APP_ON_MACHINE = object_of(
 )
 
 FIELDS: Mapping[str, Schema] = {
-    "AppList": _WHOLE,
-    "StatusChange": _WHOLE,
+    "AppList": _CLUSTER,
+    "StatusChange": _CLUSTER,
     "AppStatus": {"machines": _list_of(_APP_ON_MACHINE, "the machines that should run it.")},
     "WorkerStatus": {"machine": _MACHINE},
     "LogLine": {"machine": _MACHINE},
@@ -62,7 +62,7 @@ _KNOWN: Schema = {
     "here": described("boolean", "Whether it is the machine that responds."),
     "troubles": array_of(TEXT, description="Problems of the machine, except those of apps."),
 }
-_TOLD: Schema = {
+_REPORTED: Schema = {
     "time": text("Time of its clock, RFC 3339 in UTC."),
     "clockAheadMs": described("integer", "Difference to this machine's clock in milliseconds."),
     "certificateNotAfter": text(
@@ -71,7 +71,7 @@ _TOLD: Schema = {
     "addresses": array_of(TEXT, description="Its IP addresses."),
 }
 _CHECKED = object_of(
-    {**_KNOWN, **_TOLD},
+    {**_KNOWN, **_REPORTED},
     _KNOWN,
     description="A machine; some fields are missing if it doesn't respond.",
 )
@@ -87,5 +87,5 @@ def with_machines(schemas: Schema) -> Schema:
         **schemas,
         **more,
         "ClusterMachine": object_of(_KNOWN),
-        "MachineList": object_of({**_WHOLE, "machines": array_of(_CHECKED)}),
+        "MachineList": object_of({**_CLUSTER, "machines": array_of(_CHECKED)}),
     }

@@ -24,11 +24,11 @@ T = TypeVar("T")
 class BackupHandlers(Handlers):
     def __init__(self, backups: IBackups | None) -> None:
         super().__init__()
-        self._known = backups
+        self._part = backups
 
     @property
     def _backups(self) -> IBackups:
-        return available(self._known, "makes no backups")
+        return available(self._part, "makes no backups")
 
     @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,))
     async def get_backups(self, _request: WebRequest) -> object:
@@ -73,18 +73,19 @@ class BackupHandlers(Handlers):
         """Restore sites, after copying their present data; continues if the client disconnects."""
         order = parse_order(json_body(request), RestoreOrder)
         order = msgspec.structs.replace(order, place=_checked(order.place))
-        return await self._follow(request, lambda told: self._backups.restore(order, told))
+        return await self._follow(request, lambda report: self._backups.restore(order, report))
 
     async def _follow(self, request: WebRequest, begin: Callable[[Told], Deferred[T]]) -> bytes:
         stream: ProgressStream[T] = ProgressStream(request, detached=True)
         with self._open(stream.follower):
-            await stream.carry_out(
-                lambda told: begin(told).addErrback(tell_end), lambda result: {"result": result}
+            await stream.run(
+                lambda report: begin(report).addErrback(explain_cancellation),
+                lambda result: {"result": result},
             )
         return b""
 
 
-def tell_end(failure: Failure) -> Failure:
+def explain_cancellation(failure: Failure) -> Failure:
     """Add the reason to a cancellation error: only service shutdown cancels this work."""
     if isinstance(failure.value, CancelledError):
         raise stopping()
@@ -107,19 +108,19 @@ def _checked(place: str) -> str:
 class MoveHandlers(Handlers):
     def __init__(self, moves: IMoves | None) -> None:
         super().__init__()
-        self._known = moves
+        self._part = moves
 
     @property
     def _moves(self) -> IMoves:
-        return available(self._known, "moves no sites")
+        return available(self._part, "moves no sites")
 
     @operation("POST /apps/{app}/move", "MoveEvent", body="MoveOrder", lines=True, errors=(409,))
     async def move_app(self, request: WebRequest, app: str) -> bytes:
         """Start moving an app from or to this machine; undone if the client disconnects."""
         moves, order = self._moves, parse_order(json_body(request), MoveOrder)
         stream: ProgressStream[MoveState] = ProgressStream(request)
-        await stream.carry_out(
-            lambda told: moves.begin(app, order, told).addErrback(tell_end),
+        await stream.run(
+            lambda report: moves.begin(app, order, report).addErrback(explain_cancellation),
             lambda state: {"result": state},
         )
         return b""

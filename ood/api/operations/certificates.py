@@ -73,8 +73,8 @@ class CertificateHandlers(Handlers):
         body = NEW_CERTIFICATE.read(request)
         given = [body.get(key, "") for key in NEW_CERTIFICATE.keys]
         admin = self._admin
-        places = {path: self._uploads.keep(path) for path in set(given)}
-        values = tuple(places[path] for path in given)
+        stored = {path: self._uploads.keep(path) for path in set(given)}
+        values = tuple(stored[path] for path in given)
         before = {one.name: one.files for one in admin.certificates()}
         try:
             added = await self._run(lambda: admin.add_certificate(*values))

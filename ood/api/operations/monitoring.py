@@ -197,7 +197,7 @@ class MonitoringHandlers(Handlers):
             raise UnavailableError(
                 f"{len(self._followers)} logs are being followed already", "end one of them first"
             )
-        follower = Follower(request, apology=_missed)
+        follower = Follower(request, placeholder=_missed)
         with self._open(follower):
             await self.show_log(app, lines, stream, follower)
         return b""

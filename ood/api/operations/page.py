@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.api.browser import who_asks
+from ood.api.browser import requester
 from ood.api.jsonschema import described, text
 from ood.api.operation import Handlers, Role, operation
 from ood.api.problems import WebRequest
@@ -51,7 +51,7 @@ class PageHandlers(Handlers):
     @operation("GET /session", "Who", role=Role.VIEWER)
     async def get_session(self, request: WebRequest) -> object:
         """The user of the session, and whether the access is read-only."""
-        return who_asks(request)
+        return requester(request)
 
     @operation("GET /users", "UserList", role=Role.VIEWER)
     async def list_users(self, _request: WebRequest) -> object:

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import Deferred
 
-from ood.api.browser import who_asks
+from ood.api.browser import requester
 from ood.api.follow import Follower, ProgressStream
 from ood.api.jsonschema import TEXT, nullable, text
 from ood.api.operation import Handlers, Role, available, operation, stopping
@@ -91,7 +91,7 @@ class ReleaseHandlers(AppCommands):
     async def list_releases(self, request: WebRequest, app: str) -> object:
         """An app's releases, newest first."""
         releases = self._controller.releases(app)
-        if who_asks(request).read_only:  # a configuration may contain passwords
+        if requester(request).read_only:  # a configuration may contain passwords
             releases = [msgspec.structs.replace(one, found={}, config={}) for one in releases]
         return {"releases": releases}
 
@@ -120,11 +120,13 @@ class ReleaseHandlers(AppCommands):
             request, app, partial(self._started, app, begin) if start else begin
         )
 
-    def _started(self, app: str, begin: Begin, told: Callable[[Step], None]) -> Deferred[AppStatus]:
+    def _started(
+        self, app: str, begin: Begin, report: Callable[[Step], None]
+    ) -> Deferred[AppStatus]:
         """Start a newly created app; its status shows whether it started."""
 
         async def work() -> AppStatus:
-            await begin(told)
+            await begin(report)
             with suppress(OodError):
                 await self._run(lambda: self._controller.start(app))
             return self._controller.status(app)[0]
@@ -152,7 +154,7 @@ class ReleaseHandlers(AppCommands):
         stream = ProgressStream[AppStatus](request, **read_query(request, DETACHED_QUERY))
         changed = self._comparison(app)
         with self._open(stream.follower):
-            await stream.carry_out(begin, lambda status: {"app": status, "changed": changed()})
+            await stream.run(begin, lambda status: {"app": status, "changed": changed()})
         return b""
 
     @operation("GET /apps/{app}/copies", "KeptCopyList", role=Role.VIEWER, errors=(503,))
@@ -180,7 +182,7 @@ class BuildHandlers(Handlers):
         self._controller = controller
         self._builds = builds
 
-    def told(self) -> Plain:
+    def stream_extras(self) -> Plain:
         """Return data about builds for the event stream."""
         return (
             {} if self._builds is None else {"builds": msgspec.to_builtins(self._builds.present())}
@@ -211,14 +213,14 @@ class BuildHandlers(Handlers):
         if len(self._followers) >= FOLLOWERS_MAX:
             raise UnavailableError("too many builds are being followed", "end one of them first")
 
-        def told(line: bytes) -> None:
+        def report(line: bytes) -> None:
             if line:
                 follower.send(line)
             else:
                 follower.end(b"")
 
-        written = builds.follow(app, build, told)
-        follower = Follower(request, encode=bytes, apology=_missed)
+        written = builds.follow(app, build, report)
+        follower = Follower(request, encode=bytes, placeholder=_missed)
         try:
             with self._open(follower):
                 follower.start([written])
@@ -226,7 +228,7 @@ class BuildHandlers(Handlers):
                     follower.end(b"")
                 await follower.done
         finally:
-            builds.leave(app, told)
+            builds.leave(app, report)
         return b""
 
 

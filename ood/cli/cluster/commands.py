@@ -15,7 +15,7 @@ import click
 from ood.cli.access import ApiError
 from ood.cli.input import STDIN, read_file, read_line, read_text
 from ood.cli.root import command, group
-from ood.cli.session import CommandContext, Invocation, NotAsWantedError
+from ood.cli.session import CommandContext, DegradedError, Invocation
 from ood.cli.text import count
 from ood.common.atomic import remedy, replace_file
 from ood.errors import OodError
@@ -52,7 +52,7 @@ cluster = group(
     "ood cluster remove server2",
     "sudo ood cluster address 203.0.113.10",
     "ood cluster backup cluster.backup",
-    usual="status",
+    default="status",
 )
 subcommand = partial(command, parent=cluster)
 
@@ -83,10 +83,10 @@ async def status(session: CommandContext) -> None:
     else:
         output.table(COLUMNS, [_row(one, status) for one in machines])
         output.say()
-        for line in _meaning(status):
+        for line in _explain_status(status):
             output.sentence(line)
     if not (status["majority"] and all(one["answering"] for one in machines)):
-        raise NotAsWantedError
+        raise DegradedError
 
 
 def _row(one: Value, status: Value) -> list[str]:
@@ -99,7 +99,7 @@ def _row(one: Value, status: Value) -> list[str]:
     return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
 
 
-def _meaning(status: Value) -> list[str]:
+def _explain_status(status: Value) -> list[str]:
     """Explain the machines' state to the administrator."""
     machines = status["machines"]
     needed = len(machines) // 2 + 1
@@ -114,15 +114,15 @@ def _meaning(status: Value) -> list[str]:
             "sites go on, and nothing can be changed until it can.",
             f"If the others have removed it: {LEAVE}",
         ]
-    away = [one["name"] for one in machines if not one["answering"]]
-    spare = len(machines) - len(away) - needed
+    unreachable = [one["name"] for one in machines if not one["answering"]]
+    spare = len(machines) - len(unreachable) - needed
     lines = [f"{one['name']}: {text}" for one in machines for text in one["troubles"]]
-    if away:
-        remove = f"ood cluster remove {quote(away[0])}"
-        lines.append(f"{', '.join(away)}: if gone for good: {remove}")
+    if unreachable:
+        remove = f"ood cluster remove {quote(unreachable[0])}"
+        lines.append(f"{', '.join(unreachable)}: if gone for good: {remove}")
     if spare:
         lines.append(f"{count(spare, 'machine')} can fail, and the others go on.")
-    elif len(machines) < 3 and not away:
+    elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
         lines.append(f"To stay up when a machine fails, add {missing}: ood cluster invite")
     else:
@@ -160,15 +160,15 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
     Its sites keep running without interruption.
     """
 
-    from ood.cli.cluster.forming import begin
+    from ood.cli.cluster.forming import create_cluster
 
     names = {"etcdCa": "etcd_ca", "etcdCert": "etcd_cert", "etcdLogin": "etcd_login"}
     files = {name: options.pop(option) for name, option in names.items()}
     if any(files.values()) and not etcd:
         raise click.UsageError("--etcd-ca, --etcd-cert and --etcd-login need --etcd URL")
     contents = {name: read_text(path) for name, path in files.items() if path}
-    order = {**_given(options), **contents, "etcd": etcd}
-    invocation.run(lambda session: begin(session, "", order))
+    body = {**_given(options), **contents, "etcd": etcd}
+    invocation.run(lambda session: create_cluster(session, "", body))
 
 
 @subcommand(
@@ -197,8 +197,8 @@ def join_command(invocation: Invocation, host: str, token: str, **options: Any) 
     from ood.cli.cluster.forming import join
 
     token = read_line(STDIN) if token == STDIN else token
-    order = {"host": host, "token": token, **_given(options)}
-    invocation.run(lambda session: join(session, order))
+    body = {"host": host, "token": token, **_given(options)}
+    invocation.run(lambda session: join(session, body))
 
 
 def _given(options: dict[str, Any]) -> dict[str, Any]:
@@ -276,16 +276,16 @@ async def address(session: CommandContext, addresses: Sequence[str], off: bool) 
 async def _add_address(session: CommandContext, address: str) -> None:
     from ood.model.addresses import NO_KEEPALIVED
 
-    order = {"address": address}
+    body = {"address": address}
     try:
-        await session.client.ask("POST", ADDRESSES, order, timeout=ADD_SECONDS)
+        await session.client.ask("POST", ADDRESSES, body, timeout=ADD_SECONDS)
     except ApiError as error:
         if error.code != NO_KEEPALIVED or session.is_remote:
             raise
         from ood.cli.packages import KEEPALIVED, install
 
         await install(session.output, KEEPALIVED, error)
-        await session.client.ask("POST", ADDRESSES, order, timeout=ADD_SECONDS)
+        await session.client.ask("POST", ADDRESSES, body, timeout=ADD_SECONDS)
 
 
 async def _show_addresses(session: CommandContext) -> None:
@@ -299,13 +299,13 @@ async def _show_addresses(session: CommandContext) -> None:
     else:
         rows = [[one["address"], ", ".join(one["machines"]) or "nowhere"] for one in addresses]
         output.table(("address", "machine"), rows)
-        for line in _troubles(addresses):
+        for line in _address_problems(addresses):
             output.sentence(line)
     if any(len(one["machines"]) != 1 for one in addresses):
-        raise NotAsWantedError
+        raise DegradedError
 
 
-def _troubles(addresses: Iterable[Value]) -> Iterable[str]:
+def _address_problems(addresses: Iterable[Value]) -> Iterable[str]:
     """Return the distinct reasons why machines can't acquire addresses."""
     from ood.model.addresses import NO_KEEPALIVED
 
@@ -347,13 +347,13 @@ async def backup(session: CommandContext, file: str) -> None:
 @APPS
 @NAME
 @ADDRESS
-def restore(invocation: Invocation, file: str, **place: str | None) -> None:
+def restore(invocation: Invocation, file: str, **options: str | None) -> None:
     """Create a new cluster of this machine from a backup."""
 
-    from ood.cli.cluster.forming import begin
+    from ood.cli.cluster.forming import create_cluster
 
-    order = {**_given(place), "backup": read_backup(file)}
-    invocation.run(lambda session: begin(session, "/restore", order))
+    body = {**_given(options), "backup": read_backup(file)}
+    invocation.run(lambda session: create_cluster(session, "/restore", body))
 
 
 def read_backup(file: str) -> dict[str, Any]:

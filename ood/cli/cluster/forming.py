@@ -9,7 +9,7 @@ from shlex import quote
 from typing import Any
 
 from ood.cli.access import ApiError
-from ood.cli.asking import answer_to
+from ood.cli.asking import ask_question
 from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
 from ood.model.addresses import FLOATING
@@ -18,28 +18,28 @@ from ood.model.cluster import NO_ETCD
 
 READY_SECONDS_MAX = 60.0
 """Timeout for the service to restart after joining or leaving: its etcd has to find its peers."""
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 """Interval between checks."""
 RESTART = "sudo systemctl restart ood"
 
 Value = Mapping[str, Any]
 
 
-async def begin(session: CommandContext, path: str, order: dict[str, Any]) -> None:
+async def create_cluster(session: CommandContext, path: str, body: dict[str, Any]) -> None:
     """Create a single-machine cluster, and show how to add the next machine."""
     with session.waiting("making a cluster of this machine"):
-        await _enter(session, f"/cluster{path}", order)
+        await _become_member(session, f"/cluster{path}", body)
     if not session.output.json:
         session.output.say("This machine is a cluster now. To add another one, run there:")
     await invite(session)
     if not session.output.json:
-        await _tell_bound(session)
-        values = order.get("backup", {}).get("values", ())
+        await _show_local_apps(session)
+        values = body.get("backup", {}).get("values", ())
         floating = [one.removeprefix(FLOATING) for one in values if one.startswith(FLOATING)]
-        _tell_floating(session, floating, "the machines of the backup may still have it")
+        _show_floating(session, floating, "the machines of the backup may still have it")
 
 
-async def _tell_bound(session: CommandContext) -> None:
+async def _show_local_apps(session: CommandContext) -> None:
     """List the apps that can't run on other machines."""
     apps = (await session.client.ask("GET", "/apps"))["apps"]
     names = [one["name"] for one in apps if not one["release"] and one["type"] != PROXY]
@@ -49,7 +49,7 @@ async def _tell_bound(session: CommandContext) -> None:
         session.output.sentence(f"{bound}. To run it on all: {spread}")
 
 
-def _tell_floating(session: CommandContext, addresses: Sequence[str], why: str) -> None:
+def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) -> None:
     """Explain how to add a previous cluster's floating addresses to the new cluster."""
     if addresses:
         session.output.sentence(
@@ -58,9 +58,9 @@ def _tell_floating(session: CommandContext, addresses: Sequence[str], why: str) 
         )
 
 
-async def join(session: CommandContext, order: dict[str, Any]) -> None:
-    with session.waiting(f"joining the cluster of {order['host']}"):
-        status = await _enter(session, "/cluster/join", order)
+async def join(session: CommandContext, body: dict[str, Any]) -> None:
+    with session.waiting(f"joining the cluster of {body['host']}"):
+        status = await _become_member(session, "/cluster/join", body)
     if session.output.json:
         session.output.value(status)
         return
@@ -89,12 +89,12 @@ async def leave(session: CommandContext, *, force: bool) -> None:
         floating = await _floating(session) if force else []
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
-        await _settled(session, answer, lambda status: status is None)
+        await _wait_for_restart(session, answer, lambda status: status is None)
     if session.output.json:
         session.output.value({"left": True})
     else:
         session.output.say("This machine is in no cluster any more; its sites go on.")
-        _tell_floating(session, floating, "machines of the old cluster may still have it")
+        _show_floating(session, floating, "machines of the old cluster may still have it")
 
 
 async def _floating(session: CommandContext) -> list[str]:
@@ -109,20 +109,22 @@ def _is_member(status: Value | None) -> bool:
     return status is not None and bool(status["majority"])
 
 
-async def _enter(session: CommandContext, path: str, order: dict[str, Any]) -> Value:
+async def _become_member(session: CommandContext, path: str, body: dict[str, Any]) -> Value:
     """Make this machine a member, and return the resulting cluster."""
-    status = await _settled(session, await _asked(session, path, order), _is_member)
+    status = await _wait_for_restart(
+        session, await _post_with_prompts(session, path, body), _is_member
+    )
     assert status is not None, "it is a member"
     return status
 
 
-async def _asked(session: CommandContext, path: str, order: dict[str, Any]) -> Value:
+async def _post_with_prompts(session: CommandContext, path: str, body: dict[str, Any]) -> Value:
     """Repeat the request until the user has answered all questions and missing packages are
     installed.
     """
     while True:
         try:
-            answer: Value = await session.client.ask("POST", path, order)
+            answer: Value = await session.client.ask("POST", path, body)
             return answer
         except ApiError as error:
             if error.code == NO_ETCD and not session.is_remote:
@@ -130,10 +132,10 @@ async def _asked(session: CommandContext, path: str, order: dict[str, Any]) -> V
 
                 await install(session.output, ETCD, error)
             else:
-                order |= answer_to(session.output, error)
+                body |= ask_question(session.output, error)
 
 
-async def _settled(
+async def _wait_for_restart(
     session: CommandContext, answer: Value, done: Callable[[Value | None], bool]
 ) -> Value | None:
     """Wait until the service has restarted; return the cluster, None if there is none.
@@ -148,15 +150,15 @@ async def _settled(
     clock = session.client.clock
     deadline = clock.seconds() + READY_SECONDS_MAX
     while True:
-        trouble: OodError | None = None
+        failure: OodError | None = None
         try:
             status = await session.client.ask("GET", "/cluster", timeout=READY_SECONDS_MAX)
         except OodError as error:
-            status, trouble = None, None if error.code == "not_found" else error
-        if trouble is None and done(status):
+            status, failure = None, None if error.code == "not_found" else error
+        if failure is None and done(status):
             return status  # type: ignore[no-any-return]
         if clock.seconds() > deadline:
-            raise trouble or UnavailableError(
+            raise failure or UnavailableError(
                 "ood doesn't reach a majority of the machines yet", "see: ood cluster, ood doctor"
             )
-        await session.sleep(LOOK_SECONDS)
+        await session.sleep(POLL_SECONDS)

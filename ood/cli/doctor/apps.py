@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from shlex import quote
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
-from ood.detect.core.scaling import STAYING
+from ood.detect.core.scaling import NEEDS_STICKY
 from ood.model.upstreams import unverified
 
 ADDRESSES_SHOWN = 3
@@ -23,22 +23,25 @@ def check_apps(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_names(facts: MachineFacts) -> Iterator[Finding]:
     """Check that each public name resolves to this machine or to a cluster member."""
-    own, who = facts.addresses, "this machine"
+    addresses, target = facts.addresses, "this machine"
     for one in facts.cluster.get("machines", ()):
-        own, who = own | {one["address"], *one.get("addresses", ())}, "a machine of the cluster"
+        addresses, target = (
+            addresses | {one["address"], *one.get("addresses", ())},
+            "a machine of the cluster",
+        )
     for name, found in facts.names.items():
         fix = f"set an A or AAAA record for it, then check: dig +short {name}"
         if isinstance(found, str):
             yield Finding(WARN, "dns", f"{name} does not resolve: {found}", fix)
             continue
-        foreign = sorted(found - own)
+        foreign = sorted(found - addresses)
         shown = ", ".join(foreign[:ADDRESSES_SHOWN])
         if not foreign:
-            yield Finding(OK, "dns", f"{name} points to {who}")
-        elif found & own:
-            yield Finding(WARN, "dns", f"{name} also points to {shown}, which is not {who}", fix)
+            yield Finding(OK, "dns", f"{name} points to {target}")
+        elif found & addresses:
+            yield Finding(WARN, "dns", f"{name} also points to {shown}, which is not {target}", fix)
         else:
-            text = f"{name} points to {shown}, not to {who} (may be right behind NAT)"
+            text = f"{name} points to {shown}, not to {target} (may be right behind NAT)"
             yield Finding(WARN, "dns", text, fix)
 
 
@@ -46,7 +49,7 @@ def check_stickiness(facts: MachineFacts) -> Iterator[Finding]:
     """Warn about multi-worker apps that need sticky sessions but have them turned off."""
     for name, app in facts.configured.items():
         known = facts.apps.get(name)
-        used = sorted(known.packages & STAYING.keys()) if known else []
+        used = sorted(known.packages & NEEDS_STICKY.keys()) if known else []
         if used and app.worker_count() > 1 and app.stickiness() == "off":
             text = (
                 f"{name} uses {used[0]} with {app.worker_count()} workers: polling clients "

@@ -9,9 +9,9 @@ from typing import Any
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.text import count
 
-CLOCKS_APART_MS = 1000
+CLOCK_SKEW_MS_MAX = 1000
 """Clock skew to report: it exceeds the response latency, and misorders merged logs."""
-DAYS_FEW = 60
+EXPIRY_WARNING_DAYS = 60
 """Machines renew their certificates half a year before they expire, so fewer days mean a
 failure.
 """
@@ -23,22 +23,24 @@ def check_majority(facts: MachineFacts) -> Iterator[Finding]:
     if not machines:
         return
     total, needed = len(machines), len(machines) // 2 + 1
-    silent = [one["name"] for one in machines if not one["answers"]]
-    answering = total - len(silent)
-    said = f"{answering} of {count(total, 'machine')} answer"
+    unreachable = [one["name"] for one in machines if not one["answers"]]
+    answering = total - len(unreachable)
+    summary = f"{answering} of {count(total, 'machine')} answer"
     for one in machines:
-        if one["name"] in silent:
+        if one["name"] in unreachable:
             text = f"{one['name']} ({one['address']}) doesn't answer"
             yield Finding(FAIL, "cluster", text, "start it, then run there: ood doctor")
     if not facts.cluster["majority"]:
         text = f"no majority of the {count(total, 'machine')} answers: changes are refused"
         yield Finding(FAIL, "cluster", text, f"start machines until {needed} answer")
     elif answering > needed:
-        yield Finding(OK, "cluster", f"{said}; one may fail")
+        yield Finding(OK, "cluster", f"{summary}; one may fail")
     else:
-        text = f"{said}: if one more fails, changes are refused"
+        text = f"{summary}: if one more fails, changes are refused"
         add = "add a machine; a witness is enough: ood help cluster join"
-        yield Finding(WARN, "cluster", text, f"start {', '.join(silent)}" if silent else add)
+        yield Finding(
+            WARN, "cluster", text, f"start {', '.join(unreachable)}" if unreachable else add
+        )
 
 
 def check_data(facts: MachineFacts) -> Iterator[Finding]:
@@ -80,7 +82,7 @@ def check_floating(facts: MachineFacts) -> Iterator[Finding]:
 
 def _clock(one: Mapping[str, Any]) -> Iterator[Finding]:
     ahead = one["clockAheadMs"]
-    if abs(ahead) > CLOCKS_APART_MS:
+    if abs(ahead) > CLOCK_SKEW_MS_MAX:
         how = "ahead of" if ahead > 0 else "behind"
         text = f"the clock of {one['name']} is {abs(ahead) / 1000:.1f} s {how} this machine's"
         yield Finding(WARN, "clock", text, "on both machines: timedatectl set-ntp true")
@@ -93,7 +95,7 @@ def _version(one: Mapping[str, Any], facts: MachineFacts) -> Iterator[Finding]:
 
 
 def _certificate(one: Mapping[str, Any], days: int) -> Iterator[Finding]:
-    if days < DAYS_FEW:
+    if days < EXPIRY_WARNING_DAYS:
         text = (
             f"the certificate of {one['name']} for other machines expires in {count(days, 'day')}"
         )

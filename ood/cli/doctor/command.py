@@ -11,7 +11,7 @@ from ood.cli.access import ApiError
 from ood.cli.doctor import apps, cluster, machine, service
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.doctor.gather import gather
-from ood.cli.output import Output, advised
+from ood.cli.output import Output, adapt_sudo
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.text import count
@@ -23,7 +23,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
     cluster.check_majority,
     cluster.check_floating,
     service.check_document,
-    service.check_rights,
+    service.check_permissions,
     service.check_privileges,
     service.check_ports,
     machine.check_node,
@@ -106,7 +106,8 @@ def report(output: Output, facts: MachineFacts) -> None:
 
 def _write(output: Output, finding: Finding) -> None:
     output.painted(
-        advised(f"{finding.level:<4}  {finding.check:<11}  {finding.text}"), COLOURS[finding.level]
+        adapt_sudo(f"{finding.level:<4}  {finding.check:<11}  {finding.text}"),
+        COLOURS[finding.level],
     )
     if finding.fix and finding.level != OK:
         output.advise(f"{'':<19}→ {finding.fix}")
@@ -118,6 +119,6 @@ def doctor_command(invocation: Invocation) -> None:
 
     Also works while the service is down. The exit status is 1 if a check fails.
     """
-    invocation.must_be_here("doctor")
+    invocation.require_local("doctor")
     answers, fault = ask(invocation)
     report(invocation.output, gather(invocation.home_path, answers, fault))

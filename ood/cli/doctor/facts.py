@@ -47,7 +47,7 @@ class ListeningPort:
 
 
 @dataclass(frozen=True)
-class Room:
+class DiskSpace:
     """Free space on the disk of a directory."""
 
     free_bytes: int
@@ -57,7 +57,7 @@ class Room:
 
 
 @dataclass(frozen=True)
-class Owned:
+class Ownership:
     """Owner and mode of a file or directory."""
 
     mode: int
@@ -118,7 +118,7 @@ class MachineFacts:
     :ivar ports: the service's ports, by their setting.
     :ivar first_free_port: the lowest port that needs no privileges.
     :ivar names: the addresses of each public name; a string says why there are none.
-    :ivar rooms: free space by its use.
+    :ivar disks: free space by its use.
     :ivar open_files: limit of open files of the service, or of this shell.
     :ivar owned: the home's private files, by name.
     :ivar ktls: whether the kernel supports TLS.
@@ -151,9 +151,9 @@ class MachineFacts:
     apps: Mapping[str, AppFacts] = field(default_factory=dict)
     addresses: frozenset[str] = frozenset()
     names: Mapping[str, frozenset[str] | str] = field(default_factory=dict)
-    rooms: Mapping[str, Room] = field(default_factory=dict)
+    disks: Mapping[str, DiskSpace] = field(default_factory=dict)
     open_files: int = 0
-    owned: Mapping[str, Owned] = field(default_factory=dict)
+    owned: Mapping[str, Ownership] = field(default_factory=dict)
     ktls: bool = False
     ktls_at_boot: bool = False
     ip_vs: bool = False

@@ -21,7 +21,7 @@ import psutil
 
 from ood import __version__
 from ood.cli.access import NoAccessError
-from ood.cli.doctor.facts import AppFacts, ListeningPort, MachineFacts, Owned, Room, Unit
+from ood.cli.doctor.facts import AppFacts, DiskSpace, ListeningPort, MachineFacts, Ownership, Unit
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import (
     ADDRESS_FILE,
@@ -48,11 +48,11 @@ from ood.procmon.system.command import NodeRuntime, command, package
 
 RESOLVE_SECONDS = 4.0
 """Timeout for resolving all names; an unresponsive resolver is reported as a finding."""
-MODULE_PLACES = ("etc/modules-load.d", "usr/lib/modules-load.d", "lib/modules-load.d")
+MODULE_DIRECTORIES = ("etc/modules-load.d", "usr/lib/modules-load.d", "lib/modules-load.d")
 """Directories with modules that the kernel loads at boot."""
 PROGRAM_SECONDS = 5.0
 """Timeout of external programs."""
-PRIVATE_ENDS = tuple(f".{suffix}" for suffix in LOCAL_SUFFIXES)
+PRIVATE_SUFFIXES = tuple(f".{suffix}" for suffix in LOCAL_SUFFIXES)
 """Suffixes of names that aren't public."""
 TIME_ERROR = 5
 """Result of adjtimex while the clock isn't synchronized."""
@@ -67,13 +67,13 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
     """
     document, document_fault = document_of(home / DOCUMENT_FILE)
     names = public_names(document.apps if document else {})
-    machine = own_machine(home / MEMBER_FILE)
+    machine = local_machine(home / MEMBER_FILE)
     if document and machine:  # apps on other machines are checked there
         here = {name: app for name, app in document.apps.items() if runs_on(app, machine)}
         document = msgspec.structs.replace(document, apps=here)
     ports = service_ports(document or Document(), answers.get("settings", {}))
-    heard = listeners()
-    pids = _service_pids(home / ADDRESS_FILE, heard.get(ports["apiPort"])) if answers else ()
+    listening = listeners()
+    pids = _service_pids(home / ADDRESS_FILE, listening.get(ports["apiPort"])) if answers else ()
     apps = document.apps if document else {}
     runtime = NodeRuntime(versions=home / NODES_DIRECTORY)
     return MachineFacts(
@@ -95,12 +95,12 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
         node=_node(runtime),
         npm=_npm(runtime),
         ports=ports,
-        listeners=heard,
+        listeners=listening,
         first_free_port=_number("/proc/sys/net/ipv4/ip_unprivileged_port_start", 1024),
         apps={name: app_facts(home, name, app, runtime) for name, app in apps.items()},
         addresses=frozenset(addresses()),
         names=resolved(names),
-        rooms=_rooms(home),
+        disks=_disk_space(home),
         open_files=_open_files(pids[0] if pids else os.getpid()),
         owned=owned(home, (".", TOKEN_FILE, DOCUMENT_FILE, RUN_DIRECTORY)),
         ktls="tls" in _read("/proc/sys/net/ipv4/tcp_available_ulp").split(),
@@ -145,7 +145,7 @@ class _Member(msgspec.Struct):
     machine: Machine
 
 
-def own_machine(path: Path) -> Machine | None:
+def local_machine(path: Path) -> Machine | None:
     """Return this machine's cluster entry, or None if it isn't in a cluster."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Member).machine  # noqa: TID251 - the service's file
@@ -153,25 +153,25 @@ def own_machine(path: Path) -> Machine | None:
         return None
 
 
-def service_ports(document: Document, in_force: Mapping[str, Any]) -> dict[str, int]:
+def service_ports(document: Document, effective: Mapping[str, Any]) -> dict[str, int]:
     """Return the service's ports: the actual ones, or those that it would choose."""
     http, https = document.settings.ports(root=os.geteuid() == 0)
     configured = {"httpPort": http, "httpsPort": https, "apiPort": document.settings.api_port}
-    ports = {key: int(in_force.get(key, port)) for key, port in configured.items()}
+    ports = {key: int(effective.get(key, port)) for key, port in configured.items()}
     return {key: port for key, port in ports.items() if port}
 
 
-def _service_pids(path: Path, answerer: ListeningPort | None) -> tuple[int, ...]:
+def _service_pids(path: Path, api_listener: ListeningPort | None) -> tuple[int, ...]:
     """Return the service's processes, itself first.
 
-    :param answerer: the listener on the API's port, needed for a service that couldn't write its
-        pid to a full disk.
+    :param api_listener: the listener on the API's port, needed for a service that couldn't write
+        its pid to a full disk.
     """
     pid: int | None
     try:
         pid = int(msgspec.json.decode(path.read_bytes())["pid"])  # noqa: TID251 - the service's file
     except (OSError, msgspec.DecodeError, KeyError, TypeError, ValueError):
-        pid = answerer.pid if answerer else None
+        pid = api_listener.pid if api_listener else None
     try:
         children = psutil.Process(pid).children(recursive=True) if pid else []
     except psutil.Error:
@@ -264,7 +264,7 @@ def public_names(apps: Mapping[str, App]) -> list[str]:
 
 
 def _is_private(name: str) -> bool:
-    return name.endswith(PRIVATE_ENDS) or name.replace(".", "").isdigit()
+    return name.endswith(PRIVATE_SUFFIXES) or name.replace(".", "").isdigit()
 
 
 def resolved(names: Iterable[str]) -> dict[str, frozenset[str] | str]:
@@ -289,9 +289,9 @@ def resolved(names: Iterable[str]) -> dict[str, frozenset[str] | str]:
     return {name: found.get(name, late) for name in wanted}
 
 
-def _rooms(home: Path) -> dict[str, Room]:
+def _disk_space(home: Path) -> dict[str, DiskSpace]:
     """Return free space for logs and releases; once if they are on the same disk."""
-    rooms: dict[str, Room] = {}
+    disks: dict[str, DiskSpace] = {}
     devices: dict[int, str] = {}
     for what, name in (("logs", LOGS_DIRECTORY), ("releases", APPS_DIRECTORY)):
         path = next(one for one in (home / name, *(home / name).parents) if one.exists())
@@ -302,11 +302,11 @@ def _rooms(home: Path) -> dict[str, Room]:
             continue
         if device in devices:
             both = f"{devices[device]} and {what}"
-            rooms = {both if key == devices[device] else key: room for key, room in rooms.items()}
+            disks = {both if key == devices[device] else key: disk for key, disk in disks.items()}
             continue
         devices[device] = what
-        rooms[what] = Room(free.free, free.total, files.f_favail, files.f_files)
-    return rooms
+        disks[what] = DiskSpace(free.free, free.total, files.f_favail, files.f_files)
+    return disks
 
 
 def _open_files(pid: int) -> int:
@@ -317,7 +317,7 @@ def _open_files(pid: int) -> int:
         return resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 
 
-def owned(home: Path, names: Iterable[str]) -> dict[str, Owned]:
+def owned(home: Path, names: Iterable[str]) -> dict[str, Ownership]:
     """Return the owner and mode of existing files in the home."""
     found = {}
     for name in names:
@@ -326,7 +326,7 @@ def owned(home: Path, names: Iterable[str]) -> dict[str, Owned]:
         except OSError:
             continue
         ours = status.st_uid == os.geteuid()
-        found[name] = Owned(status.st_mode & 0o777, _user_name(status.st_uid), ours)
+        found[name] = Ownership(status.st_mode & 0o777, _user_name(status.st_uid), ours)
     return found
 
 
@@ -344,7 +344,7 @@ def loads_at_boot(module: str, root: Path = Path("/")) -> bool:
     """
     if module not in _read(root / "proc/modules").split():
         return True  # it is built in
-    files = [file for place in MODULE_PLACES for file in (root / place).glob("*.conf")]
+    files = [file for directory in MODULE_DIRECTORIES for file in (root / directory).glob("*.conf")]
     return any(module in _read(file).splitlines() for file in files)
 
 

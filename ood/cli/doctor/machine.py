@@ -10,15 +10,15 @@ from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.text import size
 from ood.model.nodeversions import GUARDED_SINCE, parse_version, shortcoming
 
-FREE_PART_LEAST = 0.02
+FREE_FRACTION_FAIL = 0.02
 """A disk with less than this fraction free counts as full."""
-FREE_PART_LITTLE = 0.10
-FREE_BYTES_LEAST = 100 << 20
+FREE_FRACTION_WARN = 0.10
+FREE_BYTES_FAIL = 100 << 20
 """Minimum free space: enough for a day's logs, or a release."""
-FREE_BYTES_LITTLE = 1 << 30
-OPEN_FILES_LEAST = 4096
+FREE_BYTES_WARN = 1 << 30
+OPEN_FILES_FAIL = 4096
 """Minimum limit on open files: each visitor needs one or two, so a busy site would refuse some."""
-OPEN_FILES_FEW = 65_536
+OPEN_FILES_WARN = 65_536
 DOWNLOADED = "ood downloads Node.js for the apps"
 KTLS_AT_BOOT = (
     "to load it at boot: sudo ood install, or: echo tls | tee /etc/modules-load.d/ood.conf"
@@ -27,7 +27,7 @@ KTLS_AT_BOOT = (
 
 def check_node(facts: MachineFacts) -> Iterator[Finding]:
     """Check that the apps have a Node, either system-wide or downloaded."""
-    yield from _ended(facts)
+    yield from _end_of_life(facts)
     if facts.node is None:
         yield Finding(OK, "node", f"Node.js is not installed; {DOWNLOADED}")
         return
@@ -51,7 +51,7 @@ def check_npm(facts: MachineFacts) -> Iterator[Finding]:
         yield Finding(OK, "npm", f"npm is not installed; {DOWNLOADED}")
 
 
-def _ended(facts: MachineFacts) -> Iterator[Finding]:
+def _end_of_life(facts: MachineFacts) -> Iterator[Finding]:
     """Report each end-of-life Node version once, with the apps that use it."""
     apps: dict[str, list[str]] = {}
     for name, app in facts.configured.items():
@@ -90,16 +90,16 @@ def check_kernel(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_disk(facts: MachineFacts) -> Iterator[Finding]:
     """Check that there is space for logs and releases."""
-    for what, room in facts.rooms.items():
-        free, total = room.free_bytes, max(room.total_bytes, 1)
-        least = free < FREE_BYTES_LEAST or free / total < FREE_PART_LEAST
-        little = free < FREE_BYTES_LITTLE or free / total < FREE_PART_LITTLE
+    for what, disk in facts.disks.items():
+        free, total = disk.free_bytes, max(disk.total_bytes, 1)
+        full = free < FREE_BYTES_FAIL or free / total < FREE_FRACTION_FAIL
+        low = free < FREE_BYTES_WARN or free / total < FREE_FRACTION_WARN
         text = f"{size(free)} free for {what}"
         fix = f"free some space, for example by deleting releases in {facts.home}/apps/APP/releases"
-        if least or little:
-            yield Finding(FAIL if least else WARN, "disk", text, fix)
-        elif room.total_files and room.free_files / room.total_files < FREE_PART_LEAST:
-            text = f"the disk for {what} has room for only {room.free_files} more files"
+        if full or low:
+            yield Finding(FAIL if full else WARN, "disk", text, fix)
+        elif disk.total_files and disk.free_files / disk.total_files < FREE_FRACTION_FAIL:
+            text = f"the disk for {what} has room for only {disk.free_files} more files"
             yield Finding(FAIL, "disk", text, fix)
         else:
             yield Finding(OK, "disk", text)
@@ -107,12 +107,12 @@ def check_disk(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_files(facts: MachineFacts) -> Iterator[Finding]:
     """Check that the limit on open files is high enough for a busy site."""
-    whose = "the service" if facts.service_pids else "a service started here"
-    text = f"{whose} can open {facts.open_files} files"
-    if facts.open_files >= OPEN_FILES_FEW:
+    subject = "the service" if facts.service_pids else "a service started here"
+    text = f"{subject} can open {facts.open_files} files"
+    if facts.open_files >= OPEN_FILES_WARN:
         yield Finding(OK, "files", text)
         return
-    level = FAIL if facts.open_files < OPEN_FILES_LEAST else WARN
+    level = FAIL if facts.open_files < OPEN_FILES_FAIL else WARN
     fix = "sudo ood install sets LimitNOFILE; in a shell: ulimit -n 65536"
     yield Finding(level, "files", text, fix)
 

@@ -7,12 +7,12 @@ from shlex import quote
 from typing import Any
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, ListeningPort, MachineFacts
-from ood.cli.status.describe import is_as_wanted
+from ood.cli.status.describe import is_healthy
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, TOKEN_FILE
 from ood.model.apptypes import PROGRAMS
 
-DAYS_FEW = 14
+EXPIRY_WARNING_DAYS = 14
 """CA certificates are renewed earlier than this, so fewer days left mean that renewal failed."""
 SYSTEMD_PID = 1
 """The process that keeps the sockets of a stopped service."""
@@ -71,7 +71,7 @@ def check_document(facts: MachineFacts) -> Iterator[Finding]:
     yield Finding(level, "config", facts.document_fault, fix)
 
 
-def check_rights(facts: MachineFacts) -> Iterator[Finding]:
+def check_permissions(facts: MachineFacts) -> Iterator[Finding]:
     """Check that other users can't read secrets or modify trusted files."""
     for name, owned in facts.owned.items():
         path = f"{facts.home}/{name}".rstrip("/.")
@@ -160,29 +160,29 @@ def check_certificates(facts: MachineFacts) -> Iterator[Finding]:
 
 def _certificate(one: Mapping[str, Any], days: int | None) -> tuple[str, str]:
     name, state = one["name"], one["state"]
-    trouble = f": {one['trouble']}" if one.get("trouble") else ""
+    problem = f": {one['trouble']}" if one.get("trouble") else ""
     # a CA's certificates are renewed in time, so few remaining days don't matter
-    alone = one.get("source") == "acme" and state == "valid"
+    auto_renewed = one.get("source") == "acme" and state == "valid"
     if one.get("source") == "acme" and not one.get("apps"):
         remove = f"ood cert remove {quote(name)}"
         return OK, f"no app uses the certificate of {name}; to remove it: {remove}"
     if state in {"failed", "expired"}:
-        return FAIL, f"the certificate of {name} is {state}{trouble}"
+        return FAIL, f"the certificate of {name} is {state}{problem}"
     if days is None:
-        return WARN, f"{name} has no certificate yet{trouble}"
-    if days < DAYS_FEW and not alone:
-        text = f"the certificate of {name} expires in {days} days{trouble}"
+        return WARN, f"{name} has no certificate yet{problem}"
+    if days < EXPIRY_WARNING_DAYS and not auto_renewed:
+        text = f"the certificate of {name} expires in {days} days{problem}"
         return WARN if days >= 1 else FAIL, text
-    return WARN if trouble else OK, f"the certificate of {name} is valid for {days} days{trouble}"
+    return WARN if problem else OK, f"the certificate of {name} is valid for {days} days{problem}"
 
 
 def check_states(facts: MachineFacts) -> Iterator[Finding]:
     """Check that every started app responds."""
     for status in facts.statuses:
         name = status["name"]
-        if not is_as_wanted({**status, "certificate": None}):  # these have their own check
-            said = "; ".join(status["trouble"])
-            text = f"{name} is {status['state']}{f': {said}' if said else ''}"
+        if not is_healthy({**status, "certificate": None}):  # these have their own check
+            problems = "; ".join(status["trouble"])
+            text = f"{name} is {status['state']}{f': {problems}' if problems else ''}"
             why = f"; ood why {quote(name)}" if status["type"] in PROGRAMS else ""
             yield Finding(FAIL, "app", text, f"ood status {quote(name)}" + why)
         elif status["pendingRestart"]:

@@ -13,12 +13,12 @@ from ood.cli.input import read_text
 from ood.cli.lb.options import (
     FROM_JSON,
     INTERFACE,
+    JSON_LIST,
     SERVER,
     SERVER_FIELDS,
     SERVER_ID,
     SERVICE,
     SERVICE_FIELDS,
-    THE_LIST,
     fields,
     merged_check,
     server_and_service,
@@ -26,7 +26,7 @@ from ood.cli.lb.options import (
     service_fields,
     service_path,
 )
-from ood.cli.lb.tables import Value, remains, show_server_table, show_table
+from ood.cli.lb.tables import Value, draining_status, show_server_table, show_table
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 
@@ -122,7 +122,7 @@ def remove_service(invocation: Invocation, **given: Any) -> None:
 
 
 @subcommand("set-services", "ood lb set-services -j @services.json", "ood lb set-services -j '[]'")
-@THE_LIST
+@JSON_LIST
 def set_services(invocation: Invocation, value: Any) -> None:
     """Replace all services; after an error nothing is changed."""
     invocation.run(lambda session: _replace(session, "/services", value))
@@ -193,7 +193,7 @@ def remove_server(invocation: Invocation, **given: Any) -> None:
 
 
 @subcommand("set-servers", "ood lb set-servers tcp-203_0_113_10-80 -j @servers.json")
-@THE_LIST
+@JSON_LIST
 @SERVICE
 def set_servers(invocation: Invocation, value: Any, **given: Any) -> None:
     """Replace all servers of a service; after an error nothing is changed."""
@@ -278,22 +278,22 @@ async def _add(session: CommandContext, path: str, body: Value) -> None:
 
 async def _change_service(session: CommandContext, path: str, body: Value, *, whole: bool) -> None:
     """Change some fields of a service, or with ``whole`` replace it."""
-    standing = {} if whole else await _ask(session, "GET", path)
-    changed = {**standing, **body}
+    current = {} if whole else await _ask(session, "GET", path)
+    changed = {**current, **body}
     if changed.get("check"):
-        changed["check"] = merged_check(standing.get("check"), changed["check"])
+        changed["check"] = merged_check(current.get("check"), changed["check"])
     answer = await _ask(session, "PUT", path, changed)
     session.output.result(answer, f"Changed {answer['id']}.")
 
 
 async def _change_server(session: CommandContext, path: str, name: str, body: Value) -> None:
     """Change some fields of the server ``name`` of a service."""
-    below = f"{path}/servers/{quote(name, safe='')}"
-    standing = await _ask(session, "GET", below)
-    answer = await _ask(session, "PUT", below, {**standing, **body})
+    server_path = f"{path}/servers/{quote(name, safe='')}"
+    current = await _ask(session, "GET", server_path)
+    answer = await _ask(session, "PUT", server_path, {**current, **body})
     text = f"Changed {answer['id']}."
     if not answer["weight"] and not session.output.json:
-        numbers = (await _ask(session, "GET", f"{below}{STATISTICS}"))["statistics"]
+        numbers = (await _ask(session, "GET", f"{server_path}{STATISTICS}"))["statistics"]
         text = f"{answer['id']} gets no new connections; {numbers.get('active', 0)} left."
     session.output.result(answer, text)
 
@@ -312,7 +312,7 @@ async def _remove(session: CommandContext, path: str, name: str = "") -> None:
         service = path.split("/")[2]
         for server in await _draining(session, service):
             if name in {"", server["server"]} and server["connections"]:
-                session.output.say(f"{server['server']} of {remains(server)}")
+                session.output.say(f"{server['server']} of {draining_status(server)}")
 
 
 async def _draining(session: CommandContext, service: str = "") -> list[Value]:
@@ -334,8 +334,8 @@ async def _show_service(session: CommandContext, path: str) -> None:
 
 async def _show_servers(session: CommandContext, path: str, name: str = "") -> None:
     """Show the servers of a service, or only the one called ``name``."""
-    below = f"{path}/servers/{quote(name, safe='')}" if name else f"{path}/servers"
-    answer = await _ask(session, "GET", f"{below}{STATISTICS}")
+    server_path = f"{path}/servers/{quote(name, safe='')}" if name else f"{path}/servers"
+    answer = await _ask(session, "GET", f"{server_path}{STATISTICS}")
     if session.output.json:
         session.output.value(answer)
     else:

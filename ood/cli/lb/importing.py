@@ -75,15 +75,15 @@ def _notes(file: str, imported: Imported) -> list[str]:
 
 async def _add(session: CommandContext, services: list[Fields]) -> None:
     """Add services atomically."""
-    standing = await session.client.ask("GET", "/services", prefix="")
-    by_id = {service["id"]: service for service in standing}
-    fresh = {read_service(service).id: service for service in services}
-    answer = await session.client.ask("PUT", "/services", [*{**by_id, **fresh}.values()], prefix="")
+    current = await session.client.ask("GET", "/services", prefix="")
+    by_id = {service["id"]: service for service in current}
+    new = {read_service(service).id: service for service in services}
+    answer = await session.client.ask("PUT", "/services", [*{**by_id, **new}.values()], prefix="")
     if session.output.json:
         session.output.value(answer)
         return
     for service in answer:
-        if service["id"] in fresh:
+        if service["id"] in new:
             word = "Replaced" if service["id"] in by_id else "Added"
             session.output.say(
                 f"{word} {service['id']}: {count(len(service['servers']), 'server')}"

@@ -32,13 +32,13 @@ _LONG = {
 _WITH_VALUE = frozenset(
     {"-t", "-u", "-f", "-s", "-M", "-b", "-r", "-w", "-x", "-y", "--tun-type", "--sctp-service"}
 )
-_ALONE = frozenset({"-A", "-a", "-g", "-i", "-m", "-o", "-6"})
+_WITHOUT_VALUE = frozenset({"-A", "-a", "-g", "-i", "-m", "-o", "-6"})
 _KINDS = {"-t": "tcp", "-u": "udp", "-f": "fwmark"}
 _FORWARDERS = {"-g": "g", "-i": "i", "-m": "m"}
 _PERSISTENCE_SECONDS = 360
 """ipvsadm's value for ``-p`` without an argument."""
 _COMMAND = re.compile(r"^\s*(?:ipvsadm\s+)?(?:-A|--add-service)\s", re.MULTILINE)
-_PLACE = re.compile(r"(?:\[([^]]+)\]|([^:]+))(?::([^:]+))?")
+_HOST_AND_PORT = re.compile(r"(?:\[([^]]+)\]|([^:]+))(?::([^:]+))?")
 
 
 def is_ipvsadm(text: str) -> bool:
@@ -53,7 +53,7 @@ def read_ipvsadm(text: str) -> Imported:
         try:
             words = shlex.split(line, comments=True)
             if words:
-                _take(dict(_options(words)), number, services)
+                _add_entry(dict(_options(words)), number, services)
         except ValueError as error:
             imported.note(number, f"skipped: {error}")
     for number, service in services.values():
@@ -64,26 +64,26 @@ def read_ipvsadm(text: str) -> Imported:
 def _options(words: list[str]) -> Iterator[tuple[str, str]]:
     """Yield the options of a command line with their values."""
     rest = iter(words[1:] if words[0] == "ipvsadm" else words)
-    waiting = next(rest, None)
-    while waiting is not None:
-        name, _, value = waiting.partition("=") if waiting[:2] == "--" else (waiting, "", "")
+    word = next(rest, None)
+    while word is not None:
+        name, _, value = word.partition("=") if word[:2] == "--" else (word, "", "")
         name = _LONG.get(name, name)
-        waiting = next(rest, None)
+        word = next(rest, None)
         if name == "-p":
-            if not value and waiting is not None and waiting.isdecimal():
-                value, waiting = waiting, next(rest, None)
+            if not value and word is not None and word.isdecimal():
+                value, word = word, next(rest, None)
             yield name, value or str(_PERSISTENCE_SECONDS)
         elif name in _WITH_VALUE:
             if not value:
-                value, waiting = waiting or "", next(rest, None)
+                value, word = word or "", next(rest, None)
             yield name, value
-        elif name in _ALONE:
+        elif name in _WITHOUT_VALUE:
             yield name, ""
         else:
             raise ValueError(f"{name} is not supported")
 
 
-def _take(
+def _add_entry(
     options: dict[str, str], number: int, services: dict[tuple[str, str], tuple[int, Fields]]
 ) -> None:
     """Add the service or server that the options describe.
@@ -109,7 +109,7 @@ def _service(kind: str, where: str, options: dict[str, str]) -> Fields:
     if kind == "fwmark":
         service |= {"mark": int(where), "host": "::" if "-6" in options else "0.0.0.0"}  # noqa: S104
     else:
-        service["host"], service["port"] = _place(where, kind)
+        service["host"], service["port"] = _host_and_port(where, kind)
         if not service["port"]:
             raise ValueError("a service needs a port; for all ports use a firewall mark")
     for name, key in (("-s", "scheduler"), ("-M", "netmask")):
@@ -125,7 +125,7 @@ def _service(kind: str, where: str, options: dict[str, str]) -> Fields:
 def _server(service: Fields, options: dict[str, str]) -> Fields:
     if options.get("--tun-type", "ipip") != "ipip":
         raise ValueError(f"tunnels of type {options['--tun-type']} are not supported")
-    host, port = _place(options.get("-r", ""), service["type"])
+    host, port = _host_and_port(options.get("-r", ""), service["type"])
     forwarder = next((word for name, word in _FORWARDERS.items() if name in options), "g")
     server: Fields = {"host": host, "port": port or service.get("port", 0), "forwarder": forwarder}
     for name, key in (("-w", "weight"), ("-x", "upper_threshold"), ("-y", "lower_threshold")):
@@ -134,9 +134,9 @@ def _server(service: Fields, options: dict[str, str]) -> Fields:
     return server
 
 
-def _place(text: str, protocol: str) -> tuple[str, int]:
+def _host_and_port(text: str, protocol: str) -> tuple[str, int]:
     """Parse an address and its port, which may be a name without ``-n``."""
-    match = _PLACE.fullmatch(text)
+    match = _HOST_AND_PORT.fullmatch(text)
     if match is None:
         raise ValueError(f"{text!r} is not an address and port")
     port = match[3] or "0"

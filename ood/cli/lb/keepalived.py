@@ -69,13 +69,13 @@ def read_statements(text: str, imported: Imported) -> list[Statement]:
 def _lines(text: str, imported: Imported) -> Iterator[tuple[int, str]]:
     """Yield the lines with definitions expanded."""
     values: dict[str, str] = {}
-    within = False
+    continued = False
     for number, line in enumerate(text.splitlines(), 1):
         definition = _DEFINITION.match(line)
-        if within or (definition and line.endswith("\\")):
-            if not within:
+        if continued or (definition and line.endswith("\\")):
+            if not continued:
                 imported.note(number, "multi-line definitions are not supported")
-            within = line.endswith("\\")
+            continued = line.endswith("\\")
         elif definition:
             values[definition[1]] = definition[2].strip()
         else:
@@ -154,7 +154,7 @@ def read_check(checker: Statement, inherited: Fields, imported: Imported) -> Fie
     return {**check, **found}
 
 
-def _take(rest: list[Statement], name: str) -> Statement | None:
+def _pop(rest: list[Statement], name: str) -> Statement | None:
     """Remove and return the first statement with this name."""
     found = next((one for one in rest if one.name == name), None)
     if found is not None:
@@ -164,9 +164,9 @@ def _take(rest: list[Statement], name: str) -> Statement | None:
 
 def _http(checker: Statement, rest: list[Statement], imported: Imported) -> Fields:
     """HTTP_GET and SSL_GET: only the first URL is supported."""
-    _take(rest, "enable_sni")
+    _pop(rest, "enable_sni")
     check: Fields = {"type": "https" if checker.name == "SSL_GET" else "http", "status": [200, 299]}
-    url = _take(rest, "url")
+    url = _pop(rest, "url")
     for one in url.block if url else ():
         if one.name == "path":
             check["path"] = one.value
@@ -189,23 +189,23 @@ def _tcp(_checker: Statement, _rest: list[Statement], _imported: Imported) -> Fi
 
 def _smtp(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fields:
     """SMTP_CHECK: wait for the server's greeting, which is as good as its answer to HELO."""
-    _take(rest, "helo_name")
+    _pop(rest, "helo_name")
     return {"type": "tcp", "expect": "220 "}
 
 
 def _dns(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fields:
     """DNS_CHECK: a query, and an answer that repeats it."""
-    kind, name = _take(rest, "type"), _take(rest, "name")
+    kind, name = _pop(rest, "type"), _pop(rest, "name")
     labels = name.value.split(".") if name else []
-    asked = b"".join(bytes([len(label)]) + label.encode() for label in labels if label)
-    asked += b"\0" + _QUERY_TYPES.get(kind.value if kind else "SOA", 6).to_bytes(2, "big")
-    asked += b"\0\1"
+    question = b"".join(bytes([len(label)]) + label.encode() for label in labels if label)
+    question += b"\0" + _QUERY_TYPES.get(kind.value if kind else "SOA", 6).to_bytes(2, "big")
+    question += b"\0\1"
     head = b"\0\1\1\0\0\1\0\0\0\0\0\0"  # ID 1, recursion desired, one question
-    return {"type": "udp", "send": _escaped(head + asked), "expect": _escaped(asked)}
+    return {"type": "udp", "send": _escaped(head + question), "expect": _escaped(question)}
 
 
 def _udp(_checker: Statement, rest: list[Statement], imported: Imported) -> Fields:
-    payload, reply = _take(rest, "payload"), _take(rest, "require_reply")
+    payload, reply = _pop(rest, "payload"), _pop(rest, "require_reply")
     if reply is None:
         if payload is not None:
             text = "payload ignored: it has no effect without require_reply"
@@ -233,7 +233,7 @@ def _escaped(data: bytes) -> str:
 
 def _script(_checker: Statement, rest: list[Statement], _imported: Imported) -> Fields:
     """MISC_CHECK: exit status 0 means alive, as in ood."""
-    path, timeout = _take(rest, "misc_path"), _take(rest, "misc_timeout")
+    path, timeout = _pop(rest, "misc_path"), _pop(rest, "misc_timeout")
     check: Fields = {"type": "script", "script": shlex.split(path.value) if path else []}
     if timeout is not None:
         check["timeout"] = number(timeout.value)
@@ -271,7 +271,7 @@ _NUMBERS = {"weight": "weight", "uthreshold": "upper_threshold", "lthreshold": "
 _PERSISTENCE_SECONDS = 360
 """keepalived's value for ``persistence_timeout`` without an argument."""
 _RANGE = re.compile(r"(\d+\.\d+\.\d+\.)(\d{1,3})-(\d{1,3})")
-_ELSEWHERE = {
+_IGNORED_BLOCKS = {
     "global_defs": "ood has its own settings",
     "vrrp_instance": "ood doesn't move addresses between machines; keep keepalived for that",
     "vrrp_sync_group": "ood doesn't move addresses between machines; keep keepalived for that",
@@ -285,35 +285,35 @@ def read_keepalived(text: str) -> Imported:
     groups = {one.value: one.block for one in statements if one.name == "virtual_server_group"}
     for one in statements:
         if one.name == "virtual_server":
-            _take_service(one, groups, imported)
+            _add_service(one, groups, imported)
         elif one.name != "virtual_server_group":
-            why = _ELSEWHERE.get(one.name, "not supported")
+            why = _IGNORED_BLOCKS.get(one.name, "not supported")
             imported.note(one.line, f"{one.name} ignored: {why}")
     return imported
 
 
-def _take_service(
+def _add_service(
     statement: Statement, groups: dict[str, list[Statement]], imported: Imported
 ) -> None:
     """Add a virtual server, once for each of its addresses."""
     service = VirtualServer(imported).read(statement)
     if service is None:
         return
-    places = [Statement(statement.line, statement.words[1:])]
+    entries = [Statement(statement.line, statement.words[1:])]
     if statement.value == "group":
-        places = groups.get(" ".join(statement.words[2:]), [])
-        if not places:
+        entries = groups.get(" ".join(statement.words[2:]), [])
+        if not entries:
             imported.note(statement.line, "this virtual_server_group does not exist")
-    for place in places:
+    for entry in entries:
         try:
-            found = list(_addresses(place.words))
+            found = list(_addresses(entry.words))
         except ValueError as error:
-            imported.note(place.line, f"skipped: {error}")
+            imported.note(entry.line, f"skipped: {error}")
             continue
         for where in found:
             port = where.get("port", 0)
             servers = [{**one, "port": one["port"] or port} for one in service["servers"]]
-            imported.add(place.line, {**service, **where, "servers": servers})
+            imported.add(entry.line, {**service, **where, "servers": servers})
 
 
 def _addresses(words: list[str]) -> Iterator[Fields]:

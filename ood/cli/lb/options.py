@@ -42,7 +42,7 @@ def read_json(_: click.Context, parameter: click.Parameter, text: str | None) ->
         raise click.BadParameter(f"invalid JSON: {error}", param=parameter) from None
 
 
-def port_beside(host: str) -> Callable[[click.Context, click.Parameter, int | None], int | None]:
+def port_callback(host: str) -> Callable[[click.Context, click.Parameter, int | None], int | None]:
     """Return a callback for a port option that also accepts ``HOST:PORT`` in option ``host``."""
 
     def port(context: click.Context, _: click.Parameter, value: int | None) -> int | None:
@@ -58,7 +58,7 @@ def port_beside(host: str) -> Callable[[click.Context, click.Parameter, int | No
 FROM_JSON = click.option(
     "-j", "value", metavar="JSON|@FILE|-", callback=read_json, help="Fields as in the API."
 )
-THE_LIST = click.option(
+JSON_LIST = click.option(
     "-j",
     "value",
     metavar="JSON|@FILE|-",
@@ -77,7 +77,7 @@ SERVICE = options(
         "port",
         type=int,
         metavar="N",
-        callback=port_beside("host"),
+        callback=port_callback("host"),
         help="Port of the service.",
     ),
     click.option(
@@ -159,7 +159,7 @@ SERVER = options(
         "server_port",
         type=int,
         metavar="N",
-        callback=port_beside("server_host"),
+        callback=port_callback("server_host"),
         help="Port of the server.",
     ),
     click.option("--app", metavar="APP", help="An app of ood instead of an address."),
@@ -256,15 +256,15 @@ def _status(text: str | None) -> list[int] | None:
     return [int(lowest), int(highest or lowest)]
 
 
-OF_EVERY_CHECK = frozenset({"interval", "timeout", "retries", "rise", "port", "on_failure"})
+COMMON_CHECK_FIELDS = frozenset({"interval", "timeout", "retries", "rise", "port", "on_failure"})
 """Fields that remain when a check's type changes."""
 
 
-def merged_check(standing: Any, check: Options) -> Options:
+def merged_check(current: Any, check: Options) -> Options:
     """Apply changes to a check."""
-    before = dict(standing or {})
+    before = dict(current or {})
     if check.get("type", before.get("type", "tcp")) != before.get("type", "tcp"):
-        before = {key: value for key, value in before.items() if key in OF_EVERY_CHECK}
+        before = {key: value for key, value in before.items() if key in COMMON_CHECK_FIELDS}
     return {**before, **check}
 
 

@@ -25,7 +25,7 @@ COLUMNS = (
     "state",
 )
 """Columns of ``ood lb show-services``."""
-PEOPLE_COLUMNS = tuple(column for column in COLUMNS if column != "server")
+TERMINAL_COLUMNS = tuple(column for column in COLUMNS if column != "server")
 """Columns on a terminal, where servers are indented below their service."""
 SERVER_COLUMNS = COLUMNS[2:]
 NUMBERS = {*COLUMNS[4:-1]}
@@ -43,17 +43,17 @@ def show_table(output: Output, services: Sequence[Value], draining: Sequence[Val
             "There are no services yet. To add one: ood lb add-service -O ADDRESS -R PORT"
         )
     else:
-        columns = PEOPLE_COLUMNS if output.terminal else COLUMNS
+        columns = TERMINAL_COLUMNS if output.terminal else COLUMNS
         rows = [_row(cells, columns) for service in services for cells in _rows(service)]
         output.table(columns, rows, NUMBERS)
         for service in services:
-            _say_reasons(output, service["servers"], f" of {service['id']}")
+            _show_failures(output, service["servers"], f" of {service['id']}")
     if not output.json:
         for server in draining:
-            output.say(f"{server['server']} of {remains(server)}")
+            output.say(f"{server['server']} of {draining_status(server)}")
 
 
-def remains(server: Value) -> str:
+def draining_status(server: Value) -> str:
     """Describe the remaining connections of a server that is being drained."""
     connections, seconds = count(server["connections"], "connection"), server["seconds_left"]
     return f"{server['service']} is draining: {connections} left, for up to {seconds} s"
@@ -63,7 +63,7 @@ def show_server_table(output: Output, servers: Sequence[Value]) -> None:
     if servers:
         rows = [_row(_server_cells(server), SERVER_COLUMNS) for server in servers]
         output.table(SERVER_COLUMNS, rows, NUMBERS)
-        _say_reasons(output, servers)
+        _show_failures(output, servers)
     else:
         output.say("There are no servers.")
 
@@ -124,7 +124,7 @@ def _state(numbers: Value) -> str:
     return "up" if "up" in numbers else ""
 
 
-def _say_reasons(output: Output, servers: Sequence[Value], whose: str = "") -> None:
+def _show_failures(output: Output, servers: Sequence[Value], suffix: str = "") -> None:
     for server in servers:
         if not server["statistics"].get("up", True):
-            output.say(f"{server['id']}{whose} is down: {server['statistics']['check']}")
+            output.say(f"{server['id']}{suffix} is down: {server['statistics']['check']}")

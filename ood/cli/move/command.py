@@ -13,10 +13,10 @@ from ood.cli.session import Invocation
 _HOME = re.compile(r"(?!ssh://)(.+?):(/.*)")
 
 
-def server_of(typed: str) -> tuple[str, str]:
+def server_of(text: str) -> tuple[str, str]:
     """Split an scp-style ``SERVER[:PATH]`` into the ssh destination and the remote ood's home."""
-    home = _HOME.fullmatch(typed)
-    return (home[1], home[2]) if home else (typed, "")
+    home = _HOME.fullmatch(text)
+    return (home[1], home[2]) if home else (text, "")
 
 
 @command(
@@ -40,10 +40,10 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
     from ood.cli.move.moving import Peer, move
     from ood.cli.remote import SshError, tunnel
 
-    invocation.must_be_here("move")
-    host, home_there = server_of(server)
+    invocation.require_local("move")
+    host, remote_home = server_of(server)
     try:
-        with tunnel(host, home_there) as (ssh, access):
+        with tunnel(host, remote_home) as (ssh, access):
             peer = Peer(ssh, access, address or ssh.address())
             invocation.run(lambda session: move(session, peer, app))
     except SshError as error:  # --home refers to the local ood

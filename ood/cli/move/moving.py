@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from ood.api.types import app_path
 from ood.cli.access import ApiAccess, ApiError
 from ood.cli.client import ApiClient, connect
-from ood.cli.move.transfer import rest, send, whole
+from ood.cli.move.transfer import full_copy, incremental_copy, send
 from ood.cli.progress import Steps
 from ood.cli.remote import SshTunnel
 from ood.cli.rollback import OWN_DIRECTORY
@@ -48,7 +48,7 @@ CONNECT_SECONDS = 10.0
 
 INTERNAL = "internal"
 """Code of an error that may occur after the cutover."""
-PASSED = "passthrough"
+PASSTHROUGH = "passthrough"
 """Value of ``tls`` for a site that terminates TLS itself."""
 SETTINGS = ("acmeAgreeTos", "acmeEmail")
 """Settings for renewing certificates, copied unless the other machine has its own."""
@@ -90,8 +90,8 @@ async def move(session: CommandContext, peer: Peer, app: str) -> None:
     steps = Steps(session.output, session.client.clock)
     move = _Move(session, peer, app, steps, there)
     with steps.progress:
-        copy = await move.carry_out()
-    await _tell(session, peer, app, copy)
+        copy = await move.run()
+    await _show_result(session, peer, app, copy)
 
 
 class Side:
@@ -118,7 +118,7 @@ class Side:
         :raises OodError: the machine refused the move.
         """
         order = {"arriving": bool(self._host)}
-        stream = self._client.stream("POST", self._path, order, self._take)
+        stream = self._client.stream("POST", self._path, order, self._on_event)
 
         def over(result: object) -> None:
             if self._left:
@@ -127,15 +127,15 @@ class Side:
             if not isinstance(reason, OodError):
                 reason = UnavailableError("ood has ended the move")
             if not self._begun.called:
-                self._begun.errback(self._named(reason))
+                self._begun.errback(self._labelled(reason))
             elif self.result is None:
-                ended(self._named(reason))
+                ended(self._labelled(reason))
 
         self._stream = Deferred.fromCoroutine(stream)
         _ = self._stream.addBoth(over)
         await self._begun
 
-    def _take(self, event: dict[str, Any]) -> None:
+    def _on_event(self, event: dict[str, Any]) -> None:
         if "result" in event:
             self.result = event["result"]
         elif "error" not in event and not self._begun.called:
@@ -151,10 +151,10 @@ class Side:
         try:
             done: Mapping[str, Any] = await self._client.ask("POST", f"{self._path}/step", body)
         except OodError as error:
-            raise self._named(error) from None
+            raise self._labelled(error) from None
         return done
 
-    def _named(self, error: OodError) -> OodError:
+    def _labelled(self, error: OodError) -> OodError:
         """Return ``error`` labelled with the machine that it came from."""
         if not self._host or error.message.startswith(f"{self._host}: "):
             return error
@@ -186,33 +186,33 @@ class _Move:
         self._client = there
         self._here = Side(session.client, steps, app)
         self._there = Side(there, steps, app, peer.ssh.host)
-        self._given_away = False
-        self._signs = Periodic(session.client.clock, ALIVE_SECONDS, self._tell_alive)
+        self._has_cut_over = False
+        self._heartbeat = Periodic(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
-    async def carry_out(self) -> Mapping[str, Any]:
+    async def run(self) -> Mapping[str, Any]:
         """Run all steps, unless either machine drops out; return the site's final copy."""
         errors: list[OodError] = []
         work: list[Deferred[Mapping[str, Any]]] = []
 
         def ended(error: OodError) -> None:
             errors.append(error)
-            for one in () if self._given_away else work:
+            for one in () if self._has_cut_over else work:
                 one.cancel()
 
         try:
             await self._here.begin(ended)
             await self._there.begin(ended)
-            self._signs.start()
+            self._heartbeat.start()
             work.append(Deferred.fromCoroutine(self._steps()))
             return await work[0]
         except (OodError, CancelledError) as error:
-            if not self._given_away:
+            if not self._has_cut_over:
                 await self._abandon()
             if errors and isinstance(error, CancelledError):
                 raise errors[0] from None
             raise
         finally:
-            self._signs.stop()
+            self._heartbeat.stop()
             for side in (self._here, self._there):
                 side.leave()
 
@@ -224,9 +224,9 @@ class _Move:
         with suppress(OodError):
             await self._there.step(ABANDON)
 
-    def _tell_alive(self) -> None:
-        sign = Deferred.fromCoroutine(self._there.step(ALIVE))
-        _ = sign.addErrback(lambda _: None)  # the first request fails as well
+    def _send_heartbeat(self) -> None:
+        heartbeat = Deferred.fromCoroutine(self._there.step(ALIVE))
+        _ = heartbeat.addErrback(lambda _: None)  # the first request fails as well
 
     async def _steps(self) -> Mapping[str, Any]:
         here, there, ssh = self._here, self._there, self._peer.ssh
@@ -236,17 +236,17 @@ class _Move:
         target = await there.step(RECEIVE, size=first["size"])
         await deferToThread(ssh.check_owner, target["directory"])
         if status["urls"]:
-            await deferToThread(check_reach, self._peer.address, target)
+            await deferToThread(check_reachable, self._peer.address, target)
         self._progress.now(f"sending {decimal_size(first['size'])} to {ssh.host}")
-        await send(ssh, whole(first), f"{target['directory']}/{FIRST}")
+        await send(ssh, full_copy(first), f"{target['directory']}/{FIRST}")
         await there.step(CHECK)
         last = await here.step(HOLD)
-        await send(ssh, rest(last), f"{target['directory']}/{LAST}")
+        await send(ssh, incremental_copy(last), f"{target['directory']}/{LAST}")
         await there.step(LOAD)
-        name = PASSED if config["tls"] == PASSED else _name(status)
+        name = PASSTHROUGH if config["tls"] == PASSTHROUGH else _name(status)
         upstream = await deferToThread(upstream_of, self._peer.address, target, name)
         await there.step(EXPECT)
-        await self._give_away(upstream)
+        await self._cut_over(upstream)
         try:
             await there.step(KEEP)
             if status["urls"]:
@@ -255,17 +255,17 @@ class _Move:
             self._session.output.remark(f"the settings there may lack something: {error}")
         return last
 
-    async def _give_away(self, upstream: str) -> None:
+    async def _cut_over(self, upstream: str) -> None:
         """Cut over: make this machine forward its visitors to the other one.
 
         :raises UncertainError: it is unknown whether the cutover happened.
         """
-        self._given_away = True
+        self._has_cut_over = True
         try:
             await self._here.step(LEAVE, upstream=upstream)
         except OodError as error:
             if isinstance(error, ApiError) and error.code != INTERNAL:
-                self._given_away = False
+                self._has_cut_over = False
                 raise
             raise UncertainError(
                 f"{error.message} in the moment in which {self._app} changed its machine",
@@ -280,7 +280,7 @@ class _Move:
         here = await self._session.client.ask("GET", "/settings")
         there = await self._client.ask("GET", "/settings")
         changes = {key: here[key] for key in SETTINGS if there[key] is None and here[key]}
-        address = await deferToThread(self._peer.ssh.client_there)
+        address = await deferToThread(self._peer.ssh.client_address)
         known = there["trustedProxies"]
         if address and not any(ip_address(address) in ip_network(one) for one in known):
             changes["trustedProxies"] = [*known, address]
@@ -294,7 +294,7 @@ def _name(status: Mapping[str, Any]) -> str:
     return next((name for name in names if not name.startswith("*")), "")
 
 
-def check_reach(address: str, target: Mapping[str, Any]) -> None:
+def check_reachable(address: str, target: Mapping[str, Any]) -> None:
     """Connect to the other machine as visitors do.
 
     :raises UnreachableError: the machine can't be reached from here.
@@ -312,10 +312,10 @@ def check_reach(address: str, target: Mapping[str, Any]) -> None:
 def upstream_of(address: str, target: Mapping[str, Any], name: str) -> str:
     """Return the upstream to forward visitors to; HTTPS if the site has a trusted certificate.
 
-    :param name: a name in the site's certificate; may be empty, or :data:`PASSED`.
+    :param name: a name in the site's certificate; may be empty, or :data:`PASSTHROUGH`.
     """
     host = f"[{address}]" if ":" in address else address
-    if name == PASSED:
+    if name == PASSTHROUGH:
         return f"{host}:{target['httpsPort']}"
     if name and target["httpsPort"]:
         with suppress(OSError):
@@ -325,7 +325,9 @@ def upstream_of(address: str, target: Mapping[str, Any], name: str) -> str:
     return f"http://{host}:{target['httpPort']}"
 
 
-async def _tell(session: CommandContext, peer: Peer, app: str, copy: Mapping[str, Any]) -> None:
+async def _show_result(
+    session: CommandContext, peer: Peer, app: str, copy: Mapping[str, Any]
+) -> None:
     status = await session.client.ask("GET", app_path(app))
     output = session.output
     if output.json:

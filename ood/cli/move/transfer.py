@@ -23,7 +23,7 @@ EXTRACT = (
     "--preserve-permissions",
     "--delay-directory-restore",
 )
-CHANGES = 1
+FILE_CHANGED = 1
 """tar's exit status if a file changed while being read. This is expected: copies hard-link the
 running site's packages, so each new copy changes their link count.
 """
@@ -35,12 +35,12 @@ class TransferError(OodError):
     code = "transfer"
 
 
-def whole(copy: Mapping[str, Any]) -> tuple[str, ...]:
+def full_copy(copy: Mapping[str, Any]) -> tuple[str, ...]:
     """Return tar's arguments for the initial, full copy."""
     return f"--directory={copy['directory']}", "."
 
 
-def rest(copy: Mapping[str, Any]) -> tuple[str, ...]:
+def incremental_copy(copy: Mapping[str, Any]) -> tuple[str, ...]:
     """Return tar's arguments for an incremental copy."""
     lists = copy["lists"]
     names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")
@@ -70,21 +70,25 @@ class _Pipe:
 
     def run(self) -> None:
         """Wait for both commands; runs in a thread."""
-        with tempfile.TemporaryFile() as said:
-            source = self._start(self._source, said, stdout=subprocess.PIPE)
-            target = self._start(self._target, said, stdin=source.stdout, stdout=subprocess.DEVNULL)
+        with tempfile.TemporaryFile() as stderr:
+            source = self._start(self._source, stderr, stdout=subprocess.PIPE)
+            target = self._start(
+                self._target, stderr, stdin=source.stdout, stdout=subprocess.DEVNULL
+            )
             assert source.stdout is not None
             source.stdout.close()  # so that the source gets SIGPIPE if the reader exits
             statuses = source.wait(), target.wait()
-            said.seek(0)
-            lines = said.read().decode(errors="replace").strip().splitlines()
-        if statuses[0] not in {0, CHANGES} or statuses[1]:
+            stderr.seek(0)
+            lines = stderr.read().decode(errors="replace").strip().splitlines()
+        if statuses[0] not in {0, FILE_CHANGED} or statuses[1]:
             reason = lines[-1] if lines else "the connection is broken"
             raise TransferError(f"not all files reached the other machine: {reason}")
 
-    def _start(self, command: list[str], said: BinaryIO, **streams: Any) -> subprocess.Popen[bytes]:
+    def _start(
+        self, command: list[str], stderr: BinaryIO, **streams: Any
+    ) -> subprocess.Popen[bytes]:
         process: subprocess.Popen[bytes] = subprocess.Popen(  # noqa: S603 - words, no shell
-            command, stderr=said, env={**os.environ, "LC_ALL": "C"}, **streams
+            command, stderr=stderr, env={**os.environ, "LC_ALL": "C"}, **streams
         )
         self._running.append(process)
         return process

@@ -16,10 +16,10 @@ from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.asking import ROOT
 from ood.cli.pm2.convert import Imported, translate
-from ood.cli.pm2.files import beside, entries_of, gather, is_dump, load
+from ood.cli.pm2.files import entries_of, gather, is_dump, load, non_app_notes
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.detect.core.saving import ALONE
+from ood.detect.core.saving import NO_OVERLAP_NOTE
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_worker, saving
 from ood.errors import OodError
@@ -43,7 +43,7 @@ async def _add(session: CommandContext, one: Imported) -> None:
         await session.client.ask("POST", app_path(one.name, "stop"))
 
 
-def _tell_apart(found: Sequence[Imported]) -> None:
+def _deduplicate_names(found: Sequence[Imported]) -> None:
     """Append numbers to app names that collide after conversion."""
     taken: set[str] = set()
     for one in found:
@@ -57,7 +57,7 @@ def _tell_apart(found: Sequence[Imported]) -> None:
         taken.add(name)
 
 
-def _settle_worker(one: Imported) -> None:
+def _detect_worker(one: Imported) -> None:
     """Convert an app that certainly opens no port to a worker."""
     if "type" not in one.values and is_worker(Directory(Path(one.values["cwd"])), one.values):
         one.values["type"] = WORKER
@@ -67,11 +67,11 @@ def _settle_worker(one: Imported) -> None:
         )
 
 
-def _settle_saving(one: Imported) -> None:
+def _detect_saving(one: Imported) -> None:
     """Disable overlap for an app that saves its data when it stops, as in PM2."""
     if saving(Directory(Path(one.values["cwd"])), one.values) is not None:
         one.values["overlap"] = False
-        one.notes.append(f"overlap: {ALONE}")
+        one.notes.append(f"overlap: {NO_OVERLAP_NOTE}")
 
 
 def _next_steps(found: Sequence[Imported]) -> Iterator[str]:
@@ -129,7 +129,7 @@ def _report(
 @click.option("--dry-run", is_flag=True, help="Only show what would be added.")
 def import_command(invocation: Invocation, file: str, choice: str | None, dry_run: bool) -> None:
     """Add the apps from PM2's ecosystem file or dump, and list what can't be imported."""
-    invocation.must_be_here("import")
+    invocation.require_local("import")
     path = Path(os.path.abspath(Path(file).expanduser()))
     processors = len(os.sched_getaffinity(0))
     plain = load(path, shutil.which("node"))
@@ -140,11 +140,11 @@ def import_command(invocation: Invocation, file: str, choice: str | None, dry_ru
         translate(entry, path.parent, choice=choice, processors=processors, find=_program)
         for entry in entries
     ]
-    _tell_apart(found)
+    _deduplicate_names(found)
     for one in found:
-        _settle_worker(one)
-        _settle_saving(one)
-    for note in beside(plain):
+        _detect_worker(one)
+        _detect_saving(one)
+    for note in non_app_notes(plain):
         invocation.output.remark(note)
     if dry_run:
         _report(invocation, found, {}, dry_run=True)

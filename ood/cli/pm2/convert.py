@@ -15,11 +15,11 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from ood.cli.pm2.scripts import Find, interpreter_of, package_script, spelled_out
+from ood.cli.pm2.scripts import Find, interpreter_of, normalized, package_script
 from ood.model.apptypes import JOB, STATIC
 from ood.model.passwords import SALT_BYTES, make_hash
 from ood.model.placeholders import INSTANCE
-from ood.model.schema.apptypes import MEANINGLESS
+from ood.model.schema.apptypes import UNSUPPORTED_KEYS
 
 RENAMED: Mapping[str, str] = {
     "script": "script",
@@ -46,7 +46,7 @@ RENAMED: Mapping[str, str] = {
 }
 """ood's names for PM2's keys."""
 
-NEEDLESS: Mapping[str, str] = {
+UNNEEDED: Mapping[str, str] = {
     "exec_mode": "workers always share the port",
     "merge_logs": "an app has one log, each line with its worker",
     "combine_logs": "an app has one log, each line with its worker",
@@ -73,7 +73,7 @@ _LOG_KEYS = frozenset(
     {"out_file", "out", "output", "out_log", "error_file", "error", "err", "err_file", "err_log"}
     | {"log_file", "log", "log_type", "disable_logs", "pid_file", "pid"}
 )
-_TRUTHS = ("autorestart", "waitReady")
+_BOOLEANS = ("autorestart", "waitReady")
 _OFF = frozenset({"cron_restart", "watch"})
 """Keys that are disabled by 0 and false."""
 _DUMP_STATE = re.compile(
@@ -142,10 +142,10 @@ def translate(
     :param processors: for negative values of ``instances``.
     :param find: finds programs.
     """
-    entry = spelled_out(entry)
+    entry = normalized(entry)
     is_dump = "pm_exec_path" in entry
     name = str(entry.get("name") or Path(str(entry.get("script", "app"))).stem)
-    result = Imported(fitting_name(name), {})
+    result = Imported(valid_name(name), {})
     if result.name != name:
         result.notes.append(f"name: {name} became {result.name}")
     if is_serve(entry):
@@ -154,7 +154,7 @@ def translate(
         return result
     for key, value in entry.items():
         if value is not None:
-            _carry(result, key, value, choice, is_dump=is_dump)
+            _convert_key(result, key, value, choice, is_dump=is_dump)
     if entry.get("instances") is not None:
         result.values["instances"] = _instances(entry["instances"], processors)
     environment = _environment(result, entry, choice)
@@ -175,25 +175,25 @@ def translate(
             f"env: the dump mixes the app's variables with the shell's; imported: {taken}"
         )
     result.values["stopSignal"] = STOP_SIGNAL
-    _settle_values(result)
-    _settle_watch(result)
-    _settle_paths(result.values, base)
-    _settle_program(result, entry, find)
-    _settle_job(result)
+    _convert_values(result)
+    _convert_watch(result)
+    _convert_paths(result.values, base)
+    _convert_program(result, entry, find)
+    _convert_job(result)
     return result
 
 
-def _settle_job(result: Imported) -> None:
+def _convert_job(result: Imported) -> None:
     """Convert an app with a schedule and without restarts to a job."""
     values = result.values
     if "cronRestart" in values and values.get("autorestart") is False:
         values |= {"type": JOB, "schedule": values.pop("cronRestart")}
-        for key in MEANINGLESS[JOB] & values.keys():
+        for key in UNSUPPORTED_KEYS[JOB] & values.keys():
             del values[key]
         result.notes.append("cron_restart: without autorestart, this is a scheduled job")
 
 
-def _settle_program(result: Imported, entry: Mapping[str, Any], find: Find) -> None:
+def _convert_program(result: Imported, entry: Mapping[str, Any], find: Find) -> None:
     """Determine what runs the script: node, npm, another interpreter, or itself."""
     package = package_script(entry)
     if package is not None:
@@ -221,13 +221,13 @@ def _settle_program(result: Imported, entry: Mapping[str, Any], find: Find) -> N
             )
 
 
-def _settle_values(result: Imported) -> None:
+def _convert_values(result: Imported) -> None:
     """Convert values to ood's notation."""
     values = result.values
     for key in ("user", "group"):
         if isinstance(values.get(key), int):
             values[key] = str(values[key])
-    for key in _TRUTHS:
+    for key in _BOOLEANS:
         if values.get(key) in (0, 1):
             values[key] = bool(values[key])
     if values.get("maxRestarts") in (0, "0"):
@@ -237,15 +237,17 @@ def _settle_values(result: Imported) -> None:
         )
 
 
-def _carry(result: Imported, key: str, value: Any, choice: str | None, *, is_dump: bool) -> None:
+def _convert_key(
+    result: Imported, key: str, value: Any, choice: str | None, *, is_dump: bool
+) -> None:
     """Convert a key, or report why it is lost."""
     target = RENAMED.get(key)
     if target is not None:
         if value not in ("", []) and not (key in _OFF and value in (0, "0")):
             result.values[target] = value
-    elif key in {"instances", "interpreter", "exec_interpreter"} or NEEDLESS.get(key) == "":
+    elif key in {"instances", "interpreter", "exec_interpreter"} or UNNEEDED.get(key) == "":
         return
-    elif is_dump and (key in NEEDLESS or _DUMP_STATE.match(key) or key.startswith("env_")):
+    elif is_dump and (key in UNNEEDED or _DUMP_STATE.match(key) or key.startswith("env_")):
         return  # defaults of PM2, and variables that are already in env
     elif key in {"env", f"env_{choice}"}:
         return
@@ -253,13 +255,13 @@ def _carry(result: Imported, key: str, value: Any, choice: str | None, *, is_dum
         result.notes.append(f"{key}: to import these variables, use --env {key[4:]}")
     elif key in _LOG_KEYS:
         result.notes.append(f"{key}: ood manages the logs; see ood log {quote(result.name)}")
-    elif key in NEEDLESS:
-        result.notes.append(f"{key}: not needed, {NEEDLESS[key]}")
+    elif key in UNNEEDED:
+        result.notes.append(f"{key}: not needed, {UNNEEDED[key]}")
     else:
         result.notes.append(f"{key}: ood has no such setting")
 
 
-def _settle_watch(result: Imported) -> None:
+def _convert_watch(result: Imported) -> None:
     """Drop patterns that are regular expressions: ood uses globs."""
     patterns = result.values.pop("ignoreWatch", [])
     if not isinstance(patterns, list):
@@ -276,7 +278,7 @@ def _settle_watch(result: Imported) -> None:
             )
 
 
-def _settle_paths(values: dict[str, Any], base: Path) -> None:
+def _convert_paths(values: dict[str, Any], base: Path) -> None:
     """Make ``cwd`` absolute and ``script`` relative to it if possible."""
     given = values.get("cwd")
     cwd = Path(os.path.normpath(base / Path(given).expanduser())) if given else base
@@ -334,7 +336,7 @@ _LETTERS = str.maketrans(
 """Transliterations of letters that aren't allowed in host names."""
 
 
-def fitting_name(text: str) -> str:
+def valid_name(text: str) -> str:
     """Convert ``text`` to a valid app name."""
     latin = unicodedata.normalize("NFC", text.lower()).translate(_LETTERS)
     bare = (one for one in unicodedata.normalize("NFKD", latin) if not unicodedata.combining(one))
@@ -363,21 +365,24 @@ def site_of(
     :param env: the entry's variables, as strings.
     :param base: the directory of relative paths.
     """
-    told = {key.removeprefix(SERVE_PREFIX): value for key, value in env.items()}
+    options = {key.removeprefix(SERVE_PREFIX): value for key, value in env.items()}
     cwd = base / str(entry.get("cwd") or entry.get("pm_cwd") or ".")
-    values: dict[str, Any] = {"type": STATIC, "cwd": os.path.normpath(cwd / told.get("PATH", "."))}
-    homepage = told.get("HOMEPAGE", HOMEPAGE).lstrip("/")
+    values: dict[str, Any] = {
+        "type": STATIC,
+        "cwd": os.path.normpath(cwd / options.get("PATH", ".")),
+    }
+    homepage = options.get("HOMEPAGE", HOMEPAGE).lstrip("/")
     if homepage != HOMEPAGE:
         values["index"] = homepage
-    if told.get("SPA") == "true":
+    if options.get("SPA") == "true":
         values["fallback"] = homepage
-    if told.get("BASIC_AUTH") == "true":
-        user = told.get("BASIC_AUTH_USERNAME", "")
-        password = told.get("BASIC_AUTH_PASSWORD", "")
+    if options.get("BASIC_AUTH") == "true":
+        user = options.get("BASIC_AUTH_USERNAME", "")
+        password = options.get("BASIC_AUTH_PASSWORD", "")
         # Deterministic, so that a second import changes nothing.
         salt = hashlib.sha256(f"{name}\0{user}".encode()).digest()[:SALT_BYTES]
         values["basicAuth"] = {user: make_hash(password.encode(), salt)}
     notes = ["script: ood serves the files itself"]
-    if told.get("FTP") == "true":
+    if options.get("FTP") == "true":
         notes.append(f"{SERVE_PREFIX}FTP: ood doesn't list directories")
     return values, notes

@@ -18,7 +18,7 @@ from typing import Any
 
 from ood.cli.input import read_file
 from ood.cli.pm2.convert import SERVE_PREFIX
-from ood.cli.pm2.scripts import SPELLINGS
+from ood.cli.pm2.scripts import KEY_ALIASES
 from ood.common.programs import run_program
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import Identity, user_of
@@ -31,7 +31,7 @@ FILE_BYTES_MAX = 16 << 20
 EVALUATE_SECONDS_MAX = 20
 """Timeout for evaluating an ecosystem file."""
 
-_TELL = (
+_PRINT_RESULT = (
     "const given = process.env; const own = (key, value) =>"
     "/^env(_|$)/.test(key) && value && value.PATH === given.PATH ? Object.fromEntries("
     "Object.entries(value).filter(([name, text]) => /^(NODE_ENV|PORT)$/.test(name) ||"
@@ -47,14 +47,14 @@ _MODULE = (
     "own._compile(text, path); m = own.exports } else m = require(path) } catch (error) {"
     "if (!/^ERR_REQUIRE_(ESM|ASYNC_MODULE)$/.test(error.code)) throw error;"
     "m = await import(require('url').pathToFileURL(path)) }"
-    f"{_TELL} }})()"
+    f"{_PRINT_RESULT} }})()"
 )
 """Loads a module; Node before 20.19 imports what it can't require. If the file isn't in UTF-8, its
 text is on standard input.
 """
 _EXPRESSION = (
     "const text = require('fs').readFileSync(0, 'utf8');"
-    f"const m = require('vm').runInNewContext('(' + text + '\\n)'); {_TELL}"
+    f"const m = require('vm').runInNewContext('(' + text + '\\n)'); {_PRINT_RESULT}"
 )
 """Evaluates an object literal."""
 
@@ -114,7 +114,11 @@ def entries_of(path: Path, plain: Any) -> list[Mapping[str, Any]]:
     entries = [*entries, *static] if isinstance(entries, list) else entries
     if not isinstance(entries, list) or not entries:
         raise _refused(path, "contains no apps")
-    scripts = {"script", "pm_exec_path", *(key for key, to in SPELLINGS.items() if to == "script")}
+    scripts = {
+        "script",
+        "pm_exec_path",
+        *(key for key, to in KEY_ALIASES.items() if to == "script"),
+    }
     if not all(isinstance(one, dict) and scripts & set(one) for one in entries):
         raise _refused(path, "contains an app without a script")
     return entries
@@ -142,7 +146,7 @@ def _entry(part: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def beside(plain: Any) -> list[str]:
+def non_app_notes(plain: Any) -> list[str]:
     """Return notes about the parts of a file that aren't apps."""
     if not isinstance(plain, dict) or "apps" not in plain:
         return []
@@ -205,7 +209,7 @@ SESSION = re.compile(
     r"PM2_\w+|pm_\w+|unique_id|NODE_APP_INSTANCE|NODE_CHANNEL_\w+|_"
 )
 """Variables set by the login, the terminal or PM2, which belong to no app."""
-ALWAYS_OWN = re.compile(r"NODE_ENV|PM2_SERVE_\w+")
+ALWAYS_KEPT = re.compile(r"NODE_ENV|PM2_SERVE_\w+")
 """Variables that belong to the apps even if every app has the same value."""
 
 Entry = Mapping[str, Any]
@@ -229,7 +233,7 @@ def gather(entries: Sequence[Entry], shell: Mapping[str, str]) -> list[dict[str,
     for app, group in zip(apps, groups.values(), strict=True):
         if len(group) > 1:
             app["instances"] = len(group)
-        app["env"] = _own(app, common, shell)
+        app["env"] = _app_variables(app, common, shell)
         if "pm_cwd" in app:
             app.pop("cwd", None)  # relative to where PM2 was called
         app.pop(str(app.get("name")), None)
@@ -251,11 +255,13 @@ def _common(apps: Sequence[Entry]) -> dict[str, Any]:
     }
 
 
-def _own(app: Entry, common: Mapping[str, Any], shell: Mapping[str, str]) -> dict[str, Any]:
+def _app_variables(
+    app: Entry, common: Mapping[str, Any], shell: Mapping[str, str]
+) -> dict[str, Any]:
     return {
         name: value
         for name, value in _environment(app).items()
-        if ALWAYS_OWN.fullmatch(name)
+        if ALWAYS_KEPT.fullmatch(name)
         or not (
             SESSION.fullmatch(name)
             or name == app.get("name")

@@ -17,7 +17,7 @@ from typing import Any
 Find = Callable[[str, str], "str | None"]
 """``find(name, cwd)`` returns the program ``name`` in PATH; None if it is a file in ``cwd``."""
 
-SPELLINGS: Mapping[str, str] = {
+KEY_ALIASES: Mapping[str, str] = {
     "cmd": "script",
     "command": "script",
     "exec": "script",
@@ -38,7 +38,7 @@ _CAPITAL = re.compile(r"(?<=[a-z0-9])[A-Z]")
 _AS_IT_IS = frozenset({"windowsHide"})
 """The only key that PM2 itself writes with a capital letter."""
 _WITH_VALUE = frozenset({"-r", "--require", "--import", "--loader", "--experimental-loader"})
-_FOR_A_SHELL = re.compile(r"[;&|<>$`*]")
+_SHELL_SYNTAX = re.compile(r"[;&|<>$`*]")
 _IN_DIRECTORY = re.compile(r"\s*cd\s+([\w./@-]+)\s*&&\s*(.+)")
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _NO_SCRIPTS = frozenset({"dlx", "exec", "node", "workspace", "workspaces", "x"})
@@ -66,7 +66,7 @@ def words_of(args: Any) -> list[str]:
     return shlex.split(args) if isinstance(args, str) else [str(one) for one in args or ()]
 
 
-def spelled_out(entry: Mapping[str, Any]) -> dict[str, Any]:
+def normalized(entry: Mapping[str, Any]) -> dict[str, Any]:
     """Return an entry with canonical key names and a single-word ``script``."""
     plain: dict[str, Any] = {}
     for key, value in entry.items():
@@ -74,7 +74,7 @@ def spelled_out(entry: Mapping[str, Any]) -> dict[str, Any]:
         name = key if known else _CAPITAL.sub(lambda match: f"_{match[0].lower()}", key)
         if plain.get(name) is None:
             plain[name] = value
-    for other, name in SPELLINGS.items():
+    for other, name in KEY_ALIASES.items():
         if other in plain and name not in plain:
             plain[name] = plain.pop(other)
     with suppress(ValueError):  # a quotation mark that is not closed: the service refuses it
@@ -87,11 +87,11 @@ def _split(entry: dict[str, Any]) -> None:
     script = entry.get("script")
     if not isinstance(script, str):
         return
-    there = _IN_DIRECTORY.fullmatch(script)
-    if there is not None:
-        entry["cwd"] = str(PurePath(entry.get("cwd") or ".", there[1]))
-        script = entry["script"] = there[2]
-    if _FOR_A_SHELL.search(script):
+    chdir = _IN_DIRECTORY.fullmatch(script)
+    if chdir is not None:
+        entry["cwd"] = str(PurePath(entry.get("cwd") or ".", chdir[1]))
+        script = entry["script"] = chdir[2]
+    if _SHELL_SYNTAX.search(script):
         command = " ".join((script, shlex.join(words_of(entry.get("args")))))
         entry["script"], entry["args"] = "bash", ["-c", command.strip()]
         return
@@ -102,10 +102,10 @@ def _split(entry: dict[str, Any]) -> None:
             del words[0]
         entry["script"], entry["args"] = words[0], [*words[1:], *words_of(entry.get("args"))]
     if PurePath(entry["script"]).name in {"node", "nodejs"} and entry.get("args"):
-        _take_node_away(entry, words_of(entry["args"]))
+        _split_node_command(entry, words_of(entry["args"]))
 
 
-def _take_node_away(entry: dict[str, Any], words: Sequence[str]) -> None:
+def _split_node_command(entry: dict[str, Any], words: Sequence[str]) -> None:
     """Convert ``node FLAGS SCRIPT ARGS`` to separate keys."""
     at = 0
     while at < len(words) and words[at].startswith("-"):

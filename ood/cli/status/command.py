@@ -13,13 +13,13 @@ from ood.cli.access import ApiError
 from ood.cli.names import APP
 from ood.cli.output import Output
 from ood.cli.root import command
-from ood.cli.session import CommandContext, NotAsWantedError
+from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.describe import (
     UNKNOWN,
     Status,
     closed_ports,
     facts,
-    is_as_wanted,
+    is_healthy,
     job_sentence,
     one_line_status,
     remarks,
@@ -41,7 +41,7 @@ FACT_CHARACTERS = 14
 """Start of the second column in an app's details."""
 
 
-TROUBLES = frozenset({"failed", "late"})
+FAILING_STATES = frozenset({"failed", "late"})
 
 
 def status_table(output: Output, apps: Sequence[Status]) -> None:
@@ -121,17 +121,17 @@ async def status_command(session: CommandContext, apps: tuple[str, ...], watch: 
 
 
 async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
-    alone = len(names) == 1
-    answer = await session.client.ask("GET", app_path(names[0]) if alone else "/apps")
-    if not alone:
+    single = len(names) == 1
+    answer = await session.client.ask("GET", app_path(names[0]) if single else "/apps")
+    if not single:
         answer["apps"] = chosen(answer["apps"], names)
-    apps = [answer] if alone else answer["apps"]
+    apps = [answer] if single else answer["apps"]
     backups = None if names else await _backups(session)
     if backups is not None:
         answer["backups"] = backups
     if session.output.json:
         session.output.value(answer)
-    elif alone:
+    elif single:
         app_report(session.output, answer)
     elif apps and "machines" in answer:
         machines_table(session.output, answer)
@@ -144,10 +144,12 @@ async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
     if backups is not None and not session.output.json:
         _show_backups(session.output, backups)
     machines = answer.get("machines", ())
-    away = any(one.get("state") == UNKNOWN or not one.get("answers", True) for one in machines)
-    failed = backups is not None and is_trouble(backups)
-    if away or failed or not all(map(is_as_wanted, apps)):
-        raise NotAsWantedError
+    unreachable = any(
+        one.get("state") == UNKNOWN or not one.get("answers", True) for one in machines
+    )
+    failed = backups is not None and backups_failing(backups)
+    if unreachable or failed or not all(map(is_healthy, apps)):
+        raise DegradedError
 
 
 async def _backups(session: CommandContext) -> Mapping[str, Any] | None:
@@ -161,13 +163,13 @@ async def _backups(session: CommandContext) -> Mapping[str, Any] | None:
 
 def _show_backups(output: Output, backups: Mapping[str, Any]) -> None:
     """Show the backup status; programs that parse the table only get its problems."""
-    if output.terminal or is_trouble(backups):
+    if output.terminal or backups_failing(backups):
         output.sentence(backup_sentence(backups, wall_time()))
 
 
-def is_trouble(status: Mapping[str, Any]) -> bool:
+def backups_failing(status: Mapping[str, Any]) -> bool:
     """Whether backups that the user enabled are failing or overdue."""
-    return bool(status["wanted"]) and status["state"] in TROUBLES
+    return bool(status["wanted"]) and status["state"] in FAILING_STATES
 
 
 def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:

@@ -73,8 +73,8 @@ def _cache(use: Status | None) -> str:
     """Describe cache usage; empty if the app has no cache."""
     if use is None:
         return ""
-    asked = use["hits"] + use["misses"]
-    share = f" ({100 * use['hits'] // asked} %)" if asked else ""
+    total = use["hits"] + use["misses"]
+    share = f" ({100 * use['hits'] // total} %)" if total else ""
     stored = f"{count(use['responses'], 'response')} in {size(use['memoryBytes'])}"
     return f"{use['hits']} hits{share}, {use['misses']} misses, {stored}"
 
@@ -117,7 +117,7 @@ def one_line_status(app: Status) -> str:
     return f"{name} is {app['state']}, {workers}{where}"
 
 
-def is_as_wanted(app: Status) -> bool:
+def is_healthy(app: Status) -> bool:
     """Whether a started app has all its workers online and is fully reachable."""
     if not app["running"]:
         return True
@@ -145,19 +145,19 @@ def remarks(app: Status) -> Iterable[str]:
         elif worker["reason"] and worker["reason"] != OLDER_SETTINGS:  # this was just shown
             yield f"{_named(worker)} is {worker['state']}: {worker['reason']}"
     for worker in app["workers"]:
-        if worker["state"] == "online" and _died_lately(worker):
+        if worker["state"] == "online" and _in_crash_loop(worker):
             yield f"{_named(worker)} has died {worker['restarts']} times: {_why(app)}"
-    if app["running"] and _dies(app):
+    if app["running"] and _fails_to_start(app):
         yield f"to see why: {_why(app)}"
 
 
 def shared_remarks(apps: Iterable[Status]) -> Iterable[str]:
     """Yield each distinct problem once, with the names of the affected apps."""
-    having: dict[str, list[str]] = {}
+    apps_by_text: dict[str, list[str]] = {}
     for app in apps:
         for text in dict.fromkeys(remarks(app)):
-            having.setdefault(text, []).append(app["name"])
-    for text, names in having.items():
+            apps_by_text.setdefault(text, []).append(app["name"])
+    for text, names in apps_by_text.items():
         shown = ", ".join(names[:NAMES_SHOWN])
         more = len(names) - NAMES_SHOWN
         yield f"{shown}{f' and {more} more' if more > 0 else ''}: {text}"
@@ -168,11 +168,11 @@ def _named(worker: Status) -> str:
     return f"worker {worker['instance']}{where}"
 
 
-def on_machine(there: Status) -> str:
+def on_machine(entry: Status) -> str:
     """Return the number of an app's workers on a machine, or its state if it has none to count."""
-    if there["state"] == UNKNOWN:
+    if entry["state"] == UNKNOWN:
         return "?"
-    return f"{there['online']}/{there['wanted']}" if there["wanted"] else str(there["state"])
+    return f"{entry['online']}/{entry['wanted']}" if entry["wanted"] else str(entry["state"])
 
 
 def closed_ports(app: Status) -> Iterable[str]:
@@ -185,8 +185,8 @@ def advice_line(name: str, advice: Mapping[str, Any]) -> str:
     """Return a recommendation, with its command if there is one."""
     if not advice["key"]:
         return str(advice["text"])
-    typed = shlex.join((advice["key"], advice["value"]))
-    return f"{advice['text']}: ood config -a {shlex.quote(name)} -s {typed}"
+    arguments = shlex.join((advice["key"], advice["value"]))
+    return f"{advice['text']}: ood config -a {shlex.quote(name)} -s {arguments}"
 
 
 def _why(app: Status) -> str:
@@ -194,12 +194,12 @@ def _why(app: Status) -> str:
     return f"ood {verb} {app['name']}"
 
 
-def _died_lately(worker: Status) -> bool:
+def _in_crash_loop(worker: Status) -> bool:
     """Whether an online worker seems to be in a crash loop."""
     return bool(worker["restarts"] >= LOOP_DEATHS and worker["uptimeMs"] < LOOP_MILLISECONDS)
 
 
-def _dies(app: Status) -> bool:
+def _fails_to_start(app: Status) -> bool:
     """Whether workers exit before they start responding."""
     if app["state"] == "launching":
         return any(worker["restarts"] and worker["reason"] for worker in app["workers"])
@@ -213,8 +213,8 @@ def job_facts(app: Mapping[str, Any]) -> list[tuple[str, str]]:
         return []
     return [
         ("schedule", job["schedule"]),
-        ("next run", "" if job["nextRun"] is None else _in_own_zone(job["nextRun"])),
-        ("last run", "" if job["lastRun"] is None else _how_it_went(job["lastRun"])),
+        ("next run", "" if job["nextRun"] is None else _in_schedule_zone(job["nextRun"])),
+        ("last run", "" if job["lastRun"] is None else _run_outcome(job["lastRun"])),
     ]
 
 
@@ -225,20 +225,20 @@ def job_sentence(app: Mapping[str, Any]) -> str:
         return f"is {app['state']}"
     if app["state"] == "online":
         return "runs now"
-    last = "" if job["lastRun"] is None else f"last run {_how_it_went(job['lastRun'])}"
+    last = "" if job["lastRun"] is None else f"last run {_run_outcome(job['lastRun'])}"
     if job["nextRun"] is None:
         following = "runs only when started"
     else:
-        following = f"next run {_in_own_zone(job['nextRun'])}"
+        following = f"next run {_in_schedule_zone(job['nextRun'])}"
     return "; ".join(filter(None, (last, following)))
 
 
-def _how_it_went(run: Mapping[str, Any]) -> str:
+def _run_outcome(run: Mapping[str, Any]) -> str:
     elapsed = run["durationMs"]
     took = duration(elapsed) if elapsed >= SHORT_MS else f"{elapsed / 1000:.1f}s"
     reason = f": {run['reason']}" if run["reason"] else ""
     return f"{run['outcome']} ({moment(run['started'])}, {took}){reason}"
 
 
-def _in_own_zone(text: str) -> str:
+def _in_schedule_zone(text: str) -> str:
     return f"{datetime.fromisoformat(text):%Y-%m-%d %H:%M %Z}"

@@ -33,7 +33,7 @@ def merged(apps: Mapping[str, Plain], change: Mapping[str, Any], now: float) -> 
         before = kept.get(name, {})
         workers = fields.get("workers", {})
         if isinstance(workers, list):
-            after = [{**worker, "told": now} for worker in workers]
+            after = [{**worker, "received": now} for worker in workers]
         else:
             parts = enumerate(before.get("workers", ()))
             after = [{**worker, **workers.get(str(at), {})} for at, worker in parts]
@@ -50,10 +50,10 @@ def at(apps: Mapping[str, Plain], now: float) -> list[Plain]:
 
 
 def _aged(worker: Plain, now: float) -> Plain:
-    told = worker.get("told", now)
-    plain = {name: value for name, value in worker.items() if name != "told"}
+    received = worker.get("received", now)
+    plain = {name: value for name, value in worker.items() if name != "received"}
     if plain["pid"] is not None:
-        plain["uptimeMs"] += round((now - told) * 1000)
+        plain["uptimeMs"] += round((now - received) * 1000)
     return plain
 
 
@@ -61,7 +61,7 @@ class LiveApps:
     """The state of some apps, or of all.
 
     :param names: of the apps; all if empty.
-    :ivar trouble: why the state may be outdated; normally empty.
+    :ivar warning: why the state may be outdated; normally empty.
     :ivar cluster: data about its machines; empty if there are none.
     :param changed: called after every change.
     """
@@ -75,7 +75,7 @@ class LiveApps:
         self._app = names[0] if len(names) == 1 else None
         self._changed = changed
         self._apps: dict[str, Plain] = {}
-        self.trouble = ""
+        self.warning = ""
         self.cluster: Plain = {}
 
     def now(self) -> list[Plain]:
@@ -93,11 +93,11 @@ class LiveApps:
         while True:
             try:
                 await self._follow()
-                self._say("ood has stopped; this is the last known state")
+                self._set_warning("ood has stopped; this is the last known state")
             except OodError as error:
                 if error.code != UnavailableError.code:
                     raise
-                self._say(error.message)
+                self._set_warning(error.message)
             await deferLater(self.clock, RETRY_SECONDS)
 
     async def _follow(self) -> None:
@@ -125,8 +125,8 @@ class LiveApps:
         if kind == STATUS_EVENT:
             self._apps = merged(self._apps, data, self.clock.seconds())
             self.cluster.update((key, data[key]) for key in CLUSTER_KEYS if key in data)
-            self._say("")
+            self._set_warning("")
 
-    def _say(self, trouble: str) -> None:
-        self.trouble = trouble
+    def _set_warning(self, warning: str) -> None:
+        self.warning = warning
         self._changed()

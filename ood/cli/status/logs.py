@@ -21,7 +21,7 @@ from ood.cli.names import APP
 from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.status.tables import remark_silent
+from ood.cli.status.tables import warn_of_unreachable
 from ood.common.clock import stamp, wall_time
 from ood.errors import UnavailableError
 from ood.model.status import ACCESS_STREAM
@@ -44,13 +44,13 @@ class LogOptions:
     """:ivar app: only this app; None: all.
     :ivar lines: number of lines; None: all since a given time, otherwise a screenful.
     :ivar follow: whether to wait for new lines.
-    :ivar which: conditions for lines.
+    :ivar conditions: conditions for lines.
     """
 
     app: str | None
     lines: int | None
     follow: bool
-    which: Filter
+    conditions: Filter
 
     @property
     def count(self) -> int:
@@ -67,29 +67,29 @@ async def log(session: CommandContext, wanted: LogOptions) -> None:
         answer = await session.client.ask("GET", "/apps")
         apps = [app["name"] for app in answer["apps"]]
     if "machines" in answer and not wanted.follow:  # followers see this in the log itself
-        remark_silent(session.output, answer, "lines")
-    if not wanted.which.narrow and wanted.follow:
-        await _follow(session, wanted, apps, wanted.count, wanted.which)
+        warn_of_unreachable(session.output, answer, "lines")
+    if not wanted.conditions.needs_search and wanted.follow:
+        await _follow(session, wanted, apps, wanted.count, wanted.conditions)
         return
     begun = stamp(wall_time())
     if wanted.follow:  # the follower gets new lines
-        until = min(begun, wanted.which.until or begun)
-        wanted = replace(wanted, which=replace(wanted.which, until=until))
+        until = min(begun, wanted.conditions.until or begun)
+        wanted = replace(wanted, conditions=replace(wanted.conditions, until=until))
     shown = await _history(session, wanted, apps, files="machines" not in answer)
     if not shown and session.output.terminal and not session.output.json:
         session.output.remark(_nothing(wanted))
     if wanted.follow:
         session.output.flush()
-        which = replace(wanted.which, since=max(begun, wanted.which.since), until="")
-        await _follow(session, wanted, apps, FOLLOWED_LINES, which)
+        conditions = replace(wanted.conditions, since=max(begun, wanted.conditions.since), until="")
+        await _follow(session, wanted, apps, FOLLOWED_LINES, conditions)
 
 
 def _nothing(wanted: LogOptions) -> str:
     """Return the message for an empty result."""
-    if wanted.which.stream == ACCESS_STREAM:
-        typed = f"-a {quote(wanted.app)} " if wanted.app else ""
-        return f"No matching requests. To log requests: ood config {typed}-s accessLog combined"
-    return "No matching lines." if wanted.which.narrow else "The log is empty."
+    if wanted.conditions.stream == ACCESS_STREAM:
+        option = f"-a {quote(wanted.app)} " if wanted.app else ""
+        return f"No matching requests. To log requests: ood config {option}-s accessLog combined"
+    return "No matching lines." if wanted.conditions.needs_search else "The log is empty."
 
 
 async def _history(
@@ -99,17 +99,17 @@ async def _history(
 
     :param files: whether this machine's files are complete.
     """
-    which = wanted.which
-    every = which.narrow and which.since and wanted.lines is None
+    conditions = wanted.conditions
+    every = conditions.needs_search and conditions.since and wanted.lines is None
     entries: Iterable[tuple[str, Line]]
     if every and files:
-        entries = history.since(session.client.home, apps, which)
+        entries = history.since(session.client.home, apps, conditions)
     else:
         count = LOG_LINES_MAX if every else wanted.count
         found = [
             (app, line)
             for app in apps
-            for line in await _newest(session, which, app, count, files=files)
+            for line in await _newest(session, conditions, app, count, files=files)
         ]
         entries = sorted(found, key=lambda entry: entry[1]["time"])[-count:] if count else ()
     shown = 0
@@ -120,29 +120,29 @@ async def _history(
 
 
 async def _newest(
-    session: CommandContext, which: Filter, app: str, count: int, *, files: bool
+    session: CommandContext, conditions: Filter, app: str, count: int, *, files: bool
 ) -> list[Line]:
     """Return the last lines of an app from the API, or from its files if the API can't filter
     them.
     """
-    if which.narrow and files:
-        return history.newest(session.client.home, app, which, count)
-    if which.narrow and not count:
+    if conditions.needs_search and files:
+        return history.newest(session.client.home, app, conditions, count)
+    if conditions.needs_search and not count:
         return []
-    path = app_path(app, "log/search" if which.narrow else "log")
-    answer = await session.client.ask("GET", f"{path}?{urlencode(which.query(count))}")
-    return [line for line in answer["lines"] if which.matches(line)]
+    path = app_path(app, "log/search" if conditions.needs_search else "log")
+    answer = await session.client.ask("GET", f"{path}?{urlencode(conditions.query(count))}")
+    return [line for line in answer["lines"] if conditions.matches(line)]
 
 
 async def _follow(
-    session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, which: Filter
+    session: CommandContext, wanted: LogOptions, apps: list[str], lines: int, conditions: Filter
 ) -> None:
     """Show new lines of the apps, until the service ends."""
-    query = {**Filter(stream=which.stream).query(lines), "follow": "true"}
+    query = {**Filter(stream=conditions.stream).query(lines), "follow": "true"}
 
     async def one(app: str) -> None:
         def arrived(line: Line) -> None:
-            if which.matches(line):
+            if conditions.matches(line):
                 _show(session.output, app, line, wanted)
                 session.output.flush()
 
@@ -162,18 +162,18 @@ def _show(output: Output, app: str, line: Line, wanted: LogOptions) -> None:
     if output.json:
         output.value({"app": app, **line}, indent=None)
         return
-    found = None if wanted.which.invert else wanted.which.pattern
+    found = None if wanted.conditions.invert else wanted.conditions.pattern
     named = wanted.app is None
     if line["stream"] == ACCESS_STREAM:
         where = [*([app] if named else []), *([line["machine"]] if "machine" in line else [])]
         output.found("".join(f"{one} " for one in where), line["text"], found)
         return
-    who = f"{app} {speaker(line)}" if named else speaker(line)
+    who = f"{app} {origin_of(line)}" if named else origin_of(line)
     colour = LOG_COLOURS.get(line["stream"], "")
     output.found(f"{line['time']} {who} {line['stream']:<3} ", line["text"], found, colour)
 
 
-def speaker(line: Line) -> str:
+def origin_of(line: Line) -> str:
     """Return the worker that wrote a line, with its machine if there are several."""
     instance = "-" if line["instance"] < 0 else str(line["instance"])
     return f"{line['machine']} {instance}" if "machine" in line else instance

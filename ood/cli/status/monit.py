@@ -18,12 +18,12 @@ from ood.api.types import LOG_STREAMS, app_path
 from ood.cli.history import Filter
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import is_as_wanted, shared_remarks
+from ood.cli.status.describe import is_healthy, shared_remarks
 from ood.cli.status.live import LiveApps
-from ood.cli.status.logs import LOG_COLOURS, speaker
+from ood.cli.status.logs import LOG_COLOURS, origin_of
 from ood.cli.status.screen import NoTerminalError, Screen
-from ood.cli.status.tables import NUMBERS, cells, troubles
-from ood.cli.terminal import NAME, STATE_COLOURS, fitting
+from ood.cli.status.tables import NUMBERS, cells, machine_problems
+from ood.cli.terminal import NAME, STATE_COLOURS, fit_columns
 from ood.cli.text import count, local_time, shortened, size, visible
 from ood.errors import OodError
 
@@ -43,7 +43,7 @@ COLUMNS = (
     "restarts",
 )
 """Columns, the most useful for troubleshooting first."""
-DISPENSABLE = (
+OPTIONAL_COLUMNS = (
     *("restarts", "errors/s", "instance", "p95", "pid", "uptime", "lag", "memory"),
     *("requests/s", "cpu"),
 )
@@ -68,24 +68,24 @@ class View:
     """Content of the screen, without I/O.
 
     :ivar apps: all apps, by name.
-    :ivar trouble: why their state may be outdated.
+    :ivar warning: why their state may be outdated.
     :ivar cluster: data about its machines.
     :ivar selected: name of the app whose log is shown.
     :ivar log: its last lines.
     """
 
     apps: list[dict[str, Any]] = field(default_factory=list)
-    trouble: str = ""
+    warning: str = ""
     cluster: Plain = field(default_factory=dict)
     selected: str = ""
     stream: str | None = None
     log: list[dict[str, Any]] = field(default_factory=list)
 
     def update(
-        self, apps: list[dict[str, Any]], trouble: str, cluster: Plain | None = None
+        self, apps: list[dict[str, Any]], warning: str, cluster: Plain | None = None
     ) -> None:
         """Update the state; a removed app is deselected."""
-        self.apps, self.trouble, self.cluster = apps, trouble, cluster or {}
+        self.apps, self.warning, self.cluster = apps, warning, cluster or {}
         names = [app["name"] for app in apps]
         if self.selected not in names:
             self.selected, self.log = (names[0] if names else ""), []
@@ -94,27 +94,27 @@ class View:
         if key in {"up", "down"}:
             names = [app["name"] for app in self.apps]
             if names:
-                place = names.index(self.selected) + (1 if key == "down" else -1)
-                self.selected = names[min(max(place, 0), len(names) - 1)]
+                index = names.index(self.selected) + (1 if key == "down" else -1)
+                self.selected = names[min(max(index, 0), len(names) - 1)]
                 self.log = []
         if key in {"left", "right"}:
-            place = STREAMS.index(self.stream) + (1 if key == "right" else -1)
-            self.stream = STREAMS[place % len(STREAMS)]
+            index = STREAMS.index(self.stream) + (1 if key == "right" else -1)
+            self.stream = STREAMS[index % len(STREAMS)]
             self.log = []
 
     def draw(self, width: int, height: int) -> RenderableType:
         log_height = max(height // LOG_PART, 3)
-        said = self._said()[: max(height // 6, 1)]
+        texts = self._warnings()[: max(height // 6, 1)]
         rows = self._rows()
-        room = max(height - log_height - len(said) - OTHER_LINES, 1)
-        log_height = height - min(room, len(rows)) - len(said) - OTHER_LINES
+        room = max(height - log_height - len(texts) - OTHER_LINES, 1)
+        log_height = height - min(room, len(rows)) - len(texts) - OTHER_LINES
         title = (
             f"log of {self.selected}: {self.stream or 'all streams'}" if self.selected else "log"
         )
         return Group(
             self._head(),
             self._table(rows, width, room),
-            *(Text(text, style="yellow", no_wrap=True, overflow="ellipsis") for text in said),
+            *(Text(text, style="yellow", no_wrap=True, overflow="ellipsis") for text in texts),
             Rule(Text(visible(title)), align="left", style="dim"),
             *self._log_lines(log_height),
             Text(HELP, style="dim", no_wrap=True),
@@ -122,23 +122,23 @@ class View:
 
     def _head(self) -> Text:
         workers = [worker for app in self.apps for worker in app["workers"]]
-        right = sum(map(is_as_wanted, self.apps))
+        healthy = sum(map(is_healthy, self.apps))
         cpu = sum(worker["cpuPercent"] for worker in workers)
         rate = sum(worker["requestsPerSecond"] for worker in workers)
         memory = size(sum(worker["memoryBytes"] for worker in workers))
         words = (
-            f"{right} of {count(len(self.apps), 'app')} OK",
+            f"{healthy} of {count(len(self.apps), 'app')} OK",
             count(len(workers), "worker"),
             f"cpu {cpu:.0f}%",
             f"memory {memory}",
             f"{rate:.0f} requests/s",
         )
-        style = "bold" if right == len(self.apps) else "bold yellow"
+        style = "bold" if healthy == len(self.apps) else "bold yellow"
         return Text("   ".join(words), style=style, no_wrap=True, overflow="ellipsis")
 
-    def _said(self) -> list[str]:
-        texts = [self.trouble] if self.trouble else []
-        texts += troubles(self.cluster)
+    def _warnings(self) -> list[str]:
+        texts = [self.warning] if self.warning else []
+        texts += machine_problems(self.cluster)
         chosen = [app for app in self.apps if app["name"] == self.selected]
         texts += shared_remarks(chosen)
         return [visible(text) for text in texts]
@@ -158,12 +158,12 @@ class View:
     def _table(self, rows: list[tuple[str, dict[str, str]]], width: int, room: int) -> Table:
         first = next((at for at, row in enumerate(rows) if row[0] == self.selected), 0)
         start = min(max(first - room // 3, 0), max(len(rows) - room, 0))
-        columns, name_room = _fitting(rows, width)
+        columns, name_width = _fitting(rows, width)
         table = Table(box=None, pad_edge=False, expand=True, header_style="bold reverse")
         for column in columns:
             table.add_column(column, justify="right" if column in NUMBERS else "left", no_wrap=True)
         for name, row in rows[start : start + room]:
-            row[NAME] = shortened(row[NAME], name_room)
+            row[NAME] = shortened(row[NAME], name_width)
             shown = (_cell(column, row.get(column, "")) for column in columns)
             table.add_row(*shown, style="bold" if name == self.selected else "")
         return table
@@ -171,7 +171,7 @@ class View:
     def _log_lines(self, room: int) -> list[Text]:
         lines = [
             Text(
-                visible(f"{local_time(line['time']):%H:%M:%S} {speaker(line)} {line['text']}"),
+                visible(f"{local_time(line['time']):%H:%M:%S} {origin_of(line)} {line['text']}"),
                 style=LOG_COLOURS.get(line["stream"], ""),
                 no_wrap=True,
                 overflow="ellipsis",
@@ -186,8 +186,8 @@ def _fitting(rows: list[tuple[str, dict[str, str]]], width: int) -> tuple[list[s
     widths = {
         column: max([len(row.get(column, "")) for _, row in rows], default=0) for column in COLUMNS
     }
-    said = {column: max(len(column), most) for column, most in widths.items() if most}
-    return fitting(said or {NAME: len(NAME)}, DISPENSABLE, width, GAP)
+    texts = {column: max(len(column), most) for column, most in widths.items() if most}
+    return fit_columns(texts or {NAME: len(NAME)}, OPTIONAL_COLUMNS, width, GAP)
 
 
 def _cell(column: str, text: str) -> Text:
@@ -199,29 +199,29 @@ class _Monit:
 
     def __init__(self, session: CommandContext) -> None:
         self._client = session.client
-        self._asking = False
+        self._requesting = False
         self.view = View()
         self.apps = LiveApps(session, (), self._changed)
         self.screen = Screen(
-            session.output, self.apps.clock, self.view.draw, self._pressed, self._second
+            session.output, self.apps.clock, self.view.draw, self._pressed, self._every_second
         )
 
     def _changed(self) -> None:
-        self.view.update(self.apps.now(), self.apps.trouble, self.apps.cluster)
+        self.view.update(self.apps.now(), self.apps.warning, self.apps.cluster)
         self.screen.refresh()
 
     def _pressed(self, key: str) -> None:
         self.view.press(key)
-        self._ask()
+        self._request_log()
 
-    def _second(self) -> None:
-        self.view.update(self.apps.now(), self.apps.trouble, self.apps.cluster)
-        self._ask()
+    def _every_second(self) -> None:
+        self.view.update(self.apps.now(), self.apps.warning, self.apps.cluster)
+        self._request_log()
 
-    def _ask(self) -> None:
+    def _request_log(self) -> None:
         """Request the log, unless a request is pending."""
-        if not self._asking and self.view.selected:
-            self._asking = True
+        if not self._requesting and self.view.selected:
+            self._requesting = True
             _ = Deferred.fromCoroutine(self._read_log())
 
     async def _read_log(self) -> None:
@@ -230,12 +230,12 @@ class _Monit:
         answer = {"lines": self.view.log}
         with suppress(OodError):  # requesting the state reports the error
             answer = await self._client.ask("GET", f"{app_path(name, 'log')}?{urlencode(query)}")
-        self._asking = False
+        self._requesting = False
         if (name, stream) == (self.view.selected, self.view.stream):
             self.view.log = answer["lines"]
             self.screen.refresh()
         else:
-            self._ask()
+            self._request_log()
 
 
 @command("monit", "ood monit")

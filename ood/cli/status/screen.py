@@ -24,7 +24,7 @@ from ood.errors import OodError
 
 READ_BYTES = 1024
 """Far more than a person types at once."""
-NAMED = {
+ACTIONS = {
     b"\x1b[A": "up",
     b"\x1b[B": "down",
     b"\x1b[C": "right",
@@ -53,16 +53,16 @@ class NoTerminalError(OodError):
     code = "no_terminal"
 
 
-def meanings(data: bytes) -> list[str]:
+def actions(data: bytes) -> list[str]:
     """Translate keystrokes to actions, ignoring unknown keys."""
     found = []
     while data:
         length = 3 if data[:2] in {b"\x1b[", b"\x1bO"} else 1
-        meaning = NAMED.get(
+        action = ACTIONS.get(
             data[:length].replace(b"\x1bO", b"\x1b[")
         )  # the same in application mode
-        if meaning:
-            found.append(meaning)
+        if action:
+            found.append(action)
         data = data[length:]
     return found
 
@@ -96,8 +96,8 @@ class KeyReader:
             data = b""
         if not data:
             self._reactor.removeReader(self)
-        for meaning in meanings(data) if data else ["quit"]:
-            self._pressed(meaning)
+        for action in actions(data) if data else ["quit"]:
+            self._pressed(action)
 
     def connectionLost(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's signature
         """Stop after an error in the reactor."""
@@ -113,7 +113,7 @@ class Screen:
     """Shows the result of ``draw`` until the user quits.
 
     :param pressed: called with each key's action.
-    :param second: called each second before drawing.
+    :param every_second: called each second before drawing.
     """
 
     def __init__(
@@ -122,13 +122,13 @@ class Screen:
         clock: IReactorTime,
         draw: Draw,
         pressed: Callable[[str], None] = lambda _: None,
-        second: Callable[[], None] = lambda: None,
+        every_second: Callable[[], None] = lambda: None,
     ) -> None:
         self._console = console_of(output.out, colours=output.colours)
         self._clock = clock
         self._draw = draw
         self._pressed = pressed
-        self._second = second
+        self._every_second = every_second
         self._live: Live | None = None
         self._done: Deferred[None] = Deferred()
 
@@ -168,17 +168,17 @@ class Screen:
         finally:
             keys.stop()
 
-    def _key(self, meaning: str) -> None:
-        if meaning == "quit":
+    def _key(self, action: str) -> None:
+        if action == "quit":
             if not self._done.called:
                 self._done.callback(None)
             return
-        self._pressed(meaning)
+        self._pressed(action)
         self.refresh()
 
     def _tick(self) -> None:
         if self._live is not None:
-            self._second()
+            self._every_second()
             self.refresh()
             self._clock.callLater(DRAW_SECONDS, self._tick)
 

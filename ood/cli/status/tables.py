@@ -114,7 +114,7 @@ GAP = 3
 
 def machines_table(output: Output, answer: Status) -> None:
     """Show apps by machine, and problems."""
-    for text in troubles(answer):
+    for text in machine_problems(answer):
         output.sentence(text)
     width = get_terminal_size().columns if output.terminal else None
     headers, rows, right = apps_over_machines(answer["apps"], answer["machines"], width)
@@ -123,7 +123,7 @@ def machines_table(output: Output, answer: Status) -> None:
         output.sentence(text)
 
 
-def troubles(cluster: Status) -> Iterable[str]:
+def machine_problems(cluster: Status) -> Iterable[str]:
     """Yield problems of the machines themselves; nothing without a cluster."""
     for one in cluster.get("machines", ()):
         if not one["answers"]:
@@ -135,7 +135,7 @@ def troubles(cluster: Status) -> Iterable[str]:
         yield "no majority of the machines answers: apps keep running, changes are refused"
 
 
-def remark_silent(output: Output, answer: Status, what: str) -> None:
+def warn_of_unreachable(output: Output, answer: Status, what: str) -> None:
     """Report the machines that are missing from a response."""
     silent = answer.get("silent") or [
         one["name"]

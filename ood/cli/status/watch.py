@@ -17,7 +17,7 @@ from ood.cli.status.tables import (
     UPSTREAM_COLUMNS,
     app_rows,
     apps_over_machines,
-    troubles,
+    machine_problems,
     upstream_rows,
     worker_rows,
 )
@@ -45,7 +45,7 @@ async def watch(session: CommandContext, names: Sequence[str]) -> None:
 
 async def _lines(session: CommandContext, names: Sequence[str]) -> None:
     def changed() -> None:
-        if not apps.trouble:
+        if not apps.warning:
             found = apps.now()
             value = found[0] if len(names) == 1 and found else {"apps": found, **apps.cluster}
             session.output.value(value, indent=None)
@@ -58,10 +58,10 @@ async def _lines(session: CommandContext, names: Sequence[str]) -> None:
 def draw(apps: LiveApps, width: int, height: int) -> RenderableType:
     """Render one app in detail, or a table of all."""
     found = apps.now()
-    said = [visible(text) for text in shared_remarks(found)]
-    if apps.trouble:
-        said.insert(0, visible(apps.trouble))
-    head = [visible(text) for text in troubles(apps.cluster)]
+    warnings = [visible(text) for text in shared_remarks(found)]
+    if apps.warning:
+        warnings.insert(0, visible(apps.warning))
+    head = [visible(text) for text in machine_problems(apps.cluster)]
     right = NUMBERS
     if len(found) == 1:
         [one] = found
@@ -73,12 +73,12 @@ def draw(apps: LiveApps, width: int, height: int) -> RenderableType:
         headers, rows, right = apps_over_machines(found, apps.cluster["machines"], width)
     else:
         headers, rows = list(COLUMNS), [row for app in found for row in app_rows(app, repeat=False)]
-    room = max(height - len(head) - min(len(said), height // 3) - 4, 1)
+    room = max(height - len(head) - min(len(warnings), height // 3) - 4, 1)
     hidden = len(rows) - room
     if hidden > 0:
-        said.insert(0, f"… and {hidden} more")
+        warnings.insert(0, f"… and {hidden} more")
     table = make_table(headers, rows[:room], right, width)
-    return Group(*_lines_of(head, ""), table, *_lines_of(said, "yellow"))
+    return Group(*_lines_of(head, ""), table, *_lines_of(warnings, "yellow"))
 
 
 def _lines_of(texts: list[str], style: str) -> list[Text]:

@@ -10,10 +10,10 @@ import click
 
 from ood.api.types import app_path
 from ood.cli.names import APP
-from ood.cli.output import Output, advised
+from ood.cli.output import Output, adapt_sudo
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.tables import remark_silent
+from ood.cli.status.tables import warn_of_unreachable
 from ood.cli.text import count, duration, one_line, size
 
 Death: TypeAlias = Mapping[str, Any]
@@ -44,15 +44,15 @@ async def why_command(session: CommandContext, app: str | None, number: int | No
 
     Also shows how ood has changed the number of workers, and why.
     """
-    few = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
-    await (_latest(session, few) if app is None else _of_one(session, app, few))
+    limit = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
+    await (_latest(session, limit) if app is None else _of_one(session, app, limit))
 
 
 async def _of_one(session: CommandContext, app: str, number: int) -> None:
     found = await session.client.ask("GET", app_path(app, "deaths"))
-    deaths = _telling(found["deaths"], number)
+    deaths = _most_informative(found["deaths"], number)
     output = session.output
-    remark_silent(output, found, "deaths")
+    warn_of_unreachable(output, found, "deaths")
     if output.json:
         output.value({**found, "deaths": deaths})
         return
@@ -83,7 +83,7 @@ def _show_resizings(output: Output, app: str, resizings: Sequence[Mapping[str, A
         output.say()
 
 
-def _telling(deaths: Sequence[Death], number: int) -> list[Death]:
+def _most_informative(deaths: Sequence[Death], number: int) -> list[Death]:
     """Return the newest deaths, preferring different causes.
 
     An app that can't start dies every few seconds, and the cause may have changed since.
@@ -99,7 +99,7 @@ async def _latest(session: CommandContext, number: int) -> None:
     """Show the last deaths of all apps, newest first."""
     found = []
     apps = await session.client.ask("GET", "/apps")
-    remark_silent(session.output, apps, "deaths")
+    warn_of_unreachable(session.output, apps, "deaths")
     for status in apps["apps"]:
         name = status["name"]
         answer = await session.client.ask("GET", app_path(name, "deaths"))
@@ -125,7 +125,7 @@ def _show(output: Output, app: str, death: Death) -> None:
     output.painted(f"{death['time']}  {app}: {who} {one_line(death['reason'])}", "red")
     for label, key in (("cause", "explanation"), ("error", "error"), ("what to do", "advice")):
         if death[key]:
-            text = advised(death[key]) if key == "advice" else death[key]
+            text = adapt_sudo(death[key]) if key == "advice" else death[key]
             output.sentence(f"  {label:<{LABEL_WIDTH}} {text}", hang=LABEL_WIDTH + 3)
     for label, texts in _details(death):
         for position, text in enumerate(texts):

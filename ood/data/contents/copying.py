@@ -196,7 +196,7 @@ class TreeCopy:
             check_interrupted(self._interrupt)
             inner = f"{path}/{name}" if path else name
             with suppress(FileNotFoundError):  # removed meanwhile
-                place = os.open(name, userfiles.PLACE_FLAGS, dir_fd=source)
+                place = os.open(name, userfiles.PATH_FLAGS, dir_fd=source)
                 try:
                     entry = _Entry(place, os.fstat(place), source, name, inner, present)
                     done.update(self._entry(entry, f"{target}/{name}"))

@@ -33,8 +33,8 @@ def only_package(project: Project, added: Collection[str] = ()) -> str:
         return ""
     ((name, wanted),) = project.dependencies.items()
     files = (one for one in project.names() if one not in added)
-    is_it = posixpath.normpath(wanted.removeprefix("file:")) == "src"
-    own = project.has_directory("src") and not is_it
+    is_package = posixpath.normpath(wanted.removeprefix("file:")) == "src"
+    own = project.has_directory("src") and not is_package
     return "" if own or any(one.endswith(CODE) for one in files) else name
 
 

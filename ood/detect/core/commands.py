@@ -213,11 +213,11 @@ def _started(project: Project, words: list[str], depth: int) -> Start | None:
     if program in _FILE_SERVERS:
         return _files(program, rest)
     if program in _MONITORS:
-        return _monitored(project, rest)
+        return _monitor_start(project, rest)
     if program in _NODE:
         return plain_node(project, rest)
     if program == "nodemon":
-        return _watched(project, rest, depth)
+        return _nodemon_start(project, rest, depth)
     if program == "tsx":
         return plain_node(project, ["--import", "tsx", *rest])
     return _program(project, program, rest)
@@ -244,7 +244,7 @@ def _script(project: Project, rest: list[str], depth: int) -> Start | None:
     return start_of_script(project, words[0], depth + 1)
 
 
-def _watched(project: Project, words: list[str], depth: int) -> Start | None:
+def _nodemon_start(project: Project, words: list[str], depth: int) -> Start | None:
     """Return the program that nodemon runs; it takes its own options after the script, too."""
     program = ""
     rest: list[str] = []
@@ -263,7 +263,7 @@ def _watched(project: Project, words: list[str], depth: int) -> Start | None:
     return start_of_command(project, f"{program} {shlex.join(rest)}", depth)
 
 
-def _monitored(project: Project, rest: list[str]) -> Start | None:
+def _monitor_start(project: Project, rest: list[str]) -> Start | None:
     """Return the program that PM2 or a similar monitor would run."""
     before, _, args = (" ".join(rest)).partition(" -- ")
     words = [word for word in before.split() if word not in ("start", "restart")]
@@ -308,11 +308,11 @@ def plain_node(project: Project, words: list[str]) -> Start | None:
     script = project.script_file(name) or name.removeprefix("./")
     if script.endswith(TYPESCRIPT) and not options:
         options = next((_LOADERS[one] for one in _LOADERS if project.uses(one)), ())
-    server = Server(script, args=args, node_args=tuple(_useful(project, options)))
+    server = Server(script, args=args, node_args=tuple(_usable_options(project, options)))
     return Start(server, plain=True)
 
 
-def _useful(project: Project, options: tuple[str, ...]) -> Iterator[str]:
+def _usable_options(project: Project, options: tuple[str, ...]) -> Iterator[str]:
     """Yield Node's options, except those that name missing env files."""
     words = iter(options)
     for word in words:
@@ -333,14 +333,14 @@ def _misses_file(project: Project, option: list[str]) -> bool:
 
 def _program(project: Project, name: str, rest: list[str]) -> Start | None:
     """Return an installed program as a file that Node runs; None if it isn't one."""
-    for package in _likely(project, name):
+    for package in _candidate_packages(project, name):
         script = package_program(project, package, name)
         if script is not None and _is_javascript(project, script):
             return Start(Server(script, args=tuple(rest)))
     return None
 
 
-def _likely(project: Project, name: str) -> Iterator[str]:
+def _candidate_packages(project: Project, name: str) -> Iterator[str]:
     """Return the project's packages, beginning with those named like the program."""
     packages = {**project.dependencies, **project.development}
     return iter(sorted(packages, key=lambda package: (name not in package, package)))

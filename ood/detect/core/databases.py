@@ -86,9 +86,9 @@ PARTS: Mapping[str, str] = {
     "password": "PASS|PASSWORD|PASSWD|PWD",
 }
 """Variable name suffixes for each part of a login."""
-STRANGE = "TEST|TESTING|SHADOW|MONGO|MONGODB|ELASTIC|ADMIN|ROOT|SQLITE"
+UNRELATED = "TEST|TESTING|SHADOW|MONGO|MONGODB|ELASTIC|ADMIN|ROOT|SQLITE"
 """Words that mark a variable as unrelated to the site's main database."""
-REACHING = frozenset({"url", "host"})
+LOCATING = frozenset({"url", "host"})
 """Parts of a login that a site needs to locate its database."""
 DIALECTS: Mapping[str, Mapping[str, str]] = {
     POSTGRES: {"TYPE": "postgres", "DIALECT": "postgres", "CLIENT": "pg"},
@@ -155,22 +155,22 @@ class SiteDatabases:
         :param known: variables that a user has set; a file ``.env`` may have others.
         """
         wanted = tuple(self._wanted())
-        unread = REDIS in wanted and not REACHING & {*self._parts(REDIS).values()}
+        unread = REDIS in wanted and not LOCATING & {*self._parts(REDIS).values()}
         usual_redis = unread and any(map(_USUAL_REDIS.search, self._code))
         own = {*_NAME.findall(self._project.text(".env"))}
         missing = []
         served = {*USUAL} - ({REDIS} if usual_redis else set())
         for engine in (one for one in wanted if one in served):
             parts = self._parts(engine).items()
-            reaching = {USUAL[engine], *(name for name, part in parts if part in REACHING)}
-            if not any(name in known or name in own for name in reaching):
+            locating = {USUAL[engine], *(name for name, part in parts if part in LOCATING)}
+            if not any(name in known or name in own for name in locating):
                 missing.append(engine)
         return Needs(tuple(missing), MONGODB in wanted, usual_redis)
 
     def variables(self, engine: str) -> dict[str, str]:
         """Return the variables that point the site to a database, with placeholders."""
         parts = self._parts(engine)
-        if not REACHING & {*parts.values()}:
+        if not LOCATING & {*parts.values()}:
             parts = {USUAL.get(engine, f"{engine.upper()}_URL"): "url", **parts}
         parts = {**ALWAYS.get(engine, {}), **parts}
         placeholders = {name: f"{{{engine}.{part}}}" for name, part in parts.items()}
@@ -266,11 +266,11 @@ class SiteDatabases:
         ends = "|".join(f"(?P<{part}>{names})" for part, names in PARTS.items())
         pattern = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{words})_?(?:{ends})")
         others = "|".join(one for other, one in WORDS.items() if other != engine)
-        strange = re.compile(rf"(?:^|_)(?:{others}|{STRANGE})(?:_|$)")
+        unrelated = re.compile(rf"(?:^|_)(?:{others}|{UNRELATED})(?:_|$)")
         found = dict.fromkeys(_PRISMA_URL.findall(self._prisma) if engine in SQL else (), "url")
         for name in self.names:
             match = pattern.fullmatch(name)
-            if match is not None and not strange.search(name):
+            if match is not None and not unrelated.search(name):
                 found[name] = str(match.lastgroup)
         return found
 

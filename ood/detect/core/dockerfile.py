@@ -12,12 +12,12 @@ from itertools import takewhile
 
 _INSTRUCTION = re.compile(r"^[ \t]*([A-Za-z]+)[ \t]+(.*)$")
 _VARIABLE = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.DOTALL)
-_OF_THE_CONTAINER = frozenset({"PATH", "PORT", "HOME", "HOST", "HOSTNAME", "NODE_OPTIONS"})
+_CONTAINER_ONLY = frozenset({"PATH", "PORT", "HOME", "HOST", "HOSTNAME", "NODE_OPTIONS"})
 """Container-specific variables; ood sets its own."""
 _CONTAINER = re.compile(r"docker|container", re.IGNORECASE)
 """Variables by which a program detects a container, such as ``SOURCE=docker``."""
 _PATH = re.compile(r"/[\w./-]*")
-_NEIGHBOUR = re.compile(r"\w+://(?:[^/@]*@)?(?!localhost\b)[\w-]+(?::\d+)?(?:[/?].*)?")
+_OTHER_CONTAINER = re.compile(r"\w+://(?:[^/@]*@)?(?!localhost\b)[\w-]+(?::\d+)?(?:[/?].*)?")
 """The address of another container, whose name has no dots."""
 _BUILDS = re.compile(r"(?:npm|pnpm|yarn)((?:\s+[\w@/.:=-]+)*\s+build[\w:.-]*(?:\s+[\w@/.:=-]+)*)")
 """A command that builds a package, and its arguments."""
@@ -106,11 +106,11 @@ def _copied(value: str, here: str, stages: Mapping[str, Image]) -> Iterator[tupl
         path = posixpath.relpath(posixpath.join("/", source), stage.directory)
         name = posixpath.basename(path)
         into = "." in name[1:] and (target.endswith("/") or target == "." or len(sources) > 1)
-        place = posixpath.join(here, target, name if into else "")
-        own = posixpath.relpath(place, here)
-        inside = not path.startswith("..") and not own.startswith("..")
-        if inside and path != own and "node_modules" not in path:
-            yield path, own
+        absolute = posixpath.join(here, target, name if into else "")
+        relative = posixpath.relpath(absolute, here)
+        inside = not path.startswith("..") and not relative.startswith("..")
+        if inside and path != relative and "node_modules" not in path:
+            yield path, relative
 
 
 def _instructions(text: str) -> Iterator[tuple[str, str]]:
@@ -145,7 +145,7 @@ def _variables(value: str) -> Iterator[tuple[str, str]]:
         words = [f"{words[0]}={' '.join(words[1:])}"]
     for word in words:
         found = _VARIABLE.fullmatch(word)
-        if found is None or found[1] in _OF_THE_CONTAINER or _CONTAINER.search(word):
+        if found is None or found[1] in _CONTAINER_ONLY or _CONTAINER.search(word):
             continue
-        if "$" not in found[2] and not _NEIGHBOUR.fullmatch(found[2]):
+        if "$" not in found[2] and not _OTHER_CONTAINER.fullmatch(found[2]):
             yield found[1], found[2]

@@ -16,9 +16,9 @@ from ood.detect.core.serving import RELEASE, main_process, processes
 _EXAMPLE = re.compile(r"[._-](?:example|sample|default|template|dist|tmpl)(?=\.|$)", re.IGNORECASE)
 _SETTINGS = re.compile(r".*(?:config|settings|conf)\b.*\.(?:ya?ml|json5?|toml|ini|js|cjs|ts)")
 
-_LOOKS = re.compile(r"\b(?:exists|access|stat)(?:Sync)?\s*\(|\bpathExists")
+_CHECKS_EXISTENCE = re.compile(r"\b(?:exists|access|stat)(?:Sync)?\s*\(|\bpathExists")
 """Code that checks whether a file exists before reading it."""
-_COMPLAINS = re.compile(
+_REQUIRES_FILE = re.compile(
     r"(?:not find|missing) (?:the )?config(?:uration)? file|config(?:uration)? file (?:is )?"
     r"(?:not found|missing|does not exist)",
     re.IGNORECASE,
@@ -44,7 +44,9 @@ def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]
         named = re.compile(rf"""["'`/]{re.escape(posixpath.basename(real))}["'`]""")
         reading = [text for text in texts if named.search(text)]
         imported = not missing.isdisjoint({real, posixpath.splitext(real)[0]})
-        is_optional = any(map(_LOOKS.search, reading)) and not any(map(_COMPLAINS.search, texts))
+        is_optional = any(map(_CHECKS_EXISTENCE.search, reading)) and not any(
+            map(_REQUIRES_FILE.search, texts)
+        )
         if imported or (reading and not is_optional):
             yield example, real
 
@@ -73,8 +75,10 @@ def other_programs(project: Project, app: str, source: str) -> Iterator[str]:
         start = start_of_command(project, command)
         server = start.serving if start is not None else None
         script = server.script if isinstance(server, Server) else "FILE"
-        typed = shlex.join(("ood", "init", f"{app}-{name}", source, "--worker", "--script", script))
-        yield f"the Procfile's {name} ({command}) is an app of its own; to add it: {typed}"
+        command_line = shlex.join(
+            ("ood", "init", f"{app}-{name}", source, "--worker", "--script", script)
+        )
+        yield f"the Procfile's {name} ({command}) is an app of its own; to add it: {command_line}"
 
 
 def settings_to_copy(project: Project, app: str) -> Iterator[str]:

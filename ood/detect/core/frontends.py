@@ -27,7 +27,7 @@ NAMES = re.compile(
 """Usual directory names of a front end beside a server."""
 _CLIENT = re.compile(r"client|front", re.I)
 """Directory names that can't be the project's own website."""
-OF_APIS = frozenset({"nest", "adonis", "strapi", "keystone"})
+API_FRAMEWORKS = frozenset({"nest", "adonis", "strapi", "keystone"})
 """Frameworks for servers that have no pages for visitors."""
 RENDERING = (
     *("next", "nuxt", "@angular/ssr", "@nguniversal/express-engine", "@astrojs/node"),
@@ -72,16 +72,16 @@ _TEMPLATES = re.compile(r"\.render\(|\bview engine\b")
 
 def builds(root: Project, project: Project) -> Iterator[Build]:
     """Yield the commands that install and build the frontends."""
-    for directory in sent_by(root, project):
+    for directory in served_by(root, project):
         yield Build(("install",), directory)
         pages = Project(root.files, directory)
         is_nuxt = pages.uses("nuxt") and "generate" in pages.scripts  # its build is a server
         yield Build(run_arguments("generate" if is_nuxt else "build"), directory)
 
 
-def sent_by(root: Project, project: Project) -> list[str]:
+def served_by(root: Project, project: Project) -> list[str]:
     """Return the packages whose build a server serves, but doesn't run itself."""
-    sends = _sent(project)
+    sends = _serves_pages(project)
     own = workspaces.commands(project, *BUILDING)
     return [
         directory
@@ -93,15 +93,15 @@ def sent_by(root: Project, project: Project) -> list[str]:
     ]
 
 
-def _sent(server: Project) -> Callable[[Project], bool]:
+def _serves_pages(server: Project) -> Callable[[Project], bool]:
     """Return a predicate that tells whether ``server`` serves a given front end's pages."""
     code = "\n".join(sources(server))
     published = "\n".join(line for line in code.splitlines() if _PUBLISHES.search(line))
 
     def sends(pages: Project) -> bool:
-        way = posixpath.relpath(server.directory or ".", pages.directory or ".")
+        relative = posixpath.relpath(server.directory or ".", pages.directory or ".")
         texts = (*map(pages.configuration, BUNDLERS), *pages.scripts.values())
-        into = re.compile(rf"{_WRITES}(?<![\w.]){re.escape(way)}/")
+        into = re.compile(rf"{_WRITES}(?<![\w.]){re.escape(relative)}/")
         name = pages.directory.rpartition("/")[2]
         if not _is_buildable(pages) and re.search(rf"""["'`/]{re.escape(name)}["'`/]""", published):
             return True
@@ -114,8 +114,8 @@ def sources(project: Project) -> Iterator[str]:
     """Yield a server's source code, wherever it is located."""
     started = started_file(project)
     if isinstance(started, Server) and started.interpreter == "node":
-        places = (started.script, _BUILT.sub("src/", started.script))
-        yield from (one.text for one in loaded_files(project, places))
+        candidates = (started.script, _BUILT.sub("src/", started.script))
+        yield from (one.text for one in loaded_files(project, candidates))
     names = [
         f"{directory}/{name}".lstrip("/")
         for directory in SOURCE_DIRECTORIES
@@ -143,20 +143,20 @@ def _is_buildable(project: Project) -> bool:
         return False
 
 
-def before(root: Project, server: Project, detectors: Sequence[IDetector]) -> str:
+def separate_frontend(root: Project, server: Project, detectors: Sequence[IDetector]) -> str:
     """Return the directory of a front end whose pages the server doesn't send itself.
 
     :return: empty if there is none, or if it could be one of several.
     """
-    if not is_api(server, detectors) or sent_by(root, server):
+    if not is_api(server, detectors) or served_by(root, server):
         return ""
     if not server.directory and _has_pages(server, detectors):
         return ""
-    sends = _sent(server)
-    places = dict.fromkeys((*workspaces.packages(root), *root.names()))
+    sends = _serves_pages(server)
+    candidates = dict.fromkeys((*workspaces.packages(root), *root.names()))
     found = [
         one
-        for one in places
+        for one in candidates
         if one != server.directory
         and NAMES.fullmatch(one)
         and is_frontend(Project(root.files, one), detectors)
@@ -172,12 +172,12 @@ def _has_pages(server: Project, detectors: Sequence[IDetector]) -> bool:
     code = "\n".join(sources(server))
     if _TEMPLATES.search(code):
         return True
-    places = (f"{one}/index.html".lstrip("/") for one in ("", "static", "views", *PUBLISHED))
+    candidates = (f"{one}/index.html".lstrip("/") for one in ("", "static", "views", *PUBLISHED))
     built = detector_of(server, detectors) is not None
-    return "index.html" in code and (built or any(map(server.has, places)))
+    return "index.html" in code and (built or any(map(server.has, candidates)))
 
 
-def left_behind(project: Project, server: Server, detectors: Sequence[IDetector]) -> str:
+def unserved_pages(project: Project, server: Server, detectors: Sequence[IDetector]) -> str:
     """Return the directory of built pages in a server's own package that it doesn't send.
 
     :return: relative to the root; empty if there is none.
@@ -194,12 +194,12 @@ def left_behind(project: Project, server: Server, detectors: Sequence[IDetector]
 def built_beside(root: Project, server: Project) -> str:
     """Return the directory of another package's built pages; empty unless there is just one."""
     others = (one for one in workspaces.packages(root) if one != server.directory)
-    places = (f"{one}/{out}" for one in others for out in ("dist", "build"))
-    found = [one for one in places if root.has(f"{one}/index.html")]
+    candidates = (f"{one}/{out}" for one in others for out in ("dist", "build"))
+    found = [one for one in candidates if root.has(f"{one}/index.html")]
     return found[0] if len(found) == 1 else ""
 
 
-def vacancy(project: Project, server: Server) -> tuple[str, bool]:
+def missing_static_directory(project: Project, server: Server) -> tuple[str, bool]:
     """Return the directory that a server publishes, if the sources lack its pages.
 
     A Dockerfile or a developer's script copies the built front end there.
@@ -212,10 +212,12 @@ def vacancy(project: Project, server: Server) -> tuple[str, bool]:
             is_beside = "dirname" in arguments.lower() and not _DIRNAME_IS_CWD.search(text)
             base = posixpath.dirname(path) if is_beside else ""
             parts = (one.lstrip("/") for one in _PATH_PART.findall(arguments))
-            place = project.path(posixpath.join(base, *parts))
-            is_inside = not place.startswith("..") and posixpath.basename(place) in _FOR_PAGES
-            if is_inside and not project.files.has_directory(place):
-                return place, "index.html" in text
+            directory = project.path(posixpath.join(base, *parts))
+            is_inside = (
+                not directory.startswith("..") and posixpath.basename(directory) in _FOR_PAGES
+            )
+            if is_inside and not project.files.has_directory(directory):
+                return directory, "index.html" in text
     return "", False
 
 
@@ -223,7 +225,7 @@ def is_api(project: Project, detectors: Sequence[IDetector]) -> bool:
     """Whether a package is a server that may have no pages."""
     try:
         detector = detector_of(project, detectors)
-        if server_framework(project) or (detector is not None and detector.name in OF_APIS):
+        if server_framework(project) or (detector is not None and detector.name in API_FRAMEWORKS):
             return True
         return detector is None and isinstance(started_file(project), Server)
     except BrokenPackageError:

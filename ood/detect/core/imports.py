@@ -38,7 +38,7 @@ def needs_development(project: Project, starts: Iterable[str]) -> bool:
     own = [file for one in starts for file in _own_files(one)]
     imported = {name for one in loaded_files(project, own) for name in one.packages}
     unlisted = imported - project.dependencies.keys()
-    return _lacks_yaml(project) or bool(unlisted & only) or _are_brought(project, unlisted)
+    return _lacks_yaml(project) or bool(unlisted & only) or _are_transitive_only(project, unlisted)
 
 
 def _own_files(start: str) -> Iterator[str]:
@@ -51,7 +51,7 @@ def _own_files(start: str) -> Iterator[str]:
         yield from (f"{name}.config", f"{name}file")
 
 
-def _are_brought(project: Project, names: Iterable[str]) -> bool:
+def _are_transitive_only(project: Project, names: Iterable[str]) -> bool:
     """Whether any of the packages is, or will be, installed only as a tool's dependency."""
     lock = project.text("package-lock.json")
     if not lock:

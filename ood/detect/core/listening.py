@@ -15,7 +15,7 @@ _SERVES = re.compile(r"\b(?:listen|serve)\s*\(|\blisten[\"'\]]|Server\b|\bserver
 _UNKNOWN = re.compile(r"\b(?:require|import)\s*\(\s*[^\s\"')]")
 """An import whose module can't be determined."""
 _TIMER = re.compile(r"\bsetInterval\s*\(")
-_OF_WORKERS = frozenset(
+_WORKER_PACKAGES = frozenset(
     [
         "agenda",
         "amqplib",
@@ -38,7 +38,7 @@ _OF_WORKERS = frozenset(
     ]
 )
 """Packages of queues, bots and timers."""
-_OF_NODE = frozenset(
+_BUILTIN_MODULES = frozenset(
     [
         "child_process",
         "crypto",
@@ -70,5 +70,5 @@ def opens_no_port(project: Project, script: str) -> bool:
             return False
         timer = timer or _TIMER.search(text) is not None
         loaded |= packages
-    foreign = {one for one in loaded if one not in _OF_NODE and not one.startswith("node:")}
-    return bool(foreign & _OF_WORKERS) or (timer and not foreign)
+    foreign = {one for one in loaded if one not in _BUILTIN_MODULES and not one.startswith("node:")}
+    return bool(foreign & _WORKER_PACKAGES) or (timer and not foreign)

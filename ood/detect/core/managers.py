@@ -34,7 +34,7 @@ LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "p
 
 
 @dataclass(frozen=True)
-class Words:
+class Arguments:
     """Arguments of a package manager.
 
     :ivar everything: install everything in the lock file.
@@ -50,37 +50,37 @@ class Words:
 
 
 _QUIET = ("--no-audit", "--no-fund")
-_PATIENT = "--network-timeout=300000"
+_NETWORK_TIMEOUT = "--network-timeout=300000"
 """npm's timeout in ms; by default Yarn 1 gives up on a slow connection after 30 s."""
-_CLASSIC = Words(
-    ("install", _PATIENT, "--frozen-lockfile", "--production=false"),
-    ("install", _PATIENT, "--frozen-lockfile", "--production=true"),
-    ("install", _PATIENT, "--frozen-lockfile", "--production=true", "--ignore-scripts"),
+_CLASSIC = Arguments(
+    ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=false"),
+    ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=true"),
+    ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=true", "--ignore-scripts"),
     {"--frozen-lockfile": "--pure-lockfile"},
 )
-_YARN_2 = Words(  # has no "workspaces focus" without a plugin
+_YARN_2 = Arguments(  # has no "workspaces focus" without a plugin
     ("install", "--immutable"), ("install", "--immutable"), (), {"--immutable": "--no-immutable"}
 )
-_MODERN = Words(
+_MODERN = Arguments(
     ("install", "--immutable"),
     ("workspaces", "focus", "--all", "--production"),
     ("workspaces", "focus", "--all", "--production"),
     {"--immutable": "--no-immutable"},
 )
-WORDS: Mapping[str, Words] = {
-    "npm": Words(
+ARGUMENTS: Mapping[str, Arguments] = {
+    "npm": Arguments(
         ("ci", *_QUIET, "--include=dev"),
         ("ci", *_QUIET, "--omit=dev"),
         ("prune", *_QUIET, "--omit=dev", "--ignore-scripts"),
         {"ci": "install"},
     ),
-    "pnpm": Words(
+    "pnpm": Arguments(
         ("install", "--frozen-lockfile", "--prod=false"),
         ("install", "--frozen-lockfile", "--prod"),
         ("install", "--frozen-lockfile", "--prod", "--ignore-scripts"),
         {"--frozen-lockfile": "--no-frozen-lockfile"},
     ),
-    "bun": Words(
+    "bun": Arguments(
         ("install", "--frozen-lockfile"),
         ("install", "--frozen-lockfile", "--production"),
         ("install", "--frozen-lockfile", "--production", "--ignore-scripts"),
@@ -138,7 +138,7 @@ def _pinned(project: Project) -> tuple[str, str]:
     asked = engines.get("packageManager") if isinstance(engines, dict) else None
     for one in asked if isinstance(asked, list) else [asked]:
         wanted = texts(one)
-        if wanted.get("name") in {*WORDS, "yarn"}:
+        if wanted.get("name") in {*ARGUMENTS, "yarn"}:
             return wanted["name"], _major(wanted.get("version", ""))
     return "", ""
 
@@ -195,9 +195,9 @@ def _yarn_version(project: Project, version: str) -> tuple[str, str]:
     return (MODERN_YARN if settings else CLASSIC_YARN), path
 
 
-def words_of(manager: PackageManager) -> Words:
+def arguments_of(manager: PackageManager) -> Arguments:
     if manager.name != "yarn":
-        return WORDS[manager.name]
+        return ARGUMENTS[manager.name]
     of_major = {"1": _CLASSIC, "2": _YARN_2, "3": _YARN_2}
     return of_major.get(manager.version.partition(".")[0], _MODERN)
 
@@ -209,7 +209,7 @@ def install_arguments(manager: PackageManager, arguments: tuple[str, ...]) -> tu
 
 def without_lock(manager: PackageManager, arguments: tuple[str, ...]) -> tuple[str, ...]:
     """Adapt ``arguments`` to a lock file that is missing or outdated."""
-    unlocked = words_of(manager).unlocked
+    unlocked = arguments_of(manager).unlocked
     return tuple(unlocked.get(one, one) for one in arguments)
 
 

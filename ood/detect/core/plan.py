@@ -205,5 +205,5 @@ class Result:
 
     def settings(self) -> dict[str, Any]:
         """Return the result as app settings, omitting defaults."""
-        place = {"directory": self.directory} if self.directory else {}
-        return {**self.serving.settings(), **place}
+        directory = {"directory": self.directory} if self.directory else {}
+        return {**self.serving.settings(), **directory}

@@ -67,7 +67,7 @@ def plan(
     if manager is None:
         lacking = serving.lacking(project, programs)
         return Plan(title, directory, expected=expected, lacking=lacking)
-    words = managers.words_of(manager)
+    words = managers.arguments_of(manager)
     contained = () if directory else _container_builds(root)
     packed = manager.because == PACKAGE and present is not None and _is_built(project, present)
     build = () if packed else contained or _builds(base, project, manager, detector, present)
@@ -94,7 +94,7 @@ def plan(
         changed=node.files,
         frontend=""
         if contained or answers.get(DIRECTORY)
-        else frontends.before(root, project, detectors),
+        else frontends.separate_frontend(root, project, detectors),
         expected=expected,
         lacking=serving.lacking(project, programs),
     )
@@ -109,8 +109,8 @@ def _directory(root: Project, detectors: Sequence[IDetector], answer: str) -> st
         return Question(DIRECTORY, text, _choices(root, sites, detectors))
     if answer:
         return answer
-    if handed := workspaces.started_by(root):
-        return handed
+    if delegated := workspaces.started_by(root):
+        return delegated
     together = workspaces.started_together(root)
     if (not together and _runs_itself(root, detectors)) or _container_builds(root):
         return ""
@@ -123,7 +123,10 @@ def _directory(root: Project, detectors: Sequence[IDetector], answer: str) -> st
     main = workspaces.without_accessories(found)
     for one in main:
         server = Project(root.files, one)
-        pages = {*frontends.sent_by(root, server), frontends.before(root, server, detectors)}
+        pages = {
+            *frontends.served_by(root, server),
+            frontends.separate_frontend(root, server, detectors),
+        }
         is_site = serving.detector_of(server, detectors) or frontends.is_api(server, detectors)
         if is_site and {*main} == {one, *pages} - {""}:
             return one
@@ -192,11 +195,11 @@ def _has_development(base: Project, project: Project) -> bool:
 def _is_built(project: Project, result: Result) -> bool:
     """Whether the sources are already built, as in an npm package."""
     served = result.serving
-    place = served.directory if isinstance(served, Site) else served.script
-    if place.startswith(("dist/", "build/", "lib/", "out/", ".output/")):
+    path = served.directory if isinstance(served, Site) else served.script
+    if path.startswith(("dist/", "build/", "lib/", "out/", ".output/")):
         return True
     if isinstance(served, Site):
-        return place in {*serving.PUBLISHED} - {"public"}
+        return path in {*serving.PUBLISHED} - {"public"}
     return any(project.has(f"{one}/index.html") for one in PAGES)
 
 

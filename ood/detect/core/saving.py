@@ -11,7 +11,9 @@ from dataclasses import dataclass
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import Project
 
-ALONE = "it saves data when it stops, so restarts stop it before they start it (overlap false)"
+NO_OVERLAP_NOTE = (
+    "it saves data when it stops, so restarts stop it before they start it (overlap false)"
+)
 """The note shown to the user for such a program."""
 CHARACTERS_MAX = 1_000_000
 """Size of text to examine: an app's own code is shorter."""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-ALONE: Mapping[str, str] = {
+SINGLE_WORKER: Mapping[str, str] = {
     "node-red": "Node-RED keeps its flows in memory, and would run each of them twice",
     "verdaccio": "Verdaccio keeps its list of packages in memory",
     "json-server": "json-server keeps its data in memory, and writes all of it with each change",
@@ -23,7 +23,7 @@ ALONE: Mapping[str, str] = {
     "leveldown": "only one process can open a LevelDB database",
 }
 """Packages that lose data, or fail, with a second process, and the reason."""
-STAYING: Mapping[str, str] = {
+NEEDS_STICKY: Mapping[str, str] = {
     "socket.io": "socket.io requires that all requests of a visitor reach the same worker",
     "engine.io": "engine.io requires that all requests of a visitor reach the same worker",
     "sockjs": "SockJS requires that all requests of a visitor reach the same worker",
@@ -61,13 +61,13 @@ class Sharing:
 
 def sharing(packages: Collection[str]) -> Sharing:
     """Return known restrictions of an app that uses ``packages``."""
-    staying = _first(packages, STAYING)
+    staying = _first(packages, NEEDS_STICKY)
     session = next((name for name in SESSIONS if name in packages), "")
     if not staying and session and not any(map(_KEEPS_SESSIONS.search, packages)):
         staying = f"{session} keeps its sessions in each worker's memory"
     sqlite = next(filter(_SQLITE.search, sorted(packages)), "")
     remark = f"{sqlite}: workers that write at the same time wait for each other" if sqlite else ""
-    alone = _first(packages, ALONE)
+    alone = _first(packages, SINGLE_WORKER)
     local = alone or (f"{sqlite} keeps its data in a file" if sqlite else "")
     return Sharing(alone, staying, remark, local)
 

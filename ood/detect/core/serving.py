@@ -97,18 +97,20 @@ def _results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Resul
     is_built = any(isinstance(one.serving, Server) for one in known)
     starts = [one for one in _starts(project, development=not is_built) if one.serving is not None]
     for start in starts:
-        if start.plain and is_there(project, start.serving):
-            yield _of_framework(known, start) or Result(title, _the(start), project.directory)
+        if start.plain and exists(project, start.serving):
+            yield _of_framework(known, start) or Result(
+                title, _serving_of(start), project.directory
+            )
     if known and all(isinstance(one.serving, Site) for one in known):
         yield from _listening(project, title)
     yield from known
     for start in starts:
-        if not start.plain and is_there(project, start.serving):
-            serving = _the(start)
+        if not start.plain and exists(project, start.serving):
+            serving = _serving_of(start)
             if not _is_source(project, serving):
                 yield Result(title, serving, project.directory)
     yield from _contained(project, title)
-    yield from _unnamed(project, title)
+    yield from _by_convention(project, title)
 
 
 def _contained(project: Project, title: str) -> Iterator[Result]:
@@ -116,8 +118,12 @@ def _contained(project: Project, title: str) -> Iterator[Result]:
     server, container = contained_server(project), image(project.text("Dockerfile"))
     if server is not None:
         copies = [Copy(*one) for one in container.copies if any(project.matching(one[0]))]
-        ways = ((one.source, posixpath.relpath(server.script, one.target)) for one in copies)
-        made = (posixpath.join(source, way) for source, way in ways if not way.startswith(".."))
+        relatives = ((one.source, posixpath.relpath(server.script, one.target)) for one in copies)
+        made = (
+            posixpath.join(source, relative)
+            for source, relative in relatives
+            if not relative.startswith("..")
+        )
         if any(project.has(posixpath.normpath(one)) for one in made):
             yield Result(title, server, project.directory, copies=tuple(copies))
 
@@ -127,7 +133,7 @@ def contained_server(project: Project) -> Server | None:
     container = image(project.text("Dockerfile"))
     start = start_of_command(project, container.start()) if container.copies else None
     server = start.serving if start is not None and start.plain else None
-    return server if isinstance(server, Server) and not is_there(project, server) else None
+    return server if isinstance(server, Server) and not exists(project, server) else None
 
 
 def _listening(project: Project, title: str) -> Iterator[Result]:
@@ -138,14 +144,14 @@ def _listening(project: Project, title: str) -> Iterator[Result]:
         yield Result(title, Server(file), project.directory)
 
 
-def _the(start: Start) -> Serving:
+def _serving_of(start: Start) -> Serving:
     assert start.serving is not None
     return start.serving
 
 
 def _of_framework(known: Sequence[Result], start: Start) -> Result | None:
     """Return the framework's own result for the same file, which has more details."""
-    serving = _the(start)
+    serving = _serving_of(start)
     for result in known:
         if (
             isinstance(result.serving, Server)
@@ -215,7 +221,7 @@ def main_process(project: Project) -> str:
     return WEB if WEB in names else names[0] if len(names) == 1 else ""
 
 
-def is_there(project: Project, serving: Serving | None) -> bool:
+def exists(project: Project, serving: Serving | None) -> bool:
     """Whether the server or files already exist."""
     if isinstance(serving, Site):
         return project.has(posixpath.join(serving.directory, "index.html"))
@@ -246,7 +252,7 @@ def prunable(project: Project, serving: Serving) -> bool:
     return not needs_development(project, (serving.script, *serving.args))
 
 
-def _unnamed(project: Project, title: str) -> Iterator[Result]:
+def _by_convention(project: Project, title: str) -> Iterator[Result]:
     """Yield results for a project that specifies nothing, based on conventional file names."""
     yield from (replace(one, title=title) for one in generic.results(project))
     main = project.package.get("main")
@@ -262,9 +268,9 @@ def _unnamed(project: Project, title: str) -> Iterator[Result]:
         yield from (Result(title, Server(name, "npm"), project.directory) for name in names)
     for directory in PUBLISHED if project.package else ("", *PUBLISHED):
         site = Site(directory, "index.html" if project.uses(*_ROUTERS) else "")
-        if is_there(project, site) and not _is_source(project, site):
+        if exists(project, site) and not _is_source(project, site):
             yield Result(title, site, project.directory)
-    if project.package and not entry and is_there(project, Site()):
+    if project.package and not entry and exists(project, Site()):
         yield Result("files", Site(), project.directory)
     if entry is not None and not _serves(project):
         yield Result(title, Server(entry), project.directory)

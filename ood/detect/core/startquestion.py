@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from ood.detect.core.commands import start_of_script
 from ood.detect.core.plan import Question, Server
 from ood.detect.core.project import ENDINGS, Files, Project
-from ood.detect.core.serving import STARTS, USUAL_DIRECTORIES, is_there
+from ood.detect.core.serving import STARTS, USUAL_DIRECTORIES, exists
 from ood.errors import Choice
 
 SCRIPT = "script"
@@ -59,7 +59,7 @@ def _offered(project: Project) -> Iterator[str]:
     """Yield the scripts of package.json that could start the project."""
     for name in project.scripts:
         start = None if _NO_START.match(name) else start_of_script(project, name)
-        if start is not None and (not start.plain or is_there(project, start.serving)):
+        if start is not None and (not start.plain or exists(project, start.serving)):
             yield name
 
 
@@ -70,15 +70,11 @@ def _misnamed(project: Project) -> tuple[str, str, Sequence[str]] | None:
     """
     for name in (*STARTS, *project.scripts):
         found = start_of_script(project, name)
-        if (
-            isinstance(found.serving, Server)
-            and found.plain
-            and not is_there(project, found.serving)
-        ):
+        if isinstance(found.serving, Server) and found.plain and not exists(project, found.serving):
             script = found.serving.script
             above, _, file = script.rpartition("/")
-            places = _with_name(project, above.partition("/")[0], file) if above else ()
-            return name, script, tuple(places)
+            paths = _with_name(project, above.partition("/")[0], file) if above else ()
+            return name, script, tuple(paths)
     return None
 
 

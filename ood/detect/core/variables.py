@@ -15,7 +15,7 @@ CHARACTERS_MAX = 1_000_000
 _READ = re.compile(
     r"process\.env(?:\.([A-Za-z_]\w*)|\[[\"'](\w+)[\"']\])\s*(\|\||\?\?|&&|[!=]=|\?(?!\.)|=(?!=))?"
 )
-_TAKEN = re.compile(r"\{([\w\s,:]+)\}\s*=\s*process\.env\b")
+_DESTRUCTURED = re.compile(r"\{([\w\s,:]+)\}\s*=\s*process\.env\b")
 _USUAL = re.compile(
     r"NODE_\w+|npm_\w+|OOD_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
     r"|TMPDIR|TEMP|LOG_LEVEL|NO_COLOR|FORCE_COLOR|APPDATA"
@@ -37,7 +37,7 @@ _EXAMPLE = re.compile(
     r"|(?:example|sample|template)[._-]env)"
 )
 """Names of example files for ``.env``, which itself isn't committed."""
-_TO_FILL_IN = re.compile(
+_PLACEHOLDER = re.compile(
     r"[\"']{2}|[\"']?<.*|.*(?:modif|change|replace|your|secret|random|generate|xxx|todo).*|",
     re.IGNORECASE,
 )
@@ -49,12 +49,12 @@ _PLAIN = re.compile(
     re.IGNORECASE,
 )
 """Values that suit every machine: not switches, paths or addresses."""
-_OF_OWNER = re.compile(
+_OPERATOR_SUPPLIED = re.compile(
     r"\w*(?:PASS|PASSWORD|PASSWD|PWD|PIN|SECRETS?|CREDENTIALS?|KEYS?|TOKENS?|SALT|USER|USERNAME|LOGIN|ID|PORT"
     r"|HOST|HOSTNAME|SERVER|DOMAINS?|E?MAIL|FROM|PHONE|PATH|FILE|DIR|DIRECTORY)"
 )
 """Variables that only the site's operator can supply."""
-_OTHERWISE = re.compile(
+_HAS_FALLBACK = re.compile(
     r"[\"'\])]*\s*(?:\|\||\?|[!=]=|&&)|[^\n]{0,99}(?:default|ptional)"
     r"|\s*:\s*\{[^}]*default",
     re.IGNORECASE,
@@ -92,8 +92,8 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
     own, found = own_variables(project), dict[str, str]()
     for name, written in _DEFINED.findall("\n".join(examples_in(project))):
         value = _COMMENT.sub("", written).strip().strip("\"'")
-        known = name in own or _USUAL.fullmatch(name) or _OF_OWNER.fullmatch(name)
-        if not known and _PLAIN.fullmatch(value) and not _TO_FILL_IN.fullmatch(value):
+        known = name in own or _USUAL.fullmatch(name) or _OPERATOR_SUPPLIED.fullmatch(name)
+        if not known and _PLAIN.fullmatch(value) and not _PLACEHOLDER.fullmatch(value):
             found[name] = value
     if not found:
         return {}
@@ -103,7 +103,7 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
     needed: dict[str, bool] = {}
     for text in code:
         for asked, name, rest in used.findall(text):
-            optional = bool(asked) or _OTHERWISE.match(rest) is not None
+            optional = bool(asked) or _HAS_FALLBACK.match(rest) is not None
             needed[name] = needed.get(name, True) and not optional
     return {name: value for name, value in found.items() if needed.get(name)}
 
@@ -177,10 +177,10 @@ def needed_variables(project: Project, script: str, known: Iterable[str]) -> tup
                 optional.add(plain or quoted)
             else:
                 needed[plain or quoted] = None
-        for names in _TAKEN.findall(text):
+        for names in _DESTRUCTURED.findall(text):
             needed.update((one.partition(":")[0].strip(), None) for one in names.split(","))
     examples = (one for text in examples_in(project) for one in _DEFINED.findall(text))
-    needed.update((name, None) for name, value in examples if _TO_FILL_IN.fullmatch(value))
+    needed.update((name, None) for name, value in examples if _PLACEHOLDER.fullmatch(value))
     return tuple(
         name for name in needed if name and name not in optional and not _USUAL.fullmatch(name)
     )

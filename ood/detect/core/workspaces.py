@@ -19,14 +19,14 @@ _USUAL = ("apps/*", "packages/*", "*")
 """Patterns for packages if none are specified."""
 _DEEPER = ("*/*", "*/*/*")
 """Patterns for deeper packages, used if there are none higher up."""
-_HANDS_OVER = re.compile(
+_DELEGATES = re.compile(
     r"(?:npm|pnpm|yarn|bun)\s(?:.*\s)?(?:--filter|-F|--workspace|-w|workspace)[\s=]+"
     r"[\"']?(?:\./)?([\w@/.-]+)"
 )
 """A script that runs a script of another package in the workspace."""
 _CALLS = re.compile(r"(?:\b(?:npm|pnpm|yarn|bun) (?:run )?|\bnpm:)([\w:.-]+)")
 """The scripts that a script runs."""
-_PLACES = re.compile(
+_DIRECTORIES = re.compile(
     r"""(?:--prefix[\s=]+|\s-C\s+|\bcd\s+|--cwd[\s=]+|--workspace[\s=]+)["']?([\w@/.-]+)"""
 )
 """The directories in which a script runs commands."""
@@ -83,7 +83,7 @@ def beside(root: Project) -> Sequence[str]:
 
 def started_together(root: Project) -> Sequence[str]:
     """Return the directories of packages that the root's start script runs side by side."""
-    command = next((_in_full(root, name) for name in STARTS if name in root.scripts), "")
+    command = next((_expand_script(root, name) for name in STARTS if name in root.scripts), "")
     packages = _entered(root, command)
     return packages if len(packages) > 1 else ()
 
@@ -94,27 +94,27 @@ def uninstalled(project: Project, script: str) -> Sequence[str]:
         return ()
     scripts = commands(project, f"pre{script}", script, *LIFECYCLE)
     installing = "\n".join(filter(_INSTALLS.search, scripts.splitlines()))
-    entered = _entered(project, _in_full(project, script))
+    entered = _entered(project, _expand_script(project, script))
     return [one for one in entered if one not in _entered(project, installing)]
 
 
 def _entered(project: Project, command: str) -> Sequence[str]:
     """Return the directories of the other packages in which a command works."""
-    found = dict.fromkeys(project.path(one) for one in _PLACES.findall(command))
+    found = dict.fromkeys(project.path(one) for one in _DIRECTORIES.findall(command))
     others = (one for one in found if one != project.directory and not one.startswith(("/", "..")))
     return [one for one in others if project.files.has(f"{one}/{PACKAGE}")]
 
 
 def commands(project: Project, *names: str) -> str:
     """Return the named scripts that exist and the scripts they run, one per line."""
-    return "\n".join(_in_full(project, one) for one in names if one in project.scripts)
+    return "\n".join(_expand_script(project, one) for one in names if one in project.scripts)
 
 
-def _in_full(root: Project, name: str, above: frozenset[str] = frozenset()) -> str:
+def _expand_script(root: Project, name: str, above: frozenset[str] = frozenset()) -> str:
     """Return a root script, followed by the scripts that it runs."""
     command, above = root.scripts[name], above | {name}
     called = (one for one in _CALLS.findall(command) if one in root.scripts and one not in above)
-    return "\n".join((command, *(_in_full(root, one, above) for one in called)))
+    return "\n".join((command, *(_expand_script(root, one, above) for one in called)))
 
 
 def started_by(root: Project) -> str:
@@ -123,7 +123,7 @@ def started_by(root: Project) -> str:
     :return: empty if there is none.
     """
     command = next((root.scripts[name] for name in STARTS if name in root.scripts), "")
-    found = _HANDS_OVER.match(command)
+    found = _DELEGATES.match(command)
     if found is None:
         return ""
     packages = {one: Project(root.files, one) for one in members(root, patterns(root))}
@@ -137,7 +137,7 @@ def sites(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
     if not declared and not root.package:
         declared = next(filter(None, (members(root, (one,)) for one in _DEEPER)), ())
     found = [name for name in declared if _can_run(Project(root.files, name), detectors)]
-    if whole := _made_of(root, declared, found):
+    if whole := _umbrella_package(root, declared, found):
         return (whole,)
     return sorted(found, key=lambda name: (bool(_ACCESSORY.search(name)), declared.index(name)))
 
@@ -147,7 +147,7 @@ def without_accessories(directories: Sequence[str]) -> Sequence[str]:
     return [one for one in directories if not _ACCESSORY.search(one)]
 
 
-def _made_of(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:
+def _umbrella_package(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:
     """Return the package with a program that depends on all ``parts``; empty if none does."""
     names = {str(Project(root.files, one).package.get("name")) for one in parts}
     packages = (Project(root.files, one) for one in declared if parts)

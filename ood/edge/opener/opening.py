@@ -73,7 +73,7 @@ def _public_file(request: Request) -> int:
 def _unix_socket(request: Request) -> int:
     """Connect with the rights of the user who can replace the socket, or place a link there."""
     with userfiles.entry(request.place) as (directory, name):
-        place = os.open(name, userfiles.PLACE_FLAGS, dir_fd=directory)
+        place = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
         try:
             return connecting_socket(socket.AF_UNIX, f"/proc/self/fd/{place}").detach()
         finally:

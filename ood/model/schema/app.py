@@ -17,7 +17,7 @@ from ood.model.schema.site import SITE_KEYS
 
 STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGKILL")
 """Signals that can end a worker."""
-NOTICES = ("SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGTTIN", "SIGTTOU")
+USER_SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGTTIN", "SIGTTOU")
 """Signals that programs treat as commands, such as to reopen their log files."""
 
 
@@ -35,7 +35,7 @@ def _signal(*names: str) -> valuetypes.ValueType:
 
 
 STOP_SIGNAL = _signal(*STOP_SIGNALS)
-NOTICE = _signal(*NOTICES)
+NOTICE = _signal(*USER_SIGNALS)
 
 
 APP_KEYS: Mapping[str, Key] = {

@@ -65,7 +65,7 @@ _SITE_KEYS = frozenset(SITE_KEYS) | {
 """Keys that only apply to sites."""
 
 
-_OF_ANY_PROGRAM = frozenset(
+_PROGRAM_KEYS = frozenset(
     (
         *("script", "args", "nodeArgs", "interpreter", "killTimeout", "stopSignal", "timezone"),
         *("memoryLimit", "cpuLimit"),
@@ -73,10 +73,10 @@ _OF_ANY_PROGRAM = frozenset(
 )
 
 
-MEANINGLESS = {
+UNSUPPORTED_KEYS = {
     NODE: frozenset((*FILE_KEYS, "schedule")),
     WORKER: _SITE_KEYS | {"schedule"},
-    JOB: _SITE_KEYS | (frozenset((*WORKER_KEYS, "dependsOn")) - _OF_ANY_PROGRAM),
+    JOB: _SITE_KEYS | (frozenset((*WORKER_KEYS, "dependsOn")) - _PROGRAM_KEYS),
     PROXY: frozenset((*FILE_KEYS, *WORKER_KEYS, "schedule", "node", "user", "group", "env"))
     - {"healthPath", "healthTimeout"}
     | {"frontend"},
@@ -104,8 +104,8 @@ def _kind_faults(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
         upstreams = UPSTREAMS.parse(plain.get("upstreams", ()))
     except ValueError:
         return []
-    has_place = "cwd" in plain or "source" in plain
-    if kind in PROGRAMS and not has_place:
+    has_location = "cwd" in plain or "source" in plain
+    if kind in PROGRAMS and not has_location:
         return [Fault(f"{prefix}cwd", "is missing", valuetypes.ABSOLUTE_PATH.allowed)]
     if kind == WORKER and "-" in str(plain.get("instances", "")):
         problem = "can't be a range for an app of type worker: nobody visits it"
@@ -113,21 +113,21 @@ def _kind_faults(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
     if kind == PROXY and not upstreams:
         problem = "is missing: the servers of an app of type proxy"
         return [Fault(f"{prefix}upstreams", problem, UPSTREAMS.allowed)]
-    if kind == STATIC and not has_place:
+    if kind == STATIC and not has_location:
         problem = "is missing: the directory with the files"
         return [Fault(f"{prefix}cwd", problem, valuetypes.ABSOLUTE_PATH.allowed)]
     if kind != PROXY and upstreams:
         problem = f"can't be used for an app of type {kind}"
         return [Fault(f"{prefix}upstreams", problem, "nothing, or set type to proxy")]
-    return _meaningless(plain, kind, prefix)
+    return _unsupported(plain, kind, prefix)
 
 
-def _meaningless(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault]:
+def _unsupported(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault]:
     """Return an error for each unsupported key."""
     if kind not in APP_TYPES:
         return []  # the unknown type is reported elsewhere
     problem = f"can't be used for an app of type {kind}"
-    keys = MEANINGLESS[kind]
+    keys = UNSUPPORTED_KEYS[kind]
     return [Fault(prefix + key, problem, _instead(key, kind)) for key in plain if key in keys]
 
 

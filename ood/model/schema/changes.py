@@ -62,7 +62,7 @@ def changed_settings(settings: Settings, changes: Mapping[str, Any]) -> Settings
     return msgspec.structs.replace(new, notify=restored(new.notify, settings.notify))
 
 
-OWN_VARIABLES = frozenset(
+RESERVED_VARIABLES = frozenset(
     {
         *("OOD_APP", "OOD_RUN", "OOD_TOKEN", "OOD_JOIN", "OOD_BACK", "OOD_WAIT_READY"),
         *("NODE_CHANNEL_FD", "NODE_CHANNEL_SERIALIZATION_MODE", "NODE_UNIQUE_ID"),
@@ -87,7 +87,7 @@ def check_settable(values: Mapping[str, Any]) -> None:
     faults += [
         Fault(name, "can't be set", "another name: ood itself sets this variable")
         for name in names
-        if name.removeprefix("env.") in OWN_VARIABLES
+        if name.removeprefix("env.") in RESERVED_VARIABLES
     ]
     if faults:
         raise InvalidError(faults)

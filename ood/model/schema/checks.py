@@ -133,10 +133,10 @@ def read_document(content: bytes) -> Document:
         return check_document(plain)
     except InvalidError as error:
         known = positions(content)
-        raise InvalidError([_placed(fault, known) for fault in error.faults]) from None
+        raise InvalidError([_with_position(fault, known) for fault in error.faults]) from None
 
 
-def _placed(fault: Fault, known: Mapping[str, Position]) -> Fault:
+def _with_position(fault: Fault, known: Mapping[str, Position]) -> Fault:
     """Add the position of a fault's key, or of the object that lacks it."""
     path = _INDEX.sub(r".\1", fault.key)
     while path and path not in known:

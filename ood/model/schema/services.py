@@ -144,7 +144,7 @@ SECONDS = ValueType(_seconds, f"seconds, {SHORTEST_CHECK_SECONDS} to {LONGEST_CH
 WIRE_TEXT = ValueType(_wire_text, "a text")
 ANYTHING = ValueType(lambda value: value, "")
 """Accepts any value; for nested objects, which are validated separately."""
-ANSWERED = frozenset({"id", "statistics"})
+RESPONSE_ONLY = frozenset({"id", "statistics"})
 """Response-only fields, which clients may send back."""
 
 
@@ -194,7 +194,7 @@ SERVICE_KEYS = _table(
 ALL_IPV4 = "0.0.0.0"  # noqa: S104 - the family of a mark, or a stand-in for a wrong address
 OPEN_FORWARDERS = ("", None, "r", ANY_FORWARDER)
 """Values of ``forwarder`` that a server of the other IP family may have: it needs a relay."""
-OTHER_SPELLINGS = {"UpperThreshold": "upper_threshold", "LowerThreshold": "lower_threshold"}
+FIELD_ALIASES = {"UpperThreshold": "upper_threshold", "LowerThreshold": "lower_threshold"}
 """Alternative field names that portal uses in server lists."""
 
 
@@ -214,10 +214,10 @@ class Leeway:
     later_wins: bool = False
 
 
-NONE = Leeway()
+STRICT = Leeway()
 
 
-def read_services(raw: object, at: str = "", leeway: Leeway = NONE) -> tuple[Service, ...]:
+def read_services(raw: object, at: str = "", leeway: Leeway = STRICT) -> tuple[Service, ...]:
     """Return the services of a JSON array; ids must differ.
 
     :param at: path of the array, for errors.
@@ -225,15 +225,15 @@ def read_services(raw: object, at: str = "", leeway: Leeway = NONE) -> tuple[Ser
     return _read(lambda faults: _services(raw, at, faults, leeway))
 
 
-def read_service(raw: object, leeway: Leeway = NONE) -> Service:
+def read_service(raw: object, leeway: Leeway = STRICT) -> Service:
     return _read(lambda faults: _service(raw, "", faults, leeway))
 
 
-def read_server(raw: object, service: Service, leeway: Leeway = NONE) -> Server:
+def read_server(raw: object, service: Service, leeway: Leeway = STRICT) -> Server:
     return _read(lambda faults: _server(raw, "", service, faults, leeway))
 
 
-def read_servers(raw: object, service: Service, leeway: Leeway = NONE) -> tuple[Server, ...]:
+def read_servers(raw: object, service: Service, leeway: Leeway = STRICT) -> tuple[Server, ...]:
     return _read(lambda faults: _servers(raw, "", service, faults, leeway))
 
 
@@ -256,13 +256,13 @@ class _Fields(dict[str, Any]):
             faults.append(Fault(at or "body", "is not a JSON object"))
             raw = {}
         for spelling, value in raw.items():
-            name = OTHER_SPELLINGS.get(str(spelling), str(spelling))
+            name = FIELD_ALIASES.get(str(spelling), str(spelling))
             if self.given.setdefault(name, value) != value:
                 self.wrong(name, f"contradicts {spelling}")
         filled = {
             name: value
             for name, value in self.given.items()
-            if value not in ("", None) and name not in ANSWERED
+            if value not in ("", None) and name not in RESPONSE_ONLY
         }
         super().__init__(parse_values(table, filled, self._prefix, faults))
 
@@ -297,7 +297,7 @@ def _items(raw: object, at: str, faults: list[Fault]) -> list[tuple[str, object]
 
 def _services(raw: object, at: str, faults: list[Fault], leeway: Leeway) -> tuple[Service, ...]:
     items = _items(raw, at, faults)
-    services = [_service(item, place, faults, leeway) for place, item in items]
+    services = [_service(item, path, faults, leeway) for path, item in items]
     return _distinct(services, items, faults, leeway)
 
 
@@ -343,8 +343,8 @@ def _service(raw: object, at: str, faults: list[Fault], leeway: Leeway) -> Servi
     values = {"host": ALL_IPV4, "port": 0, **fields.of(Service), "servers": ()}
     service = Service(**values)
     _check_netmask(fields, service)
-    place = f"{at}.servers" if at else "servers"
-    return service.with_servers(_servers(fields.get("servers", ()), place, service, faults, leeway))
+    path = f"{at}.servers" if at else "servers"
+    return service.with_servers(_servers(fields.get("servers", ()), path, service, faults, leeway))
 
 
 def _check_netmask(fields: _Fields, service: Service) -> None:
@@ -366,7 +366,7 @@ def _servers(
     if len(items) > MOST_SERVERS:
         faults.append(Fault(at or "body", f"has {len(items)} servers", f"at most {MOST_SERVERS}"))
         return ()
-    servers = [_server(item, place, service, faults, leeway) for place, item in items]
+    servers = [_server(item, path, service, faults, leeway) for path, item in items]
     return _distinct(servers, items, faults, leeway)
 
 

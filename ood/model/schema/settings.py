@@ -126,7 +126,7 @@ SETTINGS_KEYS: Mapping[str, Key] = {
 }
 
 
-def settings_in_force(settings: Settings, *, root: bool) -> dict[str, Any]:
+def effective_settings(settings: Settings, *, root: bool) -> dict[str, Any]:
     """Return the settings, without secrets, with the actual ports.
 
     :param root: whether the service runs as root.

@@ -41,7 +41,7 @@ def give_all(top: Path, before: Owner, after: Owner) -> None:
 
 
 def _give(name: str, directory: int, before: Owner, after: Owner) -> None:
-    place = os.open(name, userfiles.PLACE_FLAGS, dir_fd=directory)
+    place = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
     try:
         status = os.fstat(place)
         if status.st_uid != before.uid and status.st_nlink > 1 and stat.S_ISREG(status.st_mode):

@@ -25,7 +25,7 @@ from ood.model.nodeversions import (
 )
 from ood.procmon.core.lockfiles import Needs, NodeWish, needs
 from ood.procmon.system.command import package
-from ood.text.encoding import decode_anyhow
+from ood.text.encoding import decode_leniently
 
 WISH_BYTES_MAX = 4096
 """Maximum bytes to read from a version file."""
@@ -165,7 +165,7 @@ def _is_workspace(directory: Path) -> bool:
 
 def _read(directory: Path, name: str) -> str | None:
     data = _bytes(directory / name, WISH_BYTES_MAX)
-    return None if data is None else decode_anyhow(data)
+    return None if data is None else decode_leniently(data)
 
 
 def _bytes(path: Path, most: int) -> bytes | None:

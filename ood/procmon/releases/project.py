@@ -20,15 +20,20 @@ from ood.detect.core.examples import (
     required_settings,
     settings_to_copy,
 )
-from ood.detect.core.frontends import LOOPBACK, api_variables, built_beside, vacancy
+from ood.detect.core.frontends import (
+    LOOPBACK,
+    api_variables,
+    built_beside,
+    missing_static_directory,
+)
 from ood.detect.core.imports import hashes_with_md4
 from ood.detect.core.managers import LOCK_FILES
 from ood.detect.core.migrations import migration
 from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Site
 from ood.detect.core.planning import DIRECTORY
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
-from ood.detect.core.saving import ALONE
-from ood.detect.core.serving import RELEASE, is_there, processes, prunable
+from ood.detect.core.saving import NO_OVERLAP_NOTE
+from ood.detect.core.serving import RELEASE, exists, processes, prunable
 from ood.detect.core.startquestion import SCRIPT
 from ood.detect.core.variables import absent_files
 from ood.detect.directory import Directory
@@ -37,7 +42,7 @@ from ood.errors import QuestionError, ReleaseError
 from ood.model.apptypes import STATIC, WORKER
 from ood.model.document import FOUND, App, to_plain
 from ood.model.release import Order
-from ood.model.schema.apptypes import MEANINGLESS
+from ood.model.schema.apptypes import UNSUPPORTED_KEYS
 from ood.procmon.releases.databases import Provided
 from ood.procmon.releases.installing import OLD_OPENSSL, Installation
 from ood.procmon.releases.managers import on_machine
@@ -96,7 +101,7 @@ class ProjectBuild:
         self._order = order
         self._files = files
         self._only_files = app.type == STATIC and _by_hand(app, "type")
-        self._for_visitors = bool({*to_plain(app), *config} & MEANINGLESS[WORKER])
+        self._for_visitors = bool({*to_plain(app), *config} & UNSUPPORTED_KEYS[WORKER])
         self._script = order.script or app.script
         self._settled = _is_settled(app, order)
         self._answers = _answers(app, order)
@@ -155,7 +160,9 @@ class ProjectBuild:
         """Copy a built front end to the directory that the server serves it from."""
         server = Project(self._files, plan.directory)
         pages = front.settings.get("frontend") or built_beside(Project(self._files), server)
-        place, sends_all = vacancy(server, Server(script)) if pages else ("", False)
+        place, sends_all = (
+            missing_static_directory(server, Server(script)) if pages else ("", False)
+        )
         if place:
             await self._copy("", Copy(pages, place))
         return Found(notes=front.notes) if sends_all else front
@@ -349,7 +356,7 @@ class ProjectBuild:
         settings = {**found.settings, "overlap": False}
         if saved.files:
             settings["shared"] = [*found.settings.get("shared", ()), *saved.files]
-        return Found(settings, (*found.notes, ALONE))
+        return Found(settings, (*found.notes, NO_OVERLAP_NOTE))
 
     def _add_anew(self) -> str:
         """Return the command that runs the sources instead of serving them as static files."""
@@ -376,7 +383,7 @@ class ProjectBuild:
         project = Project(self._files, plan.directory)
         if self._app.interpreter == "npm":
             return not detection.is_built(project)
-        return not is_there(project, Server(self._script))
+        return not exists(project, Server(self._script))
 
     def _prunable_settled(self, plan: Plan) -> bool:
         app = self._app

@@ -45,7 +45,7 @@ class GatherTests(SynchronousTestCase):
         self.assertFalse(facts.forbidden)
         self.assertIn("127.0.0.1", facts.addresses)
         self.assertGreater(facts.open_files, 0)
-        self.assertEqual([room.total_bytes > 0 for room in facts.rooms.values()], [True])
+        self.assertEqual([room.total_bytes > 0 for room in facts.disks.values()], [True])
         self.assertEqual(facts.owned, {})
 
     def test_apps(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
-from ood.control.checks import only_one
+from ood.control.checks import single_machine_reason
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
 from ood.model.apptypes import PROXY
 from ood.model.cluster import Machine, runs_on
@@ -104,7 +104,9 @@ def founding_document(
     def stays(name: str, app: App) -> bool:
         if app.type == PROXY:
             return False
-        return app.release is None or name in writing or bool(only_one(placed(name, app)))
+        return (
+            app.release is None or name in writing or bool(single_machine_reason(placed(name, app)))
+        )
 
     document = pinned_to(document, machine)
     apps = {

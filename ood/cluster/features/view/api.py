@@ -161,8 +161,8 @@ def connect(cluster: Cluster, parts: Parts) -> None:
         controller,
         events.bus,
         clock,
-        look=lambda: handlers.apps(),  # noqa: PLW0108 - made next
-        beside=lambda: {**parts.api.beside(), **others.summary()},
+        read_states=lambda: handlers.apps(),  # noqa: PLW0108 - made next
+        extras=lambda: {**parts.api.extras(), **others.summary()},
     )
     handlers: ClusterHandlers = ClusterHandlers(
         controller,

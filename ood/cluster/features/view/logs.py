@@ -18,7 +18,7 @@ from ood.cluster.features.view.machines import OtherMachines, StreamFollower
 from ood.cluster.features.view.merging import Plain
 from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
-from ood.control.logsearch import LogSearch, wanted_of
+from ood.control.logsearch import LogSearch, parse_search
 from ood.errors import OodError
 from ood.interfaces import IController
 from ood.model.status import LogLine
@@ -196,7 +196,7 @@ class ClusterLogSearch:
 
     async def everywhere(self, request: WebRequest, app: str) -> bytes:
         """Answer with the last lines of all machines, by time."""
-        wanted = wanted_of(request)
+        wanted = parse_search(request)
         _, _, query = request.uri.decode().partition("?")
         path = f"{app_path(app, 'log', 'search')}?{query}"
         others = Deferred.fromCoroutine(self._elsewhere(path))
