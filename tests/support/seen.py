@@ -108,7 +108,7 @@ class SeenMachine:
             history=self.history,
             service=self.service,
             home=SimpleNamespace(path=self.home),
-            reactor=None,
+            reactor=self.clock,
             edges=SimpleNamespace(caches=MemoryCaches()),
             store=self.controller,
         )
