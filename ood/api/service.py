@@ -18,6 +18,7 @@ from twisted.internet.interfaces import (
 )
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
+from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -169,8 +170,6 @@ class ApiService(Service):
         self._sock.listen(LISTEN_BACKLOG)
         factory: Any = self._connections  # a WrappingFactory is typed as a client's
         if self._tls is not None:
-            from twisted.protocols.tls import TLSMemoryBIOFactory  # noqa: PLC0415 - OpenSSL
-
             factory = TLSMemoryBIOFactory(self._tls, False, factory)
         self._port = self._reactor.adoptStreamPort(self._sock.fileno(), self._sock.family, factory)
         # The reactor uses its own duplicate of the descriptor.

@@ -1,7 +1,4 @@
-"""The API for other machines: TLS with client certificates.
-
-Imported only if ``apiTls`` is set: otherwise OpenSSL would take a quarter of the service's memory.
-"""
+"""The API for other machines: TLS with client certificates."""
 
 from __future__ import annotations
 

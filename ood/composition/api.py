@@ -15,7 +15,6 @@ from ood.api.site import Api, ApiSite, PageFiles
 from ood.common.background import in_slices
 from ood.common.paths import UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
 from ood.composition.foundation import Foundation
-from ood.composition.ondemand import make_founder
 from ood.composition.parts import Parts
 from ood.control.databases import DatabaseAdmin
 from ood.control.logsearch import LogSearch
@@ -26,7 +25,7 @@ from ood.control.metrics import (
     tls_metrics,
     traffic_metrics,
 )
-from ood.interfaces import Histogram, Metric
+from ood.interfaces import Histogram, IClusterFounder, Metric
 
 
 def make_api(parts: Parts) -> Api:
@@ -71,7 +70,7 @@ def make_api(parts: Parts) -> Api:
         tls_hosts=tls[1].hosts() if tls else frozenset(),
         cluster=ClusterAccess(
             parts.cluster.admin if parts.cluster else None,
-            lambda: make_founder(base, parts.releases.placed, parts.data, parts.renew),
+            partial(_make_founder, parts),
         ),
     )
 
@@ -84,6 +83,22 @@ def api_services(base: Foundation, api: Api) -> list[ApiService]:
         tls_site = ApiSite(api, base.clock)
         apis.append(ApiService(tls_site, tls[0], base.reactor, base.clock, tls=tls[1]))
     return apis
+
+
+def _make_founder(parts: Parts) -> IClusterFounder:
+    """Return the service that creates or joins a cluster."""
+    from ood.cluster.features.lifecycle.founding import Founder  # noqa: PLC0415 - only members load it
+
+    base = parts.base
+    return Founder(
+        base.reactor,
+        base.clock,
+        base.home,
+        base.file,
+        placed=parts.releases.placed,
+        data=parts.data,
+        renew=parts.renew,
+    )
 
 
 async def _measure(parts: Parts) -> list[Metric | Histogram]:

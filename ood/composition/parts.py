@@ -7,8 +7,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
@@ -27,13 +28,12 @@ from ood.common.paths import (
     DATABASES_DIRECTORY,
     DATABASES_FILE,
     HISTORY_FILE,
+    MEMBER_FILE,
     MOVES_DIRECTORY,
     NODES_DIRECTORY,
 )
 from ood.common.registry import plugins
-from ood.composition.documents import DocumentInForce
 from ood.composition.foundation import Foundation
-from ood.composition.ondemand import UnverifiedHandshakes, find_cluster
 from ood.control.builds import Builds
 from ood.control.controller import Controller
 from ood.control.firststart import FirstStart
@@ -53,6 +53,9 @@ from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 from ood.model.apptypes import PROGRAMS, PROXY, STATIC
+from ood.model.document import App, Document
+from ood.model.schema import changed_settings
+from ood.model.upstreams import Tls
 from ood.net.listen import port_is_free
 from ood.net.systemd import SystemdNotifier
 from ood.notify.service import Notifier
@@ -67,10 +70,38 @@ from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.heritage import Heritage, Inheritance
 from ood.procmon.system.runner import Runner
 from ood.proxy.messages import Begin
+from ood.proxy.tls.upstream import UpstreamTlsContexts
 from ood.renewal import Renewal
 from ood.traffic.access import AccessLogs
 from ood.traffic.history import HistoryKeeper
 from ood.traffic.traffic import Traffic
+
+if TYPE_CHECKING:
+    from ood.cluster.features.clusterpart import ClusterPart
+    from ood.cluster.features.lifecycle.damaged import DamagedCluster
+
+
+class DocumentInForce:
+    """:param overrides: command line options that replace settings, by their key.
+    :param placed: returns an app with its real working directory.
+    """
+
+    def __init__(self, overrides: Mapping[str, int], placed: Callable[[str, App], App]) -> None:
+        self._overrides = overrides
+        self._placed = placed
+        self._known: dict[str, tuple[App, App]] = {}
+
+    def of(self, document: Document) -> Document:
+        """Return the document with the options' ports and each app's real working directory."""
+        settings = changed_settings(document.settings, self._overrides)
+        before, self._known = self._known, {}
+        for name, app in document.apps.items():
+            known = before.get(name)
+            if known is None or known[0] is not app:
+                known = (app, self._placed(name, app))
+            self._known[name] = known  # same identity, so consumers see that nothing has changed
+        apps = {name: placed for name, (_, placed) in self._known.items()}
+        return msgspec.structs.replace(document, settings=settings, apps=apps)
 
 
 class Parts:
@@ -109,7 +140,7 @@ class Parts:
         self.left = left
         visitors = (*base.listening.http, *base.listening.https)
         fdstore.keep_listening([sock.fileno() for sock in visitors])
-        self.cluster = find_cluster(self.base, self.renew)
+        self.cluster = self._find_cluster()
         self.store: IStore = self.cluster.store if self.cluster else base.file
         self.logs = Logs(base.home.logs, self.clock, deferToThread)
         self.access = AccessLogs(base.home.logs, self.clock, deferToThread)
@@ -119,6 +150,14 @@ class Parts:
         self._make_connections(launch, open_files)
         self._make_sites()
         self._make_control()
+
+    def _find_cluster(self) -> ClusterPart | DamagedCluster | None:
+        base = self.base
+        if not (base.home.path / MEMBER_FILE).exists():
+            return None
+        from ood.cluster.features.clusterpart import make_part  # noqa: PLC0415 - only members load it
+
+        return make_part(base.reactor, base.clock, base.home, base.file, renew=self.renew)
 
     def _make_apps(self) -> None:
         base, home = self.base, self.base.home.path
@@ -200,6 +239,7 @@ class Parts:
             kept=self.left.kept,
         )
         self.events.subscribe(self.edges.caches.follow)
+        tls = UpstreamTlsContexts(self.clock)
         self.balancer = BalancerPart(
             self.store,
             base.settings.balancer_engine,
@@ -207,7 +247,9 @@ class Parts:
             self.clock,
             home / BALANCER_FILE,
             events=self.events,
-            handshakes=UnverifiedHandshakes(self.clock).begin,
+            handshakes=lambda name: tls.upstream_tls(
+                Tls(server_name=name, verify=False)
+            ).handshake(),
             run=self.run_hook,
         )
 

@@ -7,6 +7,7 @@ import signal
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from twisted.application.service import IService, MultiService
@@ -17,14 +18,15 @@ import ood
 from ood.common.background import Retries
 from ood.common.home import Home
 from ood.composition.api import api_services, make_api
-from ood.composition.documents import keep_saved
 from ood.composition.parts import Parts
 from ood.control.changes import ConfigChangePublisher
-from ood.errors import OodError
+from ood.errors import OodError, StoreError
+from ood.interfaces import IStore
 from ood.model.document import Document, Settings
 from ood.net.systemd import SystemdNotifier
 from ood.procmon.system.process import kill_rest, wait_for
 from ood.renewal import Renewal
+from ood.store.file import WorkingDocument
 
 if TYPE_CHECKING:
     from ood.cluster.features.clusterpart import ClusterPart
@@ -168,9 +170,26 @@ def make_service(parts: Parts) -> OodService:
 
     store.subscribe(ConfigChangePublisher(parts.events, store.document))
     store.subscribe(converge)
-    keep_saved(base.home.path, store, base.retries)
+    _keep_saved(base.home.path, store, base.retries)
     converge(store.document)
     return service
+
+
+def _keep_saved(home: Path, store: IStore, retries: Retries) -> None:
+    """Keep a known-good copy of each new document, and retry saving it if that failed."""
+    working, started_with = WorkingDocument(home), store.document.settings
+
+    async def save() -> bool:
+        with suppress(StoreError):
+            await store.update(lambda document: document)
+        return not store.unsaved
+
+    def changed(document: Document) -> None:
+        working.keep(document, started_with)
+        if store.unsaved:
+            retries.add("saving the configuration", save)
+
+    store.subscribe(changed)
 
 
 def _services(parts: Parts) -> Iterable[IService]:

@@ -8,19 +8,16 @@ import socket
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from ood.api.tls import ClientsWithCertificates
 from ood.api.types import LOOPBACK
 from ood.errors import StartupError
 from ood.model.document import Settings
 from ood.net.listen import bind, bind_public, unbind_public
 from ood.net.socketowners import are_known, listening_user
 from ood.net.systemd import SystemdNotifier
-
-if TYPE_CHECKING:
-    from ood.api.tls import ClientsWithCertificates
 
 API = "the API (apiPort)"
 """Description of the API's port in error messages."""
@@ -89,7 +86,5 @@ def _bind_api_tls(settings: Settings) -> tuple[socket.socket, ClientsWithCertifi
     wanted = settings.api_tls
     if wanted is None:
         return None
-    from ood.api.tls import ClientsWithCertificates  # noqa: PLC0415 - OpenSSL costs memory
-
     context = ClientsWithCertificates(wanted)
     return bind(wanted.host, wanted.port, what="the API (apiTls)"), context

@@ -31,6 +31,7 @@ from ood.errors import StartupError
 from ood.procmon.fdstore.process import StoreProcess
 from ood.procmon.fdstore.store import FdStore
 from ood.proxy import messages as m
+from ood.proxy.main import run
 from ood.proxy.opener import Openable
 
 ANSWER_SECONDS = 10.0
@@ -44,14 +45,12 @@ OOM_SCORE_ADJUSTMENT = "-900"
 PRELOADED = (
     "brotli",
     "encodings.idna",
-    "ood.proxy.main",
     "ood.proxy.http2.connection",
     "ood.proxy.http2.fast",
     "ood.proxy.http2.upstream",
-    "ood.proxy.tls.upstream",
     "zstandard",
 )
-"""Modules that edges share, and might not be able to read later. Some are optional."""
+"""Modules that edges import on first use, when they may lack the rights. Some are optional."""
 
 _decode = m.TO_FORK_SERVER.decode
 _encode = msgspec.msgpack.Encoder().encode
@@ -223,8 +222,6 @@ class _Forking:
             with suppress(OSError):  # some containers can't write there
                 OOM_SCORE.write_text(self._oom_score, "utf-8")
             setproctitle(f"ood edge {begin.number}")
-            from ood.proxy.main import run  # noqa: PLC0415 - chooses a reactor
-
             run(sock, begin, asking)
             status = 0
         except Exception:

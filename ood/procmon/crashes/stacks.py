@@ -97,7 +97,7 @@ class Stacks:
 
     async def _talk(self, talk: Talk, port: int, seconds: float) -> None:
         connection = _Connection(talk)
-        from twisted.internet.endpoints import (  # noqa: PLC0415 - loads OpenSSL, 8 MB
+        from twisted.internet.endpoints import (  # noqa: PLC0415 - large, and rarely needed
             TCP4ClientEndpoint,
             connectProtocol,
         )

@@ -19,8 +19,10 @@ from collections.abc import Sequence
 from typing import Any
 
 import msgspec
+from twisted.internet import epollreactor
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.main import installReactor
 
 from ood.common.cgroups import worker_group
 from ood.common.clock import MonotonicClock
@@ -217,9 +219,6 @@ def begin_to_end(contents: Sequence[int]) -> int:
 
 def _end(workers: Sequence[SavedWorker]) -> None:
     sys.modules.pop("twisted.internet.reactor", None)
-    from twisted.internet import epollreactor  # noqa: PLC0415 - the service has another one
-    from twisted.internet.main import installReactor  # noqa: PLC0415
-
     reactor: Any = epollreactor.EPollReactor()  # type: ignore[no-untyped-call]
     installReactor(reactor)  # type: ignore[no-untyped-call]
     clock = MonotonicClock(reactor)
