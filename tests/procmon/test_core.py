@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -11,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.lines import Lines, TooLongError
 from ood.net.handoffmessages import MESSAGE_BYTES_MAX, Ack, InvalidMessageError, Nack, connection
-from ood.procmon.core import environment, join, node_ipc, restart
+from ood.procmon.core import join, node_ipc, restart
 
 
 class LinesTests(SynchronousTestCase):
@@ -233,54 +232,3 @@ class RestartTests(SynchronousTestCase):
         decision = restart.decide(restart.RestartHistory(young), death, 0, limits, chance)
         assert decision.delay is not None
         self.assertTrue(0 < decision.delay <= restart.DELAY_MAX_SECONDS)
-
-
-class EnvironmentTests(SynchronousTestCase):
-    """What a worker sees of its surroundings."""
-
-    def wish(self, **more: object) -> environment.Wish:
-        defaults: dict[str, object] = {
-            "app": "a",
-            "instance": 2,
-            "port": 3001,
-            "account": environment.EnvironmentUser("web", "/home/web"),
-            "inherited": {"PATH": "/bin", "SECRET": "1", "LC_ALL": "C", "https_proxy": "p"},
-            "own": {},
-        }
-        return environment.Wish(**{**defaults, **more})  # type: ignore[arg-type]
-
-    def test_little_is_inherited(self) -> None:
-        """Only what is named passes from the service to a worker."""
-        env = environment.build(self.wish())
-        self.assertNotIn("SECRET", env)
-        self.assertEqual((env["LC_ALL"], env["https_proxy"], env["PATH"]), ("C", "p", "/bin"))
-        self.assertEqual((env["HOME"], env["USER"], env["LOGNAME"]), ("/home/web", "web", "web"))
-
-    def test_own_values(self) -> None:
-        """The app's values win, except those by which it finds ood."""
-        own = {"NODE_ENV": "test", "PORT": "9", "HOME": "/x", "npm_package_name": "mine"}
-        own |= {"NODE_APP_INSTANCE": "", "OOD_APP": "b"}
-        package = {"npm_package_name": "shop", "npm_package_version": "1.2.0"}
-        programs = {"own_programs": "/site/.bin", "program_directory": "/node"}
-        env = environment.build(self.wish(own=own, package=package, **programs))
-        self.assertEqual((env["npm_package_name"], env["npm_package_version"]), ("mine", "1.2.0"))
-        self.assertTrue(env["PATH"].startswith("/node:/site/.bin:"), env["PATH"])
-        self.assertEqual((env["NODE_ENV"], env["PORT"], env["HOME"]), ("test", "9", "/x"))
-        self.assertEqual((env["NODE_APP_INSTANCE"], env["OOD_APP"]), ("", "a"))
-
-    def test_guard(self) -> None:
-        """The guard comes after the app's own options, in quotes that Node understands."""
-        entry = environment.Join('/o d/"g".cjs', "/j", "/b")
-        env = environment.build(self.wish(own={"NODE_OPTIONS": "--enable-source-maps"}, join=entry))
-        words = shlex.split(env["NODE_OPTIONS"])
-        self.assertEqual(
-            words,
-            ["--enable-source-maps", environment.QUIET_INSPECTOR, "--require", '/o d/"g".cjs'],
-        )
-        self.assertEqual((env["OOD_JOIN"], env["OOD_BACK"]), ("/j", "/b"))
-
-    def test_without_guard(self) -> None:
-        """Without the guard nothing points to it."""
-        env = environment.build(self.wish(unique_id=4, channel=True))
-        self.assertFalse({"NODE_OPTIONS", "OOD_JOIN"} & set(env))
-        self.assertEqual((env["NODE_UNIQUE_ID"], env["NODE_CHANNEL_FD"]), ("4", "3"))

@@ -110,11 +110,7 @@ class OptionTests(SynchronousTestCase):
     """What the environment says of the inspector."""
 
     def options(self, own: str = "", *, debugged: bool = False) -> str:
-        account = environment.EnvironmentUser("ann", "/home/ann")
-        join = environment.Join("/guard.cjs", "/join", "/back", debugged)
-        env = {"NODE_OPTIONS": own}
-        wish = environment.Wish("app", 0, 3000, account, inherited={}, own=env, join=join)
-        return environment.build(wish)["NODE_OPTIONS"]
+        return environment.with_guard(own, "/guard.cjs", debugged=debugged)
 
     def test_quiet(self) -> None:
         """Its address is told on stderr only, unless a person debugs the app."""

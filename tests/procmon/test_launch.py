@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import random
+import shlex
 import socket
+from pathlib import Path
 from typing import Any
 
 from msgspec import structs
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.common.cgroups import WorkerGroup
 from ood.errors import WorkerError
 from ood.model.document import App
 from ood.net.connect import accepts
+from ood.procmon.core.environment import QUIET_INSPECTOR
 from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.system import accounts, command, processes
 from ood.procmon.system.command import NodeRuntime
-from ood.procmon.workers.launcher import mode as way
-from tests.procmon.machine import Machine
+from ood.procmon.workers import launcher
+from ood.procmon.workers.launcher import mode
+from tests.procmon.machine import ContainerTestCase, Machine
 from tests.procmon.test_parts import TemporaryTestCase
 
 
@@ -30,7 +36,7 @@ class ModeTests(SynchronousTestCase):
     def test_modes(self) -> None:
         """The setting decides, and where Node forbids the guard, Node's channel."""
         app = App(cwd="/", port=1)
-        for changes, unfit, mode in (
+        for changes, unfit, expected in (
             ({}, False, "guard"),
             ({}, True, "cluster"),
             ({"interpreter": "npm"}, False, "guard"),
@@ -43,7 +49,84 @@ class ModeTests(SynchronousTestCase):
             ({"env": {"NODE_OPTIONS": "--permission"}}, False, "cluster"),
         ):
             changed = App(**{"cwd": app.cwd, "port": 1, **changes})  # type: ignore[arg-type]
-            self.assertEqual(way(changed, unfit), mode, changes)
+            self.assertEqual(mode(changed, unfit), expected, changes)
+
+
+class EnvironmentTests(ContainerTestCase):
+    """The environment that a worker is spawned with."""
+
+    def environment(self, **settings: Any) -> dict[str, str]:
+        self.converge(**settings)
+        (node,) = self.machine.nodes
+        return node.env
+
+    def test_little_is_inherited(self) -> None:
+        """Only the listed variables pass from the service to a worker."""
+        self.context.inherited = {"PATH": "/bin", "SECRET": "1", "LC_ALL": "C", "https_proxy": "p"}
+        env, account = self.environment(), accounts.find(None, None)
+        self.assertNotIn("SECRET", env)
+        self.assertEqual((env["LC_ALL"], env["https_proxy"], env["PATH"]), ("C", "p", "/bin"))
+        self.assertEqual(env["HOME"], account.home)
+        self.assertEqual((env["USER"], env["LOGNAME"]), (account.name, account.name))
+
+    def test_own_values(self) -> None:
+        """The app's values win, except those by which it finds ood."""
+        (self.home / "package.json").write_text('{"name": "shop", "version": "1.2.0"}')
+        own = {"NODE_ENV": "test", "PORT": "9", "HOME": "/x", "npm_package_name": "mine"}
+        env = self.environment(env={**own, "NODE_APP_INSTANCE": "", "OOD_APP": "b", "PATH": "/x"})
+        self.assertEqual((env["npm_package_name"], env["npm_package_version"]), ("mine", "1.2.0"))
+        self.assertEqual(env["PATH"], f"/bin:{self.home}/node_modules/.bin:/x")
+        self.assertEqual((env["NODE_ENV"], env["PORT"], env["HOME"]), ("test", "9", "/x"))
+        self.assertEqual((env["NODE_APP_INSTANCE"], env["OOD_APP"]), ("", "app"))
+
+    def test_guard(self) -> None:
+        """The guard comes after the app's own options, in quotes that Node understands."""
+        self.context.guard = '/o d/"g".cjs'
+        env = self.environment(handoff="guard", env={"NODE_OPTIONS": "--enable-source-maps"})
+        self.assertEqual(
+            shlex.split(env["NODE_OPTIONS"]),
+            ["--enable-source-maps", QUIET_INSPECTOR, "--require", '/o d/"g".cjs'],
+        )
+        for variable, name in (("OOD_JOIN", "join.sock"), ("OOD_BACK", "back.sock")):
+            self.assertEqual([Path(env[variable])], [*self.context.run.glob(f"*/{name}")])
+
+    def test_without_guard(self) -> None:
+        """On Node's cluster channel, nothing points to the guard."""
+        env = self.environment(node_args=("--title=a",))
+        self.assertFalse({"NODE_OPTIONS", "OOD_JOIN"} & set(env))
+        self.assertEqual((env["NODE_UNIQUE_ID"], env["NODE_CHANNEL_FD"]), ("1", "3"))
+
+    def test_other_interpreter(self) -> None:
+        """Where ood doesn't start Node itself, its arguments go into NODE_OPTIONS."""
+        env = self.environment(interpreter="sh", handoff="never", node_args=("-r", "a b.js"))
+        self.assertEqual(env["NODE_OPTIONS"], '-r "a b.js"')
+        self.assertNotIn("NODE_CHANNEL_FD", env)
+
+
+class ControlGroupTests(ContainerTestCase):
+    """A worker's control group, for which a plain directory stands in."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.group = WorkerGroup(self.home / "group")
+        self.patch(launcher, "worker_group", lambda _app, _token: self.group)
+
+    def test_worker_is_moved(self) -> None:
+        self.converge()
+        self.assertEqual(self.group.members(), [self.machine.nodes[0].pid])
+
+    def test_spawn_fails(self) -> None:
+        """A failed spawn leaves no group behind: each retry would add another."""
+
+        def spawn(*args: Any, **options: Any) -> None:
+            self.assertTrue(self.group.path.is_dir())
+            raise OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+
+        self.patch(self.machine, "spawnProcess", spawn)
+        self.converge()
+        error = self.failureResultOf(self.node_app.settled(), WorkerError).value
+        self.assertIn("can't create a process", error.message)
+        self.assertFalse(self.group.path.exists())
 
 
 class PermissionTests(TemporaryTestCase):
@@ -54,8 +137,8 @@ class PermissionTests(TemporaryTestCase):
         scripts = {"start": "node --permission --allow-fs-read=* a.js", "other": "node a.js"}
         (self.directory / "package.json").write_text(json.dumps({"scripts": scripts}))
         app = App(cwd=str(self.directory), port=1, interpreter="npm")
-        for script, mode in ((None, "port"), ("start", "port"), ("other", "guard")):
-            self.assertEqual(way(structs.replace(app, script=script), unfit=False), mode)
+        for script, expected in ((None, "port"), ("start", "port"), ("other", "guard")):
+            self.assertEqual(mode(structs.replace(app, script=script), unfit=False), expected)
 
 
 class PreflightTests(TemporaryTestCase):

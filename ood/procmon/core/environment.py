@@ -1,10 +1,9 @@
-"""Builds a worker's environment from the app's variables and a few of the service's."""
+"""Parts of the environment of workers, and of the commands that build releases."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
 
 from ood.common.system import SYSTEM_PATH
 
@@ -13,129 +12,60 @@ INHERITED = re.compile(
     r"|(https?|no|all)_proxy|(HTTPS?|NO|ALL)_PROXY|TMPDIR"
 )
 """Variables that workers inherit from the service: PATH, locale, certificates, proxies."""
-
 IPC_FD = 3
 """Descriptor of Node's IPC channel in the worker."""
-
-
-@dataclass(frozen=True)
-class EnvironmentUser:
-    """The user that a worker runs as."""
-
-    name: str
-    home: str
-
-
-@dataclass(frozen=True)
-class Join:
-    """How a process joins ood.
-
-    :ivar guard: path of the guard's entry file.
-    :ivar debugged: whether the app's own options open the inspector, for debugging.
-    """
-
-    guard: str
-    join: str
-    back: str
-    debugged: bool = False
-
-
-@dataclass(frozen=True)
-class Wish:
-    """Input for a worker's environment.
-
-    :ivar port: the port to listen on; 0 means none.
-    :ivar inherited: the service's own environment.
-    :ivar own: the app's settings ``env``.
-    :ivar node_args: arguments for a Node process that is started by a launcher such as npm.
-    :ivar channel: whether there is an IPC channel on descriptor 3.
-    :ivar token: identifies processes of this worker.
-    :ivar unique_id: number in Node's own cluster protocol, if it is used.
-    :ivar program_directory: directory of the chosen Node, so that npm uses the same.
-    :ivar own_programs: directory of the programs of the app's packages.
-    :ivar package: the variables that ``npm start`` sets from package.json.
-    :ivar run: ood's run directory, which lets a later ood find processes left running.
-    """
-
-    app: str
-    instance: int
-    port: int
-    account: EnvironmentUser
-    inherited: Mapping[str, str]
-    own: Mapping[str, str]
-    node_args: tuple[str, ...] = ()
-    join: Join | None = None
-    channel: bool = False
-    token: str = ""
-    unique_id: int | None = None
-    wait_ready: bool = False
-    program_directory: str = ""
-    own_programs: str = ""
-    package: Mapping[str, str] = field(default_factory=dict)
-    run: str = ""
-
-
-def quote_option(text: str) -> str:
-    """Quote ``text`` for ``NODE_OPTIONS``."""
-    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
-    return f'"{escaped}"'
-
-
-def option_text(text: str) -> str:
-    """Return an argument for ``NODE_OPTIONS``, quoted if necessary."""
-    return quote_option(text) if re.search(r'[\s"\\]', text) else text
-
-
-def _path(present: str, directory: str) -> str:
-    if not directory or directory in present.split(":"):
-        return present
-    return f"{directory}:{present}"
-
-
-def build(wish: Wish) -> dict[str, str]:
-    """Return the environment of a worker."""
-    env = {name: value for name, value in wish.inherited.items() if INHERITED.fullmatch(name)}
-    env.update(HOME=wish.account.home, USER=wish.account.name, LOGNAME=wish.account.name)
-    env["NODE_ENV"] = "production"
-    env["npm_config_update_notifier"] = "false"  # it would send a request at each start
-    env["NODE_APP_INSTANCE"] = str(wish.instance)
-    if wish.port:
-        env["PORT"] = str(wish.port)
-    env.update(wish.package)
-    env.update(wish.own)
-    path = _path(env.get("PATH", SYSTEM_PATH), wish.own_programs)
-    env["PATH"] = _path(path, wish.program_directory)
-    env["OOD_APP"] = wish.app
-    if wish.run:
-        env["OOD_RUN"] = wish.run
-    if wish.token:
-        env["OOD_TOKEN"] = wish.token
-    if wish.wait_ready:
-        env["OOD_WAIT_READY"] = "1"
-    if wish.node_args:
-        words = (env.get("NODE_OPTIONS", ""), *map(option_text, wish.node_args))
-        env["NODE_OPTIONS"] = " ".join(filter(None, words))
-    if wish.join is not None:
-        env.update(_joining(wish.join, env.get("NODE_OPTIONS", "")))
-    if wish.channel:
-        env.update(NODE_CHANNEL_FD=str(IPC_FD), NODE_CHANNEL_SERIALIZATION_MODE="json")
-    if wish.unique_id is not None:
-        env["NODE_UNIQUE_ID"] = str(wish.unique_id)
-    return env
-
-
 QUIET_INSPECTOR = "--inspect-publish-uid=stderr"
 """Hides the inspector's address from other users, in case ood has to open the inspector of a
 hanging process.
 """
 
 
-def _joining(join: Join, options: str) -> dict[str, str]:
-    require = f"--require {quote_option(join.guard)}"
-    if not join.debugged and "--inspect" not in options:
-        require = f"{QUIET_INSPECTOR} {require}"
+def defaults(
+    inherited: Mapping[str, str], user: str, home: str, *, instance: int, port: int
+) -> dict[str, str]:
+    """Return the variables that an app's setting ``env`` may override.
+
+    :param inherited: the service's own environment.
+    :param port: the port to listen on; 0 means none.
+    """
     return {
-        "OOD_JOIN": join.join,
-        "OOD_BACK": join.back,
-        "NODE_OPTIONS": f"{options} {require}".strip(),
+        "PATH": SYSTEM_PATH,
+        **{name: value for name, value in inherited.items() if INHERITED.fullmatch(name)},
+        "HOME": home,
+        "USER": user,
+        "LOGNAME": user,
+        "NODE_ENV": "production",
+        "npm_config_update_notifier": "false",  # it would send a request at each start
+        "NODE_APP_INSTANCE": str(instance),
+        **({"PORT": str(port)} if port else {}),
     }
+
+
+def prepend_path(path: str, directory: str) -> str:
+    """Put ``directory`` at the front of a search path, unless it is empty or already listed."""
+    if not directory or directory in path.split(":"):
+        return path
+    return f"{directory}:{path}"
+
+
+def with_arguments(options: str, arguments: Iterable[str]) -> str:
+    """Append command-line arguments to the value of ``NODE_OPTIONS``."""
+    words = (_quote(word) if re.search(r'[\s"\\]', word) else word for word in arguments)
+    return " ".join(filter(None, (options, *words)))
+
+
+def with_guard(options: str, guard: str, *, debugged: bool) -> str:
+    """Append the options that preload the guard to the value of ``NODE_OPTIONS``.
+
+    :param guard: path of the guard's entry file.
+    :param debugged: whether the app's ``nodeArgs`` open the inspector.
+    """
+    require = f"--require {_quote(guard)}"
+    if not debugged and "--inspect" not in options:
+        require = f"{QUIET_INSPECTOR} {require}"
+    return f"{options} {require}".strip()
+
+
+def _quote(text: str) -> str:
+    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
+    return f'"{escaped}"'

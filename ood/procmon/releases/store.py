@@ -364,17 +364,15 @@ class ReleaseStore(TaskService):
         return BuildContext(str(target), account, env, str(cache), timeout_ms / 1000)
 
     def _environment(self, name: str, app: App, account: SystemUser, cache: Path) -> dict[str, str]:
-        known = self._databases
-        wish = environment.Wish(
-            app=name,
-            instance=0,
-            port=app.port,
-            account=environment.EnvironmentUser(account.name, account.home),
-            inherited=self._inherited,
-            own=app.env if known is None else with_databases(app.env, known.placeholders(name)),
-            run=self._run,
+        env = environment.defaults(
+            self._inherited, account.name, account.home, instance=0, port=app.port
         )
-        return releases.build_environment(environment.build(wish), str(cache))
+        databases = self._databases
+        env |= (
+            app.env if databases is None else with_databases(app.env, databases.placeholders(name))
+        )
+        env.update(OOD_APP=name, OOD_RUN=self._run)
+        return releases.build_environment(env, str(cache))
 
     # -- removing
 

@@ -29,9 +29,6 @@ from ood.procmon.system.heritage import SavedWorker
 from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input, spawn
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
-NPM_KEYS = ("json", "name", "version")
-"""The variables ``npm_package_*`` that ``npm start`` sets."""
-
 
 def mode(app: App, unfit: bool) -> str:
     """Return how connections get into the workers: ``guard``, ``cluster``, ``port`` or ``none``.
@@ -58,6 +55,20 @@ def _permission(app: App) -> bool:
         script = str(scripts.get(app.script or "start")) if isinstance(scripts, dict) else ""
     options = [*app.node_args, *app.env.get("NODE_OPTIONS", "").split(), *script.split()]
     return any(one in ("--permission", "--experimental-permission") for one in options)
+
+
+def _has_ipc(app: App) -> bool:
+    """Whether a worker gets Node's IPC channel."""
+    return app.interpreter == "node" and app.has_workers
+
+
+def _npm_variables(cwd: str) -> dict[str, str]:
+    """Return the variables that ``npm start`` would set; none without a package.json."""
+    manifest = package(cwd)
+    if not manifest:
+        return {}
+    values = {"json": os.path.join(cwd, "package.json"), **manifest}
+    return {f"npm_package_{key}": str(values.get(key, "")) for key in ("json", "name", "version")}
 
 
 class Launcher:
@@ -117,29 +128,28 @@ class Launcher:
 
     def _spawn(self, record: SavedWorker, owner: WorkerOwner) -> Worker:
         context, settings = self.app.context, record.app
-        joining = self._join_listener(settings)
-        what = command(settings, context.runtime, context.inherited.get("PATH"))
+        listener = self._join_listener(settings)
+        resolved = command(settings, context.runtime, context.inherited.get("PATH"))
         if record.mode == "port":
             port = free_port(frozenset(context.taken_ports), context.chance)
             record = replace(record, own_port=port)
-        group = self._make_group(record)
-        has_ipc = settings.interpreter == "node" and settings.has_workers
-        env = self._environment(record, what, joining, has_ipc=has_ipc)
-        root = RootProcess(context.clock)
-        with ExitStack() as stack:
-            ours, theirs = (
-                map(stack.enter_context, socket.socketpair()) if has_ipc else (None, None)
-            )
-            # A job reads the end of its input immediately, as under cron.
-            stdin = (
-                None if settings.type == JOB else stack.enter_context(silent_input(what.account))
-            )
+        env = self._environment(record, resolved, listener)
+        root, group = RootProcess(context.clock), self._make_group(record)
+        with ExitStack() as stack, ExitStack() as on_failure:
+            if group is not None:
+                on_failure.callback(group.remove)
+            ours = theirs = stdin = None
+            if _has_ipc(settings):
+                ours, theirs = map(stack.enter_context, socket.socketpair())
+            if settings.type != JOB:  # a job reads the end of its input at once, as under cron
+                stdin = stack.enter_context(silent_input(resolved.account))
             ipc = theirs.fileno() if theirs else None
-            pid = spawn(context.reactor, root, what, env, ipc, stdin=stdin)
+            pid = spawn(context.reactor, root, resolved, env, ipc, stdin=stdin)
+            on_failure.pop_all()
             record = replace(record, pid=pid, ipc=ours.detach() if ours else None)
         if group is not None:
             group.take(pid)
-        return self._add(record, root, group, joining, owner)
+        return self._add(record, root, group, listener, owner)
 
     def _make_group(self, record: SavedWorker) -> WorkerGroup | None:
         """Return a worker's control group, with its limits, if ood can use control groups."""
@@ -156,43 +166,38 @@ class Launcher:
         return group
 
     def _environment(
-        self, record: SavedWorker, what: ResolvedCommand, joining: JoinListener, *, has_ipc: bool
+        self, record: SavedWorker, resolved: ResolvedCommand, listener: JoinListener
     ) -> dict[str, str]:
         context, settings, port = self.app.context, record.app, record.own_port
-        guard = None
-        if record.mode == "guard" or (record.mode == "port" and settings.handoff != "never"):
-            guard = environment.Join(
-                context.guard,
-                str(joining.join_path),
-                str(joining.back_path),
-                debugged=bool(settings.inspectors),
-            )
-        known = {**context.logins(record.name), INSTANCE: str(record.instance)}
-        own = with_databases(settings.env, known)
-        if port is not None and own.pop("PORT", None) is not None:
+        placeholders = {**context.logins(record.name), INSTANCE: str(record.instance)}
+        app_env = with_databases(settings.env, placeholders)
+        if port is not None and app_env.pop("PORT", None) is not None:
             self.remark(f"env.PORT is ignored: each worker has a port of its own, now {port}")
-        about = package(what.cwd)
-        npm = {"json": os.path.join(what.cwd, "package.json"), **about}
-        return environment.build(
-            environment.Wish(
-                app=record.name,
-                instance=record.instance,
-                port=port or settings.port,
-                account=environment.EnvironmentUser(what.account.name, what.account.home),
-                inherited=context.inherited,
-                own=own,
-                node_args=() if settings.interpreter == "node" else settings.node_args,
-                join=guard,
-                channel=has_ipc,
-                token=record.token,
-                unique_id=record.serial if record.mode == "cluster" else None,
-                wait_ready=settings.wait_ready,
-                program_directory=what.program_directory,
-                own_programs=os.path.join(what.cwd, OWN_PROGRAMS) if about else "",
-                package={f"npm_package_{key}": str(npm.get(key, "")) for key in NPM_KEYS if about},
-                run=str(context.run),
-            )
+        user, home = resolved.account.name, resolved.account.home
+        env = environment.defaults(
+            context.inherited, user, home, instance=record.instance, port=port or settings.port
         )
+        npm_variables = _npm_variables(resolved.cwd)
+        env |= npm_variables | app_env
+        env.update(OOD_APP=record.name, OOD_RUN=str(context.run), OOD_TOKEN=record.token)
+        package_programs = os.path.join(resolved.cwd, OWN_PROGRAMS) if npm_variables else ""
+        for directory in (package_programs, resolved.program_directory):
+            env["PATH"] = environment.prepend_path(env["PATH"], directory)
+        if settings.wait_ready:
+            env["OOD_WAIT_READY"] = "1"
+        options = env.get("NODE_OPTIONS", "")
+        if settings.node_args and settings.interpreter != "node":
+            env["NODE_OPTIONS"] = options = environment.with_arguments(options, settings.node_args)
+        if record.mode == "guard" or (record.mode == "port" and settings.handoff != "never"):
+            debugged = bool(settings.inspectors)
+            env["NODE_OPTIONS"] = environment.with_guard(options, context.guard, debugged=debugged)
+            env.update(OOD_JOIN=str(listener.join_path), OOD_BACK=str(listener.back_path))
+        if _has_ipc(settings):
+            env["NODE_CHANNEL_FD"] = str(environment.IPC_FD)
+            env["NODE_CHANNEL_SERIALIZATION_MODE"] = "json"
+        if record.mode == "cluster":
+            env["NODE_UNIQUE_ID"] = str(record.serial)
+        return env
 
     def _add(
         self,
