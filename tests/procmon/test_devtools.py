@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
+import signal
 from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as st
+from twisted.internet.defer import Deferred
+from twisted.internet.protocol import connectionDone
+from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.procmon.core import environment
 from ood.procmon.core.devtools import FRAMES_MAX, DevtoolsError, Talk, listening
+from ood.procmon.crashes import stacks
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"
 UUID = "0b6f88dd-36fc-4570-b223-df60fa02fd24"
@@ -104,6 +110,26 @@ class TalkTests(SynchronousTestCase):
         lines = [f"Debugger listening on ws://127.0.0.1:{port}/{UUID}" for port in (1, 2)]
         self.assertEqual(listening(["x", *lines, "For help, see"]), (2, UUID))
         self.assertIsNone(listening([f"Debugger listening on ws://10.0.0.1:1/{UUID}"]))
+
+
+class SilentInspectorTests(SynchronousTestCase):
+    """A process that is blocked in a system call never answers."""
+
+    def test_already_open(self) -> None:
+        """The connection times out even if the wait for a new address has timed out before."""
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: 0))
+        reactor = MemoryReactorClock()
+        stderr = [f"Debugger listening on ws://127.0.0.1:9229/{UUID}"]
+        looking = stacks.Stacks(reactor, reactor).look(os.getpid(), lambda: stderr)
+        result = Deferred.fromCoroutine(looking)
+        reactor.advance(stacks.LOOK_SECONDS)
+        ((_, _, factory, _, _),) = reactor.tcpClients
+        protocol, transport = factory.buildProtocol(None), StringTransport()
+        protocol.makeConnection(transport)
+        reactor.advance(stacks.LOOK_SECONDS)
+        self.assertTrue(transport.disconnected)
+        protocol.connectionLost(connectionDone)
+        self.assertEqual(self.successResultOf(result).stack, ())
 
 
 class OptionTests(SynchronousTestCase):

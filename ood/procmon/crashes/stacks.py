@@ -10,6 +10,7 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectError
@@ -24,7 +25,7 @@ from ood.procmon.core.devtools import DevtoolsError, Talk, listening
 from ood.procmon.system import processes
 
 LOOK_SECONDS = 2.0
-"""Timeout, kept short because the worker's successor is waiting; 60 ms is typical."""
+"""Timeout of each step, kept short because the worker's successor is waiting; 60 ms is typical."""
 POLL_SECONDS = 0.02
 """Interval between checks for the inspector to open."""
 LOOPBACK = "127.0.0.1"
@@ -41,16 +42,16 @@ class Look:
 
 
 class _Connection(Protocol):
+    transport: Any
+
     def __init__(self, talk: Talk) -> None:
         self._talk = talk
         self.over: Deferred[None] = Deferred()
 
     def connectionMade(self) -> None:
-        assert self.transport is not None
         self.transport.write(self._talk.begin())
 
     def dataReceived(self, data: bytes) -> None:
-        assert self.transport is not None
         try:
             self.transport.write(self._talk.feed(data))
         except DevtoolsError:
@@ -92,10 +93,10 @@ class Stacks:
         if address is None:
             return Look()
         talk = Talk(*address)
-        await self._talk(talk, address[0], deadline - self._clock.seconds())
+        await self._talk(talk, address[0])
         return Look(talk.stack, talk.requests)
 
-    async def _talk(self, talk: Talk, port: int, seconds: float) -> None:
+    async def _talk(self, talk: Talk, port: int) -> None:
         connection = _Connection(talk)
         from twisted.internet.endpoints import (  # noqa: PLC0415 - large, and rarely needed
             TCP4ClientEndpoint,
@@ -103,17 +104,14 @@ class Stacks:
         )
 
         endpoint = TCP4ClientEndpoint(self._reactor, LOOPBACK, port, timeout=LOOK_SECONDS)
-        timer = self._clock.callLater(max(seconds, 0), self._end, connection)
         try:
             await connectProtocol(endpoint, connection)  # type: ignore[no-untyped-call]
-            await connection.over
         except (ConnectError, OSError) as error:
             self.log.info("the inspector can't be reached: {error}", error=error)
+            return
+        timer = self._clock.callLater(LOOK_SECONDS, connection.transport.abortConnection)
+        try:
+            await connection.over
         finally:
             if timer.active():
                 timer.cancel()
-
-    @staticmethod
-    def _end(connection: _Connection) -> None:
-        if connection.transport is not None:
-            connection.transport.abortConnection()  # type: ignore[attr-defined]
