@@ -185,6 +185,15 @@ class WheelTests(unittest.SynchronousTestCase):
             unpack(wheel, directory / "outside")
         self.assertFalse((directory.parent / "x").exists())
 
+    def test_absolute_name(self) -> None:
+        """A doubled slash after the wheel's own directory doesn't lead out of the target."""
+        directory = Path(self.mktemp()).absolute()
+        directory.mkdir()
+        outside = directory / "outside"
+        wheel = write_wheel(directory, "22.2.0", {"bin/node": b"", str(outside): b""})
+        self.assertRaises(UnavailableError, unpack, wheel, directory / "target")
+        self.assertFalse(outside.exists())
+
     def test_readable(self) -> None:
         """Apps' users can run what a service unpacks whose own files are nobody else's."""
         directory = Path(self.mktemp())

@@ -48,7 +48,7 @@ def _unpack(archive: zipfile.ZipFile, target: Path) -> None:
         path = PurePosixPath(member.filename.removeprefix(PREFIX))
         if member.is_dir() or len(path.parts) < 2:  # beside bin and lib there are only Python files
             continue
-        if ".." in path.parts:
+        if path.is_absolute() or ".." in path.parts:
             raise ValueError(f"it holds {member.filename}")
         place = target / path
         place.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
