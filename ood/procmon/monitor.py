@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import shutil
+import stat
 from collections.abc import Awaitable, Callable
 from functools import partial
+from importlib import resources
+from pathlib import Path
 
 import msgspec
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
+from ood.common.atomic import remedy, replace_file
 from ood.common.clock import Condition, Periodic
 from ood.errors import ConflictError, OodError, StartupError
 from ood.interfaces import IEdge, ReservedRequests
@@ -18,7 +24,6 @@ from ood.model.apptypes import JOB
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
-from ood.procmon.endpoints import guardfiles
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.jobs.app import JobApp
@@ -32,6 +37,8 @@ from ood.procmon.watchdog import Watchdog
 Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
 """Time allowed beyond the drain and the stop signal, for SIGKILL and reaping."""
+GUARD_ENTRY = "guard.cjs"
+"""The guard's file that is preloaded; it requires the others."""
 
 
 class ProcessMonitor(Service):
@@ -87,7 +94,7 @@ class ProcessMonitor(Service):
             reason = f"can't use {run}: {error.strerror}"
             raise StartupError(reason, "make the home directory writable") from None
         there = self._context.heritage.workers()
-        self._context.guard = guardfiles.install(run, in_use=bool(there))
+        self._context.guard = install_guard(run, in_use=bool(there))
         super().startService()  # type: ignore[no-untyped-call]
         self._leftovers.begin(self._document.apps, there)
         for watcher in self._watchers:
@@ -243,3 +250,42 @@ class ProcessMonitor(Service):
             elif still is not None and still.is_program:  # it has another type now
                 self.converge(self._document)
         self._changes.notify()
+
+
+def install_guard(run: Path, *, in_use: bool = False) -> str:
+    """Copy the guard below ``run``; return the path of its entry.
+
+    ood may be installed in a directory that other users can't read. Existing files are kept, so
+    that the service can start on a full disk.
+
+    :param in_use: whether workers of an earlier ood run: then files of other versions are kept,
+        because these workers and their children may still load them.
+    :raises StartupError: it can't be copied.
+    """
+    source = resources.files("ood.procmon.guard")
+    files = {one.name: one.read_bytes() for one in source.iterdir() if one.name.endswith(".cjs")}
+    digest = hashlib.sha256(b"".join(name.encode() + files[name] for name in sorted(files)))
+    target = run / f"guard-{digest.hexdigest()[:12]}"
+    try:
+        for old in run.glob("guard-*"):
+            if old != target and not in_use:
+                shutil.rmtree(old, ignore_errors=True)
+        target.mkdir(exist_ok=True)
+        target.chmod(0o755)
+        for name, content in files.items():
+            if not _has_content(target / name, content):
+                replace_file(target / name, content, mode=0o644, durable=False)
+    except OSError as error:
+        reason = f"can't write {target}: {error.strerror}"
+        hint = remedy(error, "make the home directory writable")
+        raise StartupError(reason, hint) from None
+    return str(target / GUARD_ENTRY)
+
+
+def _has_content(path: Path, content: bytes) -> bool:
+    """Whether ``path`` is a world-readable file with this content."""
+    try:
+        mode = path.lstat().st_mode
+        return mode == stat.S_IFREG | 0o644 and path.read_bytes() == content
+    except OSError:
+        return False  # missing, or unreadable; writing it reports the error

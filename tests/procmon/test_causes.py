@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.death import DeathReport, RequestInFlight
+from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.causes import Cause, ExitFacts, explain
 from ood.procmon.core.crashreport import NOTHING, SLOT_BYTES, Thrown, masked, parse, pattern
-from ood.procmon.core.sitefacts import SiteFacts
 from ood.procmon.crashes.evidence import Growth
 from ood.procmon.crashes.record import describe_exit
 

@@ -6,23 +6,23 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import StartupError
-from ood.procmon.endpoints import guardfiles
+from ood.procmon.monitor import GUARD_ENTRY, install_guard
 
 
 class Installing(SynchronousTestCase):
-    """:func:`guardfiles.install`."""
+    """:func:`install_guard`."""
 
     def setUp(self):
         self.run_directory = Path(self.mktemp()).absolute()
         self.run_directory.mkdir()
 
     def install(self):
-        return Path(guardfiles.install(self.run_directory))
+        return Path(install_guard(self.run_directory))
 
     def test_everybody_can_read_them(self):
         """The entry is a file that other users may read."""
         entry = self.install()
-        self.assertEqual(entry.name, guardfiles.ENTRY)
+        self.assertEqual(entry.name, GUARD_ENTRY)
         self.assertEqual(stat.S_IMODE(entry.stat().st_mode), 0o644)
         self.assertEqual(stat.S_IMODE(entry.parent.stat().st_mode), 0o755)
 
@@ -39,7 +39,7 @@ class Installing(SynchronousTestCase):
         """Their files stay for as long as workers may load them."""
         old = self.run_directory / "guard-0123456789ab"
         old.mkdir()
-        guardfiles.install(self.run_directory, in_use=True)
+        install_guard(self.run_directory, in_use=True)
         self.assertTrue(old.exists())
         self.install()
         self.assertFalse(old.exists())

@@ -26,8 +26,7 @@ from ood.model.together import check_change
 from ood.procmon.core.releases import release_id
 from ood.procmon.core.usernames import PREFIX, candidates
 from ood.procmon.core.written import UNWATCHED
-from ood.procmon.releases.archive import platform
-from ood.procmon.releases.digest import digest_of
+from ood.procmon.releases.archive import digest_of, platform
 from ood.procmon.releases.files import ReleaseFiles
 from ood.procmon.system.accounts import find
 

@@ -14,7 +14,9 @@ from ood.procmon.core.advice import (
     RESTART,
     SILENT,
     THERE,
+    UNKNOWN_SITE,
     UNSEEN,
+    SiteFacts,
     elsewhere,
     larger_heap,
     other_node,
@@ -23,7 +25,6 @@ from ood.procmon.core.advice import (
 )
 from ood.procmon.core.crashreport import Thrown
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES, Known
-from ood.procmon.core.sitefacts import UNKNOWN_SITE, SiteFacts
 from ood.text.encoding import without_colours
 
 HEAP = re.compile(r"JavaScript heap out of memory|Reached heap limit|Allocation failed - process")

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from ood.procmon.core.advice import (
     RESTART,
     Advise,
+    SiteFacts,
     barred,
     missing_module,
     mysql_database,
@@ -24,7 +25,6 @@ from ood.procmon.core.advice import (
     typescript,
     variable,
 )
-from ood.procmon.core.sitefacts import SiteFacts
 
 
 @dataclass(frozen=True)

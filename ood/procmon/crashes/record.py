@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from ood.model.death import RequestInFlight
-from ood.procmon.core.advice import UNSEEN
+from ood.procmon.core.advice import UNKNOWN_SITE, UNSEEN, SiteFacts
 from ood.procmon.core.crashreport import Thrown
-from ood.procmon.core.sitefacts import UNKNOWN_SITE, SiteFacts
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ from ood.detect.inplace import is_server, is_worker
 from ood.errors import OodError
 from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts
-from ood.procmon.core.sitefacts import SiteFacts
+from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.written import CODE
 from ood.procmon.system.accounts import find, name_of
 from ood.procmon.system.command import OWN_PROGRAMS, package

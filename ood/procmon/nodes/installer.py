@@ -206,9 +206,7 @@ class NodeInstaller:
 
     async def _run(self, *argv: str) -> None:
         command = ResolvedCommand(argv, "/", find(None, None))
-        _ = await self._runner.run(
-            command, SYSTEM_ENVIRONMENT, seconds=SYNC_SECONDS_MAX, said=lambda _: None
-        )
+        _ = await self._runner.run(command, SYSTEM_ENVIRONMENT, seconds=SYNC_SECONDS_MAX)
 
 
 def take_over(tree: Path) -> None:

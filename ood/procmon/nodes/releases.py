@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import platform
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 
 from ood.common import userfiles
@@ -97,27 +95,14 @@ class NodeReleases:
             "version": version,
         }
         lines: list[str] = []
-        with _readable(json.dumps(wanted)) as stdin:
-            done = await self._runner.run(
-                separate(_PROGRAM, account),
-                downloader_environment(self._inherited),
-                seconds=seconds,
-                said=lines.append,
-                stdin=stdin,
-            )
+        done = await self._runner.run(
+            separate(_PROGRAM, account),
+            downloader_environment(self._inherited),
+            seconds=seconds,
+            said=lines.append,
+            stdin=json.dumps(wanted).encode(),
+        )
         if done.fault:
             why = lines[-1] if lines else done.fault
             raise UnavailableError(f"can't download Node: {why}", "check the network connection")
         return lines
-
-
-@contextmanager
-def _readable(text: str) -> Iterator[int]:
-    """Return a descriptor from which ``text`` can be read once."""
-    descriptor = os.memfd_create("wanted")
-    try:
-        os.write(descriptor, text.encode())
-        os.lseek(descriptor, 0, os.SEEK_SET)
-        yield descriptor
-    finally:
-        os.close(descriptor)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from msgspec import structs
 from twisted.internet.defer import Deferred, succeed
@@ -16,6 +18,11 @@ from zope.interface import implementer
 
 from ood.common.background import Background, InThread, TaskService
 from ood.common.clock import Periodic
+from ood.common.system import SYSTEM_ENVIRONMENT
+from ood.detect.core.commands import start_of_command
+from ood.detect.core.plan import Server
+from ood.detect.core.project import Project
+from ood.detect.directory import Directory
 from ood.errors import Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import INodeVersions
 from ood.model.document import App, Document
@@ -33,9 +40,9 @@ from ood.model.nodeversions import (
     supported_lts,
 )
 from ood.procmon.nodes.installer import NodeInstaller, Told, UnusableNodeError
-from ood.procmon.nodes.options import check_options
 from ood.procmon.nodes.wanted import NODE_PROGRAMS, Wanted, today, wanted_by
-from ood.procmon.system.command import NodeRuntime
+from ood.procmon.system.accounts import runner_of
+from ood.procmon.system.command import NodeRuntime, ResolvedCommand
 from ood.procmon.system.runner import Runner
 
 RETRY_PAUSES_SECONDS = (5.0, 15.0, 60.0, 300.0, 900.0)
@@ -44,6 +51,14 @@ FAILURES_MAX = 3
 """Failed downloads for one choice: a mirror may lack a version or two, but not all."""
 LOOK_SECONDS = 86_400.0
 """Interval between checks for vulnerable versions; new ones are announced every few weeks."""
+ANSWER_SECONDS_MAX = 20.0
+"""Timeout for Node's list of accepted options."""
+
+_REFUSED_OPTIONS_SCRIPT = (
+    "const taken = process.allowedNodeEnvironmentFlags;"
+    "const options = process.argv.slice(1).filter((one) => one.startsWith('-'));"
+    "console.log(JSON.stringify(options.filter((one) => !taken.has(one))))"
+)
 
 
 @dataclass
@@ -264,7 +279,7 @@ class NodeVersions(TaskService):
         choice = await self._choose(app, told, installs=installs)
         if app.node_args and app.interpreter != "node":
             runtime = self._runtime.for_app(structs.replace(app, node_choice=choice))
-            await check_options(self._runner, runtime.node(), app)
+            await _check_options(self._runner, runtime.node(), app)
         return choice
 
     async def _choose(self, app: App, told: Told, *, installs: bool) -> NodeChoice | None:
@@ -388,3 +403,36 @@ class NodeVersions(TaskService):
         version = max((one for one in offered if one in allowed), default=before)
         await self._installer.fetch(max(version, before), lambda _: None)
         return NodeChoice(version=spelled(max(version, before)), because=app.node_choice.because)
+
+
+async def _check_options(runner: Runner, node: str, app: App) -> None:
+    """Check that the app's ``nodeArgs`` reach Node.
+
+    With a launcher such as npm they are in ``NODE_OPTIONS``, where Node accepts only some.
+
+    :param node: the Node that the app runs on.
+    :raises InvalidError: some don't; the message says what helps.
+    """
+    if not app.node_args or app.interpreter == "node":
+        return
+    lines: list[str] = []
+    command = ResolvedCommand(
+        (node, "-e", _REFUSED_OPTIONS_SCRIPT, "--", *app.node_args), "/", runner_of(node)
+    )
+    _ = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=ANSWER_SECONDS_MAX, said=lines.append)
+    refused = json.loads(lines[-1]) if lines and lines[-1].startswith("[") else []  # noqa: TID251 - Node's answer
+    if refused:
+        problem = f"{', '.join(refused)}: Node accepts this only on its own command line"
+        raise InvalidError([Fault("nodeArgs", problem, _launcher_advice(app))])
+
+
+def _launcher_advice(app: App) -> str:
+    """Return advice on running the file without a launcher."""
+    file = "FILE"
+    if app.interpreter == "npm":
+        project = Project(Directory(Path(app.cwd)))
+        command = project.scripts.get(app.script or "start", "")
+        start = start_of_command(project, command) if command else None
+        if start is not None and isinstance(start.serving, Server):
+            file = start.serving.script
+    return f"other options, or these with -s interpreter node -s script {file}"

@@ -1,6 +1,6 @@
-"""Packs a release into one file for other machines.
+"""Computes the digests of releases, and packs them into archives for other machines.
 
-It is packed before the release first runs, so that it contains nothing that the app writes. Copies
+A release is packed before it first runs, so that it contains nothing that the app writes. Copies
 are never repacked, so that the SHA-256 detects incomplete ones.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import stat
 from pathlib import Path
 
 import msgspec
@@ -15,6 +16,7 @@ import msgspec
 from ood.common.background import InThread
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import ReleaseError
+from ood.procmon.core.written import UNWATCHED
 from ood.procmon.releases.files import PARTIAL
 from ood.procmon.system.accounts import SystemUser
 from ood.procmon.system.command import ResolvedCommand
@@ -40,6 +42,7 @@ _PACK = (
 _UNPACK = ("tar", "--extract", "--gzip", "--no-same-owner", "--same-permissions", "--file=-")
 _CHANGED = "exited with status 1"
 """tar's error if files have changed meanwhile, as those of a running app do."""
+FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
 
 class Packed(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -73,6 +76,34 @@ def sha256_of(path: Path) -> str:
     return found.hexdigest()
 
 
+def digest_of(directory: Path) -> str:
+    """Return the digest of all names, contents and modes below ``directory``, to detect changes.
+
+    Installed packages and git's own files are ignored. Blocks on the disk.
+    """
+    whole = hashlib.sha256()
+    for place, inner, names, handle in os.fwalk(directory):
+        inner[:] = sorted(name for name in inner if name not in UNWATCHED)
+        for name in sorted((*names, *inner)):
+            path = os.path.relpath(os.path.join(place, name), directory)
+            whole.update(os.fsencode(path) + b"\0" + _digest_entry(name, handle))
+    return whole.hexdigest()
+
+
+def _digest_entry(name: str, handle: int) -> bytes:
+    """Return the digest's input for one entry of an open directory."""
+    mode = os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode
+    if stat.S_ISLNK(mode):
+        return b"link\0" + os.fsencode(os.readlink(name, dir_fd=handle)) + b"\0"
+    if not stat.S_ISREG(mode):
+        return b"other\0"
+    content = hashlib.sha256()
+    with open(os.open(name, FILE_FLAGS, dir_fd=handle), "rb") as file:
+        while piece := file.read(PIECE_BYTES):
+            content.update(piece)
+    return (b"program" if mode & 0o100 else b"file") + content.digest()
+
+
 def has_programs(directory: Path) -> bool:
     """Whether a release has programs or libraries for a specific platform.
 
@@ -91,8 +122,7 @@ def _is_program(name: str, handle: int) -> bool:
             mode = os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode
             if not mode & 0o111:
                 return False
-        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-        descriptor = os.open(name, flags, dir_fd=handle)
+        descriptor = os.open(name, FILE_FLAGS, dir_fd=handle)
     except OSError:
         return False  # a link, a socket, or deleted
     try:
@@ -159,8 +189,6 @@ async def _run(
     :param allowed: another exit status that isn't a failure.
     :raises ReleaseError: it failed.
     """
-    done = await runner.run(
-        command, SYSTEM_ENVIRONMENT, seconds=SECONDS_MAX, said=lambda _: None, stdin=stdin
-    )
+    done = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=SECONDS_MAX, stdin=stdin)
     if done.fault not in {"", allowed}:
         raise ReleaseError(f"{doing} failed: {command.argv[0]} {done.fault}", "", done.lines)

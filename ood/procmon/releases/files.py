@@ -151,9 +151,7 @@ async def remove_tree(runner: Runner, path: Path) -> None:
     if not path.exists():
         return
     command = ResolvedCommand(("rm", "-rf", "--", str(path)), "/", find(None, None))
-    outcome = await runner.run(
-        command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX, said=lambda _: None
-    )
+    outcome = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX)
     if outcome.fault:
         raise ReleaseError(f"{path} is not removed: rm {outcome.fault}", "", outcome.lines)
 

@@ -36,9 +36,9 @@ from ood.model.sitefile import SiteFile, read_site_file
 from ood.model.valuetypes import DURATION_MS_MAX
 from ood.procmon.core import environment, releases
 from ood.procmon.nodes.versions import NodeVersions
+from ood.procmon.releases.archive import digest_of
 from ood.procmon.releases.build import SourceFetch, source_of
 from ood.procmon.releases.databases import Provided, provide, provide_own
-from ood.procmon.releases.digest import digest_of
 from ood.procmon.releases.files import ReleaseFiles, give, remove_tree
 from ood.procmon.releases.npm import LOCK, is_open, lock, unpack_project
 from ood.procmon.releases.project import ProjectBuild, place_package, places
