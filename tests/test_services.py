@@ -34,7 +34,7 @@ from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
 from ood.testing.workerpool import FakeWorkerPool
 from tests.support.commands import run_command
-from tests.support.monitor import make_monitor
+from tests.support.monitor import make_context, make_monitor
 from tests.support.ports import free_ports
 from tests.support.proxy import ProxyAlone
 
@@ -73,7 +73,7 @@ class EveryService(TestCase):
 
         def make() -> ProcessMonitor:
             logs = Logs(self.directory / "logs", self.clock, execute)
-            return make_monitor(self.clock, self.directory / "run", logs)
+            return make_monitor(make_context(self.clock, self.directory / "run", logs))
 
         return self.check(make)
 

@@ -158,9 +158,8 @@ class DeathTests(WorkersTestCase):
         await self.run_app()
         container = self.node_app
         (worker,) = container.launcher.workers
-        (door,) = self.node_app.launcher._join_listeners.values()
         with socket.socket(socket.AF_UNIX) as sock:
-            sock.connect(str(door.join_path))
+            sock.connect(processes.environment(worker.pid)["OOD_JOIN"])
             sock.sendall(b'{"ood":"hello","v":1,"token":"%s","pid":1}\n' % worker.token.encode())
             sock.settimeout(60)
             self.assertEqual(await in_thread(sock.recv, 10), b"")

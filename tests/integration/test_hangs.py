@@ -129,7 +129,7 @@ class EveryNodeTests(HangTestCase):
     async def test_every_node(self) -> None:
         """Each can be asked."""
         for runtime in node_runtimes()[1:]:
-            self.monitor._context.runtime = runtime
+            self.context.runtime = runtime
             await self.check("/loop")
             await self.run_app(running=False)
             self.node_app.crashes.forget()

@@ -141,7 +141,7 @@ class CrashTests(WhyTestCase):
     @run
     async def test_oom(self) -> None:
         """A worker that the kernel kills for memory is told from one that somebody kills."""
-        self.monitor._context.oom = OomKills()
+        self.context.oom = OomKills()
         group = MemoryLimit(MEMORY_BYTES)
         self.addCleanup(group.remove)
         await self.run_app()

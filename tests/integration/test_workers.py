@@ -199,7 +199,7 @@ class EveryNodeTests(WorkersTestCase):
     async def test_every_node(self) -> None:
         """Guard, channel and a rolling restart work in each Node."""
         for runtime in node_runtimes():
-            self.monitor._context.runtime = runtime
+            self.context.runtime = runtime
             for handoff, via in (("auto", "guard"), ("cluster", "cluster")):
                 await self.run_app(running=True, handoff=handoff)
                 self.assertEqual(self.node_app.status().workers[0].via, via, runtime.node())

@@ -11,6 +11,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+import msgspec
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
@@ -27,7 +28,7 @@ from ood.procmon.system import processes
 from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.machine import OomKills
 from tests.support.apps import every_node
-from tests.support.monitor import make_monitor
+from tests.support.monitor import make_context, make_monitor
 from tests.support.pooledge import PoolEdge
 from tests.support.ports import free_port
 
@@ -226,9 +227,10 @@ class MonitorTestCase(unittest.TestCase):
         self.cwd.mkdir()
         self.clock = MonotonicClock(reactor)
         self.logs = Logs(self.home / "logs", self.clock, deferToThread)
-        self.monitor = make_monitor(self.clock, self.home / "run", self.logs, self.runtime)
+        self.context = make_context(self.clock, self.home / "run", self.logs, self.runtime)
         # The kernel's own count is of the whole machine, where another test runs out of memory.
-        self.monitor._context.oom = OomKills(self.home / "nowhere")
+        self.context.oom = OomKills(self.home / "nowhere")
+        self.monitor = make_monitor(self.context)
         self.edge = Edge(self.monitor, "app")
         self.monitor.set_edge(self.edge)
         self.monitor.startService()
@@ -256,8 +258,6 @@ class MonitorTestCase(unittest.TestCase):
 
     def converge(self, **changes: Any) -> None:
         """Change the app's settings and let the monitor follow."""
-        import msgspec
-
         self.app = msgspec.structs.replace(self.app, **changes)
         settings = Settings(http_port=self.edge.port)
         self.monitor.converge(Document(settings=settings, apps={"app": self.app}))

@@ -249,7 +249,7 @@ class UserTests(AppDataCase):
     @run
     async def test_refused(self) -> None:
         """What the command says reaches the person, with a way out."""
-        self.patch(self.keeper, "_apps", Path("/no:colon"))
+        keeper = AppData(reactor, MonotonicClock(reactor), Path("/no:colon"), maybeDeferred)
         with self.assertRaises(WorkerError) as caught:
-            await self.keeper.make_user(f"u{os.getpid()}.example")
+            await keeper.make_user(f"u{os.getpid()}.example")
         self.assertIn("--user USER", caught.exception.hint)

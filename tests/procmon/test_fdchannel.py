@@ -89,12 +89,12 @@ class FdChannelTests(SynchronousTestCase):
         """With a peer that does not read, messages wait, in order, and are bounded."""
         if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < QUEUE_MESSAGES_MAX * 2:
             self.skipTest("this user may not open enough files (ulimit -Hn)")
-        count = self.fill()
+        count = filled = self.fill()
         self.assertEqual(self.blocked, [True])
         self.assertIn(self.channel, self.reactor.writers)
         while self.channel.send(b"%06d" % count, self.peer.fileno()):
             count += 1
-        waiting = len(self.channel._queue)
+        waiting = count - filled + 1  # the last message of fill() is the first in the queue
         self.assertEqual(waiting, QUEUE_MESSAGES_MAX)
         for number in range(count):
             while True:

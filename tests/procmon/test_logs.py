@@ -94,17 +94,19 @@ class WritingTests(LogsTestCase):
 
     def test_read_aside(self) -> None:
         """Reading holds nobody up, and what is written meanwhile is not part of it."""
-        self.logs.lines("app", 0, "out", ["before"])
-        waiting: list[Callable[[], None]] = []
-        self.logs._in_thread = lambda function, *given: waiting.append(
-            lambda: found.extend(function(*given))
-        )
-        found: list[LogLine] = []
-        self.logs.tail("app", 5)
-        self.logs.lines("app", 0, "out", ["meanwhile"])
-        self.assertEqual(found, [])
-        waiting[0]()
-        self.assertEqual([line.text for line in found], ["before"])
+        thread: Deferred[None] = Deferred()
+
+        def in_thread(function: Callable[..., object], *arguments: object) -> Deferred[object]:
+            return thread.addCallback(lambda _: function(*arguments))
+
+        logs = Logs(self.directory, self.clock, in_thread)
+        self.addCleanup(logs.stopService)
+        logs.lines("app", 0, "out", ["before"])
+        tail = logs.tail("app", 5)
+        logs.lines("app", 0, "out", ["meanwhile"])
+        self.assertNoResult(tail)
+        thread.callback(None)
+        self.assertEqual([line.text for line in self.successResultOf(tail)], ["before"])
 
     def test_removed(self) -> None:
         """After somebody removed the file, or moved it away, the next line makes a new one."""

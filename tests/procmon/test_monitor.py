@@ -14,6 +14,7 @@ from zope.interface.verify import verifyObject
 from ood.errors import WorkerError
 from ood.interfaces import IApp, ILogs
 from ood.model.document import App, Document
+from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.system.heritage import Heritage, SavedWorker
 from tests.procmon.support import SERVER, MonitorTestCase, alive, until
 from tests.support.ports import free_port
@@ -89,7 +90,7 @@ class MonitorTests(MonitorTestCase):
             pid=child.pid, started=self.clock.seconds(), outputs={}, ipc=None, own_port=None,
             endpoints=(),
         )  # fmt: skip
-        self.monitor._context.heritage = Heritage((saved,))
+        self.context.heritage = Heritage((saved,))
 
         async def play() -> None:
             self.converge()
@@ -121,8 +122,8 @@ class MonitorTests(MonitorTestCase):
 
         async def play() -> None:
             await self.monitor.stopService()
+            self.monitor = ProcessMonitor(self.context, settle)
             self.monitor.converge(Document(apps={"app": self.app}))
-            self.monitor._settle = settle
             self.monitor.startService()
             await self.monitor.apps["app"].settled()
             self.assertEqual(seen, [0])

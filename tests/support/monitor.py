@@ -24,10 +24,13 @@ class NoStore:
     forget = keep_joining = forget_joining = lead = keep
 
 
-def make_monitor(
+def make_context(
     clock: IReactorTime, run: Path, logs: Logs, runtime: NodeRuntime | None = None
-) -> ProcessMonitor:
+) -> MonitorContext:
     store: Any = NoStore()
     runtime = runtime or NodeRuntime()
-    context = MonitorContext(reactor, clock, run, logs, store, Traffic(clock), runtime)
+    return MonitorContext(reactor, clock, run, logs, store, Traffic(clock), runtime)
+
+
+def make_monitor(context: MonitorContext) -> ProcessMonitor:
     return ProcessMonitor(context, lambda _name, _app: succeed(None))
