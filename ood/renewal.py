@@ -19,7 +19,7 @@ from ood.edge.edges import Edges
 from ood.net.systemd import SystemdNotifier
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.system.heritage import Inheritance
+from ood.procmon.system.inheritance import Inheritance
 from ood.succession import become_next, check_can, check_next
 
 ANSWER_SECONDS = 0.2

@@ -19,7 +19,7 @@ from ood.common.descriptors import file_with
 from ood.common.programs import run_program
 from ood.errors import UnavailableError
 from ood.procmon.fdstore.store import FdStore
-from ood.procmon.system.heritage import Inheritance
+from ood.procmon.system.inheritance import Inheritance
 
 VARIABLE = "OOD_INHERITANCE"
 """Environment variable with the descriptor of the inherited state."""

@@ -67,7 +67,7 @@ from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.store import ReleaseStore
 from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.heritage import Heritage, Inheritance
+from ood.procmon.system.inheritance import Inheritance, InheritedWorkers
 from ood.procmon.system.runner import Runner
 from ood.proxy.messages import Begin
 from ood.proxy.tls.upstream import UpstreamTlsContexts
@@ -195,7 +195,7 @@ class Parts:
             traffic=self.traffic,
             logins=self.databases.placeholders,
             found_exclusive=lambda app: self.controller.found_exclusive(app),  # noqa: PLW0108 - made later
-            heritage=Heritage(self.left.workers, self.left.joining),
+            inherited_workers=InheritedWorkers(self.left.workers, self.left.joining),
             store=self.fdstore,
         )
         self.monitor = ProcessMonitor(context, self.data.settle)
@@ -215,13 +215,13 @@ class Parts:
             self.clock,
             lambda *order: self.controller.deploy(*order),  # noqa: PLW0108 - made later
             base.secret("push"),
-            self.logs.remark,
+            self.logs.notice,
         )
         parts = EdgeParts(
             endpoints=self.monitor.endpoints,
             certificates=self.certificates,
             counts=EdgeCounts(self.traffic, self.access),
-            remark=self.logs.remark,
+            remark=self.logs.notice,
             publish=self.events.publish,
             pushes=self.pushes.targets,
             push=self.pushes.take,

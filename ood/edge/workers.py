@@ -55,7 +55,7 @@ class SentWorker:
 
     def __init__(self, endpoint: Endpoint, port: ClusterPort | None) -> None:
         self.endpoint = endpoint
-        self.worker = endpoint.worker
+        self.worker = endpoint.backend
         self.port = port
         self._users: dict[int, m.Use] = {}
         self._givers: set[int] = set()
@@ -148,10 +148,10 @@ class WorkerSync:
     def _look(self, app: str) -> None:
         pool, known = self._endpoints(app), self._sync.state
         endpoints = [] if pool is None else pool.all
-        new = [one for one in endpoints if one.worker.number not in self._sent]
+        new = [one for one in endpoints if one.backend.number not in self._sent]
         for endpoint in new:
-            self._sent[endpoint.worker.number] = SentWorker(endpoint, self._port_for(endpoint))
-        states = {one.worker.number: self._state(app, one.worker.number) for one in endpoints}
+            self._sent[endpoint.backend.number] = SentWorker(endpoint, self._port_for(endpoint))
+        states = {one.backend.number: self._state(app, one.backend.number) for one in endpoints}
         gone = tuple(number for number in self._by_app.get(app, ()) if number not in states)
         self._by_app[app] = [*states]
         changed = EdgeState(
@@ -184,7 +184,7 @@ class WorkerSync:
 
     def _state(self, app: str, number: int) -> WorkerState:
         endpoint, cluster = self._sent[number].endpoint, self._sent[number].port
-        worker = endpoint.worker
+        worker = endpoint.backend
         port, server = 0 if cluster is None else cluster.number, None
         owner: int | None = os.geteuid()
         if isinstance(endpoint, PortEndpoint):
@@ -212,8 +212,8 @@ class WorkerSync:
     def _open_way(self, edge: Receiver, endpoint: Endpoint) -> None:
         """Open a socket channel between a process and an edge, if the process uses channels."""
         if isinstance(endpoint, JoinedEndpoint):
-            opened = partial(self._opened, edge, endpoint.worker.number)
-            endpoint.open_way(next(self._ways), opened)
+            opened = partial(self._opened, edge, endpoint.backend.number)
+            endpoint.request_channel(next(self._ways), opened)
 
     def _opened(self, edge: Receiver, number: int, sock: socket.socket) -> None:
         state = self._sync.state.workers.get(number)
@@ -255,7 +255,7 @@ class WorkerSync:
                     sent.is_left(edge)
             case m.Lacked():
                 if isinstance(sent.endpoint, HandoffEndpoint):
-                    sent.endpoint.lacked_descriptor()
+                    sent.endpoint.descriptor_dropped()
             case m.Misbehaved(why=why):
                 if isinstance(sent.endpoint, HandoffEndpoint):
                     sent.endpoint.owner.misbehaved(why)

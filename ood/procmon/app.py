@@ -49,12 +49,12 @@ def _with_changes(candidate: App, before: App, now: App) -> App:
 class _RestartRequest:
     """:ivar candidate: settings to try; None means the app's wanted settings.
     :ivar wanted: the app's wanted settings at the time of the request.
-    :ivar joins: whether a restart in progress satisfies the request.
+    :ivar coalesce: whether a restart in progress satisfies the request.
     """
 
     candidate: App | None
     wanted: App
-    joins: bool
+    coalesce: bool
 
 
 @implementer(IApp)
@@ -64,7 +64,7 @@ class NodeApp(BaseApp):
     :param dependencies: returns the apps that this one depends on and that don't answer yet.
     :ivar slots: the wanted workers by number.
     :ivar spare: the standby worker, which takes over when another one dies.
-    :ivar extras: additional ports that the workers listen on.
+    :ivar extra_ports: additional ports that the workers listen on.
     :ivar work: background work that keeps the app awake.
     :ivar restarting: whether workers are being replaced.
     :ivar rolling: the current or most recent restart.
@@ -84,19 +84,19 @@ class NodeApp(BaseApp):
         self.launcher = Launcher(self)
         self.slots: dict[int, Slot] = {}
         self.spare = Spare(self.launcher)
-        self.extras = ExtraPorts(context.reactor, context.clock, self.pool.on_port, self.remark)
+        self.extra_ports = ExtraPorts(context.reactor, context.clock, self.pool.on_port, self.log)
         self.work: tuple[str, ...] = ()
         self.restarting = False
         self.rolling: Restart | None = None
         self._requests: dict[Deferred[None], _RestartRequest] = {}
-        self._due: dict[Worker, str] = {}
+        self._replacements: dict[Worker, str] = {}
         self._trust = Trust(self, self.slots)
         self._dependencies = dependencies
         self._watch: Watch | None = None
         self._urls: tuple[str, ...] = ()
         self._keeping_spare = False
 
-    def missing(self) -> list[str]:
+    def pending_dependencies(self) -> list[str]:
         if not self.overlaps(self.settings) and self.launcher.leaving:
             return ["the end of the old one"]
         return self._dependencies()
@@ -110,7 +110,7 @@ class NodeApp(BaseApp):
         return not self.slots and not self.workers
 
     @property
-    def answers(self) -> bool:
+    def is_online(self) -> bool:
         """Whether every wanted worker responds."""
         return self.settings.running and all(
             number in self.slots and self.slots[number].is_online for number in range(self.wanted)
@@ -118,20 +118,20 @@ class NodeApp(BaseApp):
 
     @property
     def _is_settled(self) -> bool:
-        return self.answers if self.settings.running else self.gone
+        return self.is_online if self.settings.running else self.gone
 
     # -- the wanted state
 
     def converge(self, document: Document, hosts: Hosts) -> None:
         self._urls = urls(self.name, document, os.getuid() == 0)
-        first = not self._begun
+        first = not self._converged
         super().converge(document, hosts)
         if first:
-            self._replace_tried()
+            self._replace_candidates()
 
     def end(self) -> None:
         """Stop the app, which is no longer configured."""
-        self._become(msgspec.structs.replace(self.settings, running=False), self.hosts)
+        self._reconfigure(msgspec.structs.replace(self.settings, running=False), self.hosts)
 
     def forget(self) -> None:
         """Remove the stored state of a deleted app."""
@@ -142,35 +142,35 @@ class NodeApp(BaseApp):
         """Set the number of workers; with 0, the app sleeps."""
         size = self.size
         before, size.count = size.count, count
-        self._follow(self.settings, self.hosts)  # a visitor may be waiting
-        size.note(before, reason)
-        what = f"{count} instead of {before} workers" if count else "asleep"
-        self.remark(f"{what}: {reason}")
+        self._reconcile(self.settings, self.hosts)  # a visitor may be waiting
+        size.record(before, reason)
+        change = f"{count} instead of {before} workers" if count else "asleep"
+        self.log(f"{change}: {reason}")
 
     def wake(self, reason: str) -> None:
         """Start a worker if the app is asleep."""
         if self.asleep:
             self.resize(1, reason)
 
-    def _become(self, settings: App, hosts: Hosts) -> None:
-        self._follow(settings, hosts)
+    def _reconfigure(self, settings: App, hosts: Hosts) -> None:
+        self._reconcile(settings, hosts)
         if not settings.running and self.rolling is not None:
             self.rolling.stop("the app was stopped")
         if self._watch is not None and self._watch.key != watch_key(settings):
             self._watch.stop()
             self._watch = None
         if self._watch is None and watch_key(settings) is not None:
-            self._watch = Watch(self, lambda: self.roll(join=False))
+            self._watch = Watch(self, lambda: self.roll(coalesce=False))
 
-    def _follow(self, settings: App, hosts: Hosts) -> None:
+    def _reconcile(self, settings: App, hosts: Hosts) -> None:
         """Start or stop workers to reach the desired number.
 
         The highest numbers go first, because apps often give number 0 the tasks that only one
         worker may do.
         """
-        heritage = self.context.heritage
+        inherited_workers = self.context.inherited_workers
         self._apply(settings, hosts)
-        self.launcher.end_inherited(heritage.take_leaving(self.name))
+        self.launcher.end_inherited(inherited_workers.take_leaving(self.name))
         if not settings.running:
             self.errored = False
             self.spare.drop()
@@ -181,10 +181,10 @@ class NodeApp(BaseApp):
             if number not in self.slots:
                 slot = self.slots[number] = Slot(number, self.launcher, self.spare)
                 slot.fill()
-        self.launcher.end_inherited(heritage.take_rest(self.name))
+        self.launcher.end_inherited(inherited_workers.take_rest(self.name))
         self.changed()
 
-    def _replace_tried(self) -> None:
+    def _replace_candidates(self) -> None:
         """Replace workers left running a candidate because ood was killed during its trial."""
         wanted = self.settings
         for slot in self.slots.values():
@@ -236,12 +236,12 @@ class NodeApp(BaseApp):
     def status(self) -> AppStatus:
         slots = [self.slots[number] for number in sorted(self.slots)]
         status = app_status(self.launcher, slots, self.work)
-        trouble = () if self._watch is None else tuple(self._watch.troubles)
-        return msgspec.structs.replace(status, urls=self._urls, trouble=trouble)
+        problems = () if self._watch is None else tuple(self._watch.problems)
+        return msgspec.structs.replace(status, urls=self._urls, trouble=problems)
 
     def deaths(self) -> DeathList:
-        found = self.crashes.listed()
-        return msgspec.structs.replace(found, resizings=self.size.changes())
+        deaths = self.crashes.listed()
+        return msgspec.structs.replace(deaths, resizings=self.size.changes())
 
     # -- restarts, one at a time
 
@@ -265,65 +265,68 @@ class NodeApp(BaseApp):
 
         return self.roll(candidate).addErrback(failed)
 
-    def roll(self, candidate: App | None = None, *, join: bool = True) -> Deferred[None]:
+    def roll(self, candidate: App | None = None, *, coalesce: bool = True) -> Deferred[None]:
         """Replace all running workers, using the ``candidate`` settings if given.
 
-        :param join: whether a restart in progress is sufficient, unless it has another candidate
-            or the settings have changed; it isn't if files have changed since it began.
+        :param coalesce: whether a restart in progress is sufficient, unless it has another
+            candidate or the settings have changed. Pass False if files have changed since it began.
         """
-        waiter: Deferred[None] = Deferred(self._withdraw)
-        self._requests[waiter] = _RestartRequest(candidate, self.settings, join)
-        self._begin_restarts()
+        waiter: Deferred[None] = Deferred(self._cancel_request)
+        self._requests[waiter] = _RestartRequest(candidate, self.settings, coalesce)
+        self._start_restart_queue()
         return waiter
 
-    def _withdraw(self, waiter: Deferred[None]) -> None:
+    def _cancel_request(self, waiter: Deferred[None]) -> None:
         self._requests.pop(waiter, None)
 
     def replace(self, worker: Worker, why: str) -> None:
         """Replace a worker once no restart is in progress, provided that it is still serving."""
-        self._due.setdefault(worker, why)
-        self._begin_restarts()
+        self._replacements.setdefault(worker, why)
+        self._start_restart_queue()
 
-    def _begin_restarts(self) -> None:
+    def _start_restart_queue(self) -> None:
         if not self.restarting:
-            self.context.background.run(f"restarting {self.name}", self._run_restarts())
+            self.context.background.run(f"restarting {self.name}", self._run_restart_queue())
 
-    async def _run_restarts(self) -> None:
+    async def _run_restart_queue(self) -> None:
         self.restarting = True
         try:
-            while self._requests or self._due:
+            while self._requests or self._replacements:
                 if self._requests:
                     await self._restart(next(iter(self._requests.values())).candidate)
                 else:
-                    worker = next(iter(self._due))
-                    await self._replace(worker, self._due.pop(worker))
+                    worker = next(iter(self._replacements))
+                    await self._replace(worker, self._replacements.pop(worker))
         finally:
             self.restarting = False
 
     async def _restart(self, candidate: App | None) -> None:
         """Restart; fire the Deferreds of all requests that this satisfies."""
         wanted, target = self.settings, candidate or self.settings
-        first = {one for one, request in self._requests.items() if request.candidate == candidate}
+        first = {
+            waiter for waiter, request in self._requests.items() if request.candidate == candidate
+        }
         error: OodError | None = None
         try:
             trusted = self._trust.covers(target)
             self.rolling = Restart(self.launcher, self.slots, target, trusted=trusted)
-            self._trust.note(await self.rolling.run())
+            self._trust.remember(await self.rolling.run())
             self.spare.drop()  # it may run outdated files
             if candidate is not None:
-                self._follow(_with_changes(candidate, wanted, self.settings), self.hosts)
+                self._reconcile(_with_changes(candidate, wanted, self.settings), self.hosts)
         except OodError as reason:
             error = reason
         except BaseException:
             error = WorkerError(f"{self.name}: the restart was interrupted")
             raise
         finally:
-            self._publish_end(error)
+            self._publish_result(error)
             same = (candidate,) if error else (candidate, None)
             satisfied = [
                 waiter
-                for waiter, one in self._requests.items()
-                if waiter in first or (one.joins and one.candidate in same and one.wanted == wanted)
+                for waiter, request in self._requests.items()
+                if waiter in first
+                or (request.coalesce and request.candidate in same and request.wanted == wanted)
             ]
             for waiter in satisfied:
                 del self._requests[waiter]
@@ -333,7 +336,7 @@ class NodeApp(BaseApp):
                 else:
                     waiter.errback(error)
 
-    def _publish_end(self, error: OodError | None) -> None:
+    def _publish_result(self, error: OodError | None) -> None:
         count, reason = len(self.slots), error.message if error else ""
         text = f"could not be restarted: {reason}" if error else "was restarted"
         data = {"done": 0 if error else count, "workers": count, "reason": reason, "doing": ""}
@@ -343,12 +346,12 @@ class NodeApp(BaseApp):
         slot = self.slots.get(worker.instance)
         if slot is None or slot.worker is not worker or not slot.is_online:
             return  # it has been replaced already
-        self.remark(why)
+        self.log(why)
         self.rolling = Restart(self.launcher, self.slots, slot.settings(), trusted=True)
         try:
             await self.rolling.run_one(slot)
         except OodError as error:
-            self.remark(f"worker {worker.instance} could not be replaced: {error.message}")
+            self.log(f"worker {worker.instance} could not be replaced: {error.message}")
 
     # -- after a change
 
@@ -356,7 +359,7 @@ class NodeApp(BaseApp):
         if self.gone:
             self._close()
         else:
-            self._listen()
+            self._update_extra_ports()
         if self._is_settled:
             self.failure = None
             if self.errored and self.settings.running:
@@ -365,7 +368,7 @@ class NodeApp(BaseApp):
         self.pool.asleep = self.asleep
         if self.asleep:
             self.pool.waking_seconds = start_seconds(self.settings)
-        elif self.answers:
+        elif self.is_online:
             self.pool.waking_seconds = 0
         self.pool.changed()
         if self._is_settled:
@@ -373,13 +376,13 @@ class NodeApp(BaseApp):
         self.changes.notify()
         self._keep_spare()
 
-    def _listen(self) -> None:
+    def _update_extra_ports(self) -> None:
         """Listen on the workers' additional ports, and on those that must be open."""
         opened, ports = set(self.settings.open_ports), set[int]()
         for endpoint in self.pool.reachable():
             servers = endpoint.servers
-            ports |= {one.port for one in servers.further()} | (servers.ports() & opened)
-        self.extras.update(sorted(ports), privileged=self.privileged(), public=opened)
+            ports |= {server.port for server in servers.additional()} | (servers.ports() & opened)
+        self.extra_ports.update(sorted(ports), privileged=self.privileged(), public=opened)
 
     def _keep_spare(self) -> None:
         if self._keeping_spare:
@@ -389,7 +392,7 @@ class NodeApp(BaseApp):
         try:
             if not settings.spare or not self.has_others:
                 self.spare.drop()
-            elif 0 in self.slots and self.answers:
+            elif 0 in self.slots and self.is_online:
                 self.spare.keep(self.slots[0].settings(), len(self.slots))
         finally:
             self._keeping_spare = False
@@ -398,7 +401,7 @@ class NodeApp(BaseApp):
         """Release all resources, because no worker is left."""
         self._stop_tracing()
         self.servers.close()
-        self.extras.close()
+        self.extra_ports.close()
         self.launcher.close()
         self._when_gone()
 
@@ -406,8 +409,8 @@ class NodeApp(BaseApp):
         slots = self.slots.values()
         if not self.settings.running:
             return Obstacle(f"{self.name} is stopped")
-        if not slots or not all(slot.hopeless for slot in slots):
+        if not slots or not all(slot.is_unavailable for slot in slots):
             return None
-        pauses = [slot.pause for slot in slots if slot.pause is not None]
+        delays = [slot.restart_delay for slot in slots if slot.restart_delay is not None]
         reason = f"{self.name} isn't running: its worker {next(iter(slots)).reason}"
-        return Obstacle(reason, math.ceil(min(pauses)) if pauses else 0)
+        return Obstacle(reason, math.ceil(min(delays)) if delays else 0)

@@ -28,7 +28,7 @@ class AppSize:
         self.forget = self._kept.forget
         self.count = max(settings.worker_range()[0], 1)
 
-    def follow(self, settings: App) -> None:
+    def update_range(self, settings: App) -> None:
         """Keep the number within the range of ``settings``."""
         before, self._settings = self._settings, settings
         least, most = settings.worker_range()
@@ -50,9 +50,9 @@ class AppSize:
         """Set the desired number of workers."""
         before, self.count = self.count, count
         if count != before:
-            self.note(before, reason)
+            self.record(before, reason)
 
-    def note(self, before: int, reason: str) -> None:
+    def record(self, before: int, reason: str) -> None:
         """Record why the number changed from ``before``."""
         now = stamp(wall_time())
         self._kept.append(Resizing(time=now, workers=self.count, before=before, reason=reason))

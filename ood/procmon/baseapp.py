@@ -39,7 +39,7 @@ from ood.procmon.endpoints.joinlistener import directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
 
-SUDDEN = frozenset({"heap", "oom-kill", "killed", "abort", "native", "hang"})
+SUDDEN_CAUSES = frozenset({"heap", "oom-kill", "killed", "abort", "native", "hang"})
 """Causes of death after which a process can't run code, and so can't report its requests."""
 TRACING_SECONDS = 600.0
 """How long requests are recorded after the last such death."""
@@ -90,7 +90,7 @@ def needs_new_workers(before: App, after: App) -> bool:
     )
 
 
-def with_limits(app: App, newest: App) -> App:
+def with_runtime_settings(app: App, newest: App) -> App:
     """Return ``app`` with the settings of ``newest`` that need no new workers."""
     limits = {key: getattr(newest, key) for key in RUNTIME_KEYS}
     return msgspec.structs.replace(app, **limits)
@@ -126,7 +126,7 @@ class BaseApp(ABC):
         self.name = name
         self.settings = settings
         self.hosts = hosts
-        self.pool = EndpointPool(self._obstacle, self._tell_edge)
+        self.pool = EndpointPool(self._obstacle, self._notify_edge)
         self.connect = self.pool.connect
         self.servers = SharedServers(self.privileged)
         self.crashes = CrashHistory(name, self._file("deaths"))
@@ -139,8 +139,8 @@ class BaseApp(ABC):
         self.uid: int | None = None
         self.exclusive = False
         self._when_gone = when_gone
-        self._unfit: App | None = None
-        self._begun = False
+        self._unsupported: App | None = None
+        self._converged = False
 
     def _file(self, directory: str) -> Path:
         return self.context.run / directory / f"{directory_name(self.name, 0)}.json"
@@ -153,19 +153,19 @@ class BaseApp(ABC):
     def _obstacle(self) -> Obstacle | None:
         """Return the reason why requests should not wait for a worker, or None."""
 
-    def missing(self) -> list[str]:
+    def pending_dependencies(self) -> list[str]:
         """Return the dependencies that the app's first workers must wait for."""
         return []
 
     def converge(self, document: Document, hosts: join.Hosts) -> None:
         """Apply ``document`` to this app; do nothing if nothing has changed."""
         wanted = document.apps[self.name], hosts
-        if not self._begun or wanted != (self.settings, self.hosts):
-            self._begun = True
-            self._become(*wanted)
+        if not self._converged or wanted != (self.settings, self.hosts):
+            self._converged = True
+            self._reconfigure(*wanted)
 
     @abstractmethod
-    def _become(self, settings: App, hosts: join.Hosts) -> None:
+    def _reconfigure(self, settings: App, hosts: join.Hosts) -> None:
         """Start and stop workers for new settings."""
 
     def _apply(self, settings: App, hosts: join.Hosts) -> None:
@@ -173,18 +173,18 @@ class BaseApp(ABC):
         if settings != self.settings:
             self.failure = None
         self.settings = settings
-        self.size.follow(settings)
+        self.size.update_range(settings)
         if hosts != self.hosts:
             self.hosts = hosts
             for endpoint in self.joined():
-                endpoint.tell_hosts(hosts)
+                endpoint.send_hosts(hosts)
 
     def privileged(self) -> bool:
         """Whether the app runs as root, so that ood may do privileged operations for it."""
         return self.uid == 0
 
     def joined(self) -> list[JoinedEndpoint]:
-        return [one for one in self.pool.all if isinstance(one, JoinedEndpoint)]
+        return [endpoint for endpoint in self.pool.all if isinstance(endpoint, JoinedEndpoint)]
 
     def overlaps(self, settings: App) -> bool:
         """Whether a new worker with ``settings`` may run alongside the worker it replaces."""
@@ -205,9 +205,9 @@ class BaseApp(ABC):
         """Whether other workers serve while one drains."""
         return self.wanted > 0 and self.overlaps(self.settings)
 
-    def remark(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Write a message from ood to the app's log."""
-        self.context.logs.remark(self.name, text)
+        self.context.logs.notice(self.name, text)
 
     def publish(self, kind: str, text: str, **data: object) -> None:
         self.context.events.publish(kind, text, self.name, **data)
@@ -218,7 +218,7 @@ class BaseApp(ABC):
 
     # -- deaths
 
-    def note(self, death: Death) -> DeathReport:
+    def record_death(self, death: Death) -> DeathReport:
         """Record a death and report it; return the report."""
         self.publish(
             "death",
@@ -231,7 +231,7 @@ class BaseApp(ABC):
             reason=death.reason,
         )
         report = self.crashes.append(death, self.settings.release or "")
-        if report.cause in SUDDEN and report.pid is not None:
+        if report.cause in SUDDEN_CAUSES and report.pid is not None:
             self._trace_requests()
         return report
 
@@ -245,28 +245,28 @@ class BaseApp(ABC):
             return
         self.tracing = self.context.clock.callLater(TRACING_SECONDS, self._stop_tracing)
         for endpoint in self.joined():
-            endpoint.watch(on=True)
+            endpoint.trace_requests(on=True)
 
     def _stop_tracing(self) -> None:
         timer, self.tracing = self.tracing, None
         if timer is not None and timer.active():
             timer.cancel()
         for endpoint in self.joined():
-            endpoint.watch(on=False)
+            endpoint.trace_requests(on=False)
 
     def fail(self, error: WorkerError) -> None:
-        """Report that a worker could not start to everyone who waits for it."""
+        """Fail all callers that wait for the app to start."""
         self.failure = error
         self.settling.fail(error)
 
-    def not_started(self, instance: int, error: OodError) -> Death:
+    def start_failure(self, instance: int, error: OodError) -> Death:
         """Return the record of a worker that could not be started."""
         facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
         reason = f"could not be started: {error}"
         return Death(wall_time(), instance, None, reason, 0.0, evidence=facts)
 
-    def error(self, death: Death, *, was_online: bool) -> WorkerError:
-        """Return the error for the user who waited for the worker."""
+    def error_for(self, death: Death, *, was_online: bool) -> WorkerError:
+        """Return the error to show to the user whose command waited for the worker."""
         if death.pid is None:
             return WorkerError(f"{self.name} {death.reason}")
         message = f"{self.name}: worker {death.instance} (process {death.pid}) {death.reason}"
@@ -275,14 +275,14 @@ class BaseApp(ABC):
             unseen = was_online or not self.settings.is_site
             before = "" if unseen else ", before it answered"
             message += f" after {describe_seconds(death.uptime_seconds)}{before}"
-            if news := cause_of(self.name, death).news:
-                message += f": {news}"
+            if detail := cause_of(self.name, death).detail:
+                message += f": {detail}"
         # Only its own log lines: those of other workers or earlier releases would mislead.
         hint = f"see: ood why {quote(self.name)}"
         if death.code is None and death.signal is None and SILENT in death.reason:
             cause = cause_of(self.name, death)
             if cause.kind != NO_PORT:
-                message += f": {cause.news}"
+                message += f": {cause.detail}"
             elif ELSEWHERE not in death.reason and death.evidence.site.serves:
                 hint = f"{hint}; if it only starts slowly: {MORE_TIME.format(app=self.name)}"
             elif ELSEWHERE not in death.reason:
@@ -291,38 +291,38 @@ class BaseApp(ABC):
 
     # -- the guard
 
-    def is_unfit(self, settings: App) -> bool:
+    def guard_unsupported(self, settings: App) -> bool:
         """Whether the guard is known not to work with ``settings``."""
         node = self.context.runtime.version(settings)
         if node is not None and node[0] < GUARDED_SINCE:
             return True
-        return self._unfit is not None and not needs_new_workers(self._unfit, settings)
+        return self._unsupported is not None and not needs_new_workers(self._unsupported, settings)
 
     def guard_failed(self, settings: App, why: str) -> bool:
         """Record that the guard fails in this app's Node; return whether there is a fallback."""
         if self.settings.handoff == "guard":
-            self.remark(f"the guard module doesn't work here ({why}), but handoff is set to guard")
+            self.log(f"the guard module doesn't work here ({why}), but handoff is set to guard")
             return False
-        if not self.is_unfit(settings):
-            self._unfit = settings
-            self.remark(
+        if not self.guard_unsupported(settings):
+            self._unsupported = settings
+            self.log(
                 f"the guard module doesn't work here ({why}); using Node's cluster channel instead"
             )
         return True
 
     # -- connections
 
-    def _tell_edge(self) -> None:
+    def _notify_edge(self) -> None:
         if self.context.edge is not None:
             self.context.edge.workers_changed(self.name)
 
-    def came_back(self, sock: socket.socket, heir: Backend | None) -> None:
-        """Pass an idle client connection that a worker returned on to ``heir``."""
+    def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
+        """Pass an idle client connection that a worker returned on to ``recipient``."""
         ports = self.context.public_ports | {self.settings.port}
         returned = returned_socket(sock, ports)
         edge = self.context.edge
         if returned is None or edge is None:
             sock.close()
             return
-        returned.heir = heir
+        returned.heir = recipient
         edge.adopt(self.name, returned)

@@ -18,7 +18,7 @@ from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
 from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.heritage import Heritage
+from ood.procmon.system.inheritance import InheritedWorkers
 from ood.procmon.system.machine import Machine, OomKills, machine
 from ood.procmon.system.resources import Resources, Versions
 from ood.traffic.traffic import Traffic
@@ -31,7 +31,7 @@ class MonitorContext:
     :ivar reactor: starts processes and watches descriptors.
     :ivar run: the directory of sockets and of the guard's copy.
     :ivar store: holds the descriptors that workers need to outlive this service.
-    :ivar heritage: workers that the previous service left running.
+    :ivar inherited_workers: workers that the previous service left running.
     :ivar logins: returns the values for placeholders of an app's databases.
     :ivar found_exclusive: called with an app whose workers can't run side by side.
     :ivar inherited: the service's own environment.
@@ -50,7 +50,7 @@ class MonitorContext:
     traffic: Traffic
     runtime: NodeRuntime
     events: EventBus = field(default_factory=EventBus)
-    heritage: Heritage = field(default_factory=Heritage)
+    inherited_workers: InheritedWorkers = field(default_factory=InheritedWorkers)
     logins: Callable[[str], Mapping[str, str]] = lambda _: {}
     found_exclusive: Callable[[str], None] = lambda _: None
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
@@ -59,7 +59,7 @@ class MonitorContext:
     public_ports: frozenset[int] = frozenset()
     taken_ports: set[int] = field(default_factory=set)
     machine: Callable[[], Machine] = machine
-    chance: random.Random = field(default_factory=random.Random)
+    rng: random.Random = field(default_factory=random.Random)
 
     def __post_init__(self) -> None:
         self.background = Background()

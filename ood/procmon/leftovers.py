@@ -17,8 +17,8 @@ from ood.common.clock import Condition
 from ood.model.document import App
 from ood.procmon.context import MonitorContext
 from ood.procmon.system import processes
-from ood.procmon.system.heritage import SavedWorker
-from ood.procmon.system.processtree import LOOK_AGAIN_SECONDS, ProcessTree
+from ood.procmon.system.inheritance import SavedWorker
+from ood.procmon.system.processtree import POLL_SECONDS, ProcessTree
 
 FLAG = "busy"
 """File in the run directory that exists while workers may be running."""
@@ -30,13 +30,13 @@ LINGER_SECONDS = 6.0
 class Leftover:
     """A process that an earlier ood, or one of its workers, has started.
 
-    :ivar note: file that the guard in it creates when it notices that its ood is gone, and sends
-        the stop signal.
+    :ivar marker: file that its guard creates when it notices that ood is gone, and begins to
+        stop the process itself.
     """
 
     app: str
     process: processes.Process
-    note: Path
+    marker: Path
 
 
 class Leftovers:
@@ -54,19 +54,19 @@ class Leftovers:
     def __contains__(self, app: str) -> bool:
         return app in self._apps
 
-    def begin(self, apps: Mapping[str, App], ours: Sequence[SavedWorker]) -> None:
+    def begin(self, apps: Mapping[str, App], inherited: Sequence[SavedWorker]) -> None:
         """Mark workers as running, and end any that were left when ood was killed.
 
-        :param ours: workers that keep running.
+        :param inherited: workers that keep running.
         """
         flag = self._run / FLAG
-        found = [*_left(self._run, ours)] if flag.exists() else []
+        found = [*_find_leftovers(self._run, inherited)] if flag.exists() else []
         with suppress(OSError):  # on a full disk nothing is recorded, and nothing found next time
             flag.touch()
-        self._apps = {one.app for one in found}
+        self._apps = {leftover.app for leftover in found}
         for name in self._apps:
-            left = [one for one in found if one.app == name]
-            ending = self._end(name, apps.get(name, App()), left)
+            leftovers = [leftover for leftover in found if leftover.app == name]
+            ending = self._end(name, apps.get(name, App()), leftovers)
             self._context.background.run(f"stopping remaining processes of {name}", ending)
 
     def close(self) -> None:
@@ -74,62 +74,64 @@ class Leftovers:
         with suppress(OSError):
             (self._run / FLAG).unlink()
 
-    async def _end(self, name: str, app: App, left: list[Leftover]) -> None:
-        pids = ", ".join(str(one.process.pid) for one in left)
-        self._context.logs.remark(
+    async def _end(self, name: str, app: App, leftovers: list[Leftover]) -> None:
+        pids = ", ".join(str(leftover.process.pid) for leftover in leftovers)
+        self._context.logs.notice(
             name, f"ood was killed; stopping the processes that are left first (process {pids})"
         )
-        allowed, changes = app.kill_timeout / 1000, Condition(self._clock)
-        own = [one.process for one in left if one.note.exists()]
-        deadline = self._clock.seconds() + LINGER_SECONDS + allowed
+        timeout, changes = app.kill_timeout / 1000, Condition(self._clock)
+        stopping = [leftover.process for leftover in leftovers if leftover.marker.exists()]
+        deadline = self._clock.seconds() + LINGER_SECONDS + timeout
         await changes.until(
-            lambda: not any(map(processes.lives, own)), deadline, LOOK_AGAIN_SECONDS
+            lambda: not any(map(processes.is_alive, stopping)), deadline, POLL_SECONDS
         )
-        roots = {_root(one.process, left) for one in left}
+        roots = {_root(leftover.process, leftovers) for leftover in leftovers}
         ends = [Deferred.fromCoroutine(self._end_tree(root, app)) for root in roots]
         await DeferredList(ends, consumeErrors=True)
-        for one in left:
+        for leftover in leftovers:
             with suppress(OSError):
-                one.note.unlink(missing_ok=True)
+                leftover.marker.unlink(missing_ok=True)
         self._apps.discard(name)
         self._ended()
 
     async def _end_tree(self, root: int, app: App) -> None:
-        number, deadline = signal.Signals[app.stop_signal], app.kill_timeout / 1000
+        signum, deadline = signal.Signals[app.stop_signal], app.kill_timeout / 1000
         tree = ProcessTree(self._clock, root)
         await tree.end(
-            number, self._clock.seconds() + deadline, lambda: processes.read(root) is None
+            signum, self._clock.seconds() + deadline, lambda: processes.read(root) is None
         )
 
 
-def _root(process: processes.Process, left: list[Leftover]) -> int:
+def _root(process: processes.Process, leftovers: list[Leftover]) -> int:
     """Return the id of a process's worker: its session leader, or else the process itself."""
     leader = processes.read(process.session)
-    if leader is None or any(one.process.pid == leader.pid for one in left):
+    if leader is None or any(leftover.process.pid == leader.pid for leftover in leftovers):
         return process.session
     return process.pid
 
 
-def _left(run: Path, ours: Sequence[SavedWorker]) -> Iterator[Leftover]:
+def _find_leftovers(run: Path, inherited: Sequence[SavedWorker]) -> Iterator[Leftover]:
     """Yield all processes with the run directory in their environment, except our own.
 
     A worker's child may have left the session, but its environment or control group still names
     ood.
     """
     table = processes.table()
-    own = {one.pid for one in processes.family(table, [worker.pid for worker in ours])}
-    tokens = {worker.token for worker in ours}
-    groups = [worker_group(worker.name, worker.token) for worker in ours]
-    strays = {number: app for app, number in cgroups.strays([one for one in groups if one])}
+    own_pids = {
+        process.pid for process in processes.family(table, [worker.pid for worker in inherited])
+    }
+    tokens = {worker.token for worker in inherited}
+    groups = [worker_group(worker.name, worker.token) for worker in inherited]
+    strays = {member: app for app, member in cgroups.strays([group for group in groups if group])}
     pid = os.getpid()
     while pid in table:  # an app may have started this ood
-        own.add(pid)
+        own_pids.add(pid)
         pid = table[pid].parent
     for process in table.values():
-        if process.pid in own or process.zombie:
+        if process.pid in own_pids or process.zombie:
             continue
         env = processes.environment(process.pid)
-        left = env.get("OOD_RUN") == str(run) and env.get("OOD_TOKEN") not in tokens
-        if left or process.pid in strays:
-            note = Path(env.get("OOD_JOIN", run)).parent / f"ending-{process.pid}"
-            yield Leftover(env.get("OOD_APP") or strays.get(process.pid, ""), process, note)
+        is_leftover = env.get("OOD_RUN") == str(run) and env.get("OOD_TOKEN") not in tokens
+        if is_leftover or process.pid in strays:
+            marker = Path(env.get("OOD_JOIN", run)).parent / f"ending-{process.pid}"
+            yield Leftover(env.get("OOD_APP") or strays.get(process.pid, ""), process, marker)

@@ -38,11 +38,11 @@ class _AppLog:
         self.retry_at = 0.0
 
 
-def _last(raw: Iterator[bytes], wanted: int, stream: str | None) -> list[LogLine]:
-    """Return the first ``wanted`` lines of ``raw``, in reverse."""
+def _last(raw: Iterator[bytes], count: int, stream: str | None) -> list[LogLine]:
+    """Return the first ``count`` lines of ``raw``, in reverse."""
     lines = (line for line in map(decode, raw) if line is not None)
     found = (line for line in lines if stream in {None, line.stream})
-    return list(islice(found, wanted))[::-1]
+    return list(islice(found, count))[::-1]
 
 
 @implementer(ILogs)
@@ -82,9 +82,10 @@ class Logs(Service):
                 LogLine(time=time, instance=instance, stream=stream, text=text) for text in texts
             ]
             for follower in list(entry.followers):
-                self._tell(follower, entries)
+                self._notify(follower, entries)
 
-    def remark(self, app: str, text: str) -> None:
+    def notice(self, app: str, text: str) -> None:
+        """Write a message from ood to an app's log."""
         self.lines(app, OWN, "ood", without_logins(text).splitlines() or [""])
 
     def _app(self, app: str) -> _AppLog:
@@ -100,7 +101,7 @@ class Logs(Service):
             return
         try:
             if entry.lost:
-                entry.file.write(self._apology(entry))
+                entry.file.write(self._loss_notice(entry))
                 self.log.info("the log of {app} can be written again", app=app)
                 entry.lost = 0
             entry.file.write(data)
@@ -112,11 +113,11 @@ class Logs(Service):
             entry.retry_at = now + RETRY_SECONDS
             entry.file.close()
 
-    def _apology(self, entry: _AppLog) -> bytes:
+    def _loss_notice(self, entry: _AppLog) -> bytes:
         text = f"{entry.lost} lines were lost: {entry.problem}"
         return encode(stamp(self._now()), OWN, "ood", [text])
 
-    def _tell(self, follower: Follower, lines: list[LogLine]) -> None:
+    def _notify(self, follower: Follower, lines: list[LogLine]) -> None:
         for line in lines:
             try:
                 follower(line)

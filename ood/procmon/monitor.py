@@ -31,7 +31,7 @@ from ood.procmon.leftovers import Leftovers
 from ood.procmon.rebalancer import Rebalancer
 from ood.procmon.scaler import Scaler
 from ood.procmon.sleeper import Sleeper
-from ood.procmon.system.heritage import SavedWorker
+from ood.procmon.system.inheritance import SavedWorker
 from ood.procmon.watchdog import Watchdog
 
 Program = NodeApp | JobApp
@@ -44,15 +44,15 @@ GUARD_ENTRY = "guard.cjs"
 class ProcessMonitor(Service):
     """Runs all apps as described by the document.
 
-    :param settle: creates what an app lacks on this machine, as after a backup was restored.
+    :param provision: creates what an app lacks on this machine, as after a backup was restored.
     :ivar apps: by name, including those that are being stopped.
     """
 
     def __init__(
-        self, context: MonitorContext, settle: Callable[[str, App], Awaitable[None]]
+        self, context: MonitorContext, provision: Callable[[str, App], Awaitable[None]]
     ) -> None:
         self._context = context
-        self._settle = settle
+        self._provision = provision
         self._document = Document()
         self._hosts = HostsByApp(self._document)
         self._unstarted: dict[str, None] = {}
@@ -61,10 +61,10 @@ class ProcessMonitor(Service):
         self._changes = Condition(clock)
         self._leftovers = Leftovers(context, lambda: self.converge(self._document))
         self._watchers: tuple[Watchdog | Periodic, ...] = (
-            Watchdog(context, self._lasting),
-            Rebalancer(clock, self._lasting),
-            Sleeper(clock, self._lasting),
-            Scaler(clock, self._lasting, context.machine),
+            Watchdog(context, self._long_running),
+            Rebalancer(clock, self._long_running),
+            Sleeper(clock, self._long_running),
+            Scaler(clock, self._long_running, context.machine),
         )
 
     def set_edge(self, edge: IEdge) -> None:
@@ -93,20 +93,20 @@ class ProcessMonitor(Service):
         except OSError as error:
             reason = f"can't use {run}: {error.strerror}"
             raise StartupError(reason, "make the home directory writable") from None
-        there = self._context.heritage.workers()
-        self._context.guard = install_guard(run, in_use=bool(there))
+        inherited = self._context.inherited_workers.workers()
+        self._context.guard = install_guard(run, in_use=bool(inherited))
         super().startService()  # type: ignore[no-untyped-call]
-        self._leftovers.begin(self._document.apps, there)
+        self._leftovers.begin(self._document.apps, inherited)
         for watcher in self._watchers:
             watcher.start()
         self._unstarted = dict.fromkeys(self._document.apps)
-        for name, saved in {one.name: one for one in there}.items():
+        for name, saved in {worker.name: worker for worker in inherited}.items():
             self._unstarted.pop(name, None)  # edges need to know these workers from the start
             if name in self.apps:
                 self._converge_one(name)
             else:
                 self._end_deleted(saved)
-        self._context.heritage.close()
+        self._context.inherited_workers.close()
         self._context.store.lead(run)
         self._context.background.run("starting the apps", self._start_each())
 
@@ -116,9 +116,9 @@ class ProcessMonitor(Service):
             name = next(iter(self._unstarted))
             try:
                 if name in self._document.apps:
-                    await self._settle(name, self._document.apps[name])
+                    await self._provision(name, self._document.apps[name])
             except OodError as error:
-                self._context.logs.remark(name, str(error))
+                self._context.logs.notice(name, str(error))
             if name in self._unstarted:  # else it was changed and started meanwhile
                 del self._unstarted[name]
                 self._converge_one(name)
@@ -129,7 +129,7 @@ class ProcessMonitor(Service):
         settings = msgspec.structs.replace(saved.app, running=False)
         document = Document(settings=self._document.settings, apps={saved.name: settings})
         hosts = HostsByApp(document, self._reserved)
-        app = self.apps[saved.name] = self._made(saved.name, document, hosts)
+        app = self.apps[saved.name] = self._create(saved.name, document, hosts)
         app.converge(document, hosts.of(saved.name))
 
     def saved(self) -> tuple[SavedWorker, ...]:
@@ -137,7 +137,7 @@ class ProcessMonitor(Service):
 
         :raises ConflictError: one of them is in a state that can't be handed over.
         """
-        found = []
+        records = []
         for name, app in self.apps.items():
             for worker in app.workers:
                 saved = worker.saved()
@@ -145,22 +145,22 @@ class ProcessMonitor(Service):
                     raise ConflictError(
                         f"worker {worker.instance} of {name} can't be handed over now"
                     )
-                found.append(saved)
-        return tuple(found)
+                records.append(saved)
+        return tuple(records)
 
     def saved_or_ended(self) -> tuple[SavedWorker, ...]:
         """Like :meth:`saved`, but omit workers that can't be handed over.
 
         They exit by themselves once their channel closes.
         """
-        found = []
+        records = []
         for worker in [worker for app in self.apps.values() for worker in app.workers]:
             saved = worker.saved()
             if saved is None:
                 self._context.store.forget(worker.token)
             else:
-                found.append(saved)
-        return tuple(found)
+                records.append(saved)
+        return tuple(records)
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
@@ -170,7 +170,7 @@ class ProcessMonitor(Service):
 
     def stop_seconds(self) -> float:
         """Return how long it may take until every worker has drained and stopped."""
-        apps = [one.settings for one in self.apps.values()]
+        apps = [app.settings for app in self.apps.values()]
         return 2 * max((app.kill_timeout for app in apps), default=0) / 1000 + STOP_SLACK_SECONDS
 
     async def _stop(self) -> None:
@@ -204,7 +204,7 @@ class ProcessMonitor(Service):
             self._forget_if_gone(name)
         for name, app in document.apps.items():
             if app.is_program and name not in self.apps:
-                self.apps[name] = self._made(name, document, hosts)
+                self.apps[name] = self._create(name, document, hosts)
         for name in [*self.apps] if self.running else ():
             if name not in self._unstarted or before.apps.get(name) != document.apps.get(name):
                 self._unstarted.pop(name, None)
@@ -223,31 +223,35 @@ class ProcessMonitor(Service):
             return False
         return isinstance(self.apps[name], JobApp) == (app.type == JOB)
 
-    def _made(self, name: str, document: Document, hosts: HostsByApp) -> Program:
+    def _create(self, name: str, document: Document, hosts: HostsByApp) -> Program:
         settings, gone = document.apps[name], partial(self._forget_if_gone, name)
         if settings.type == JOB:
             return JobApp(self._context, name, settings, hosts.of(name), gone)
-        missing = partial(self._missing, name)
+        missing = partial(self._pending_dependencies, name)
         return NodeApp(self._context, name, settings, hosts.of(name), gone, dependencies=missing)
 
-    def _lasting(self) -> list[NodeApp]:
+    def _long_running(self) -> list[NodeApp]:
         return [app for app in self.apps.values() if isinstance(app, NodeApp)]
 
-    def _missing(self, name: str) -> list[str]:
+    def _pending_dependencies(self, name: str) -> list[str]:
         """Return the reasons why the first workers of ``name`` have to wait."""
         if name in self._leftovers:
             return ["the end of its old processes"]
         apps = self._document.apps
         needed = apps[name].depends_on if name in apps else ()
-        ours = [one for one in needed if one in self.apps and one in apps and apps[one].running]
-        return [one for one in ours if not self.apps[one].answers]
+        ours = [
+            dependency
+            for dependency in needed
+            if dependency in self.apps and dependency in apps and apps[dependency].running
+        ]
+        return [dependency for dependency in ours if not self.apps[dependency].is_online]
 
     def _forget_if_gone(self, name: str) -> None:
         if name in self.apps and not self._is_wanted(name) and self.apps[name].gone:
-            ended, still = self.apps.pop(name), self._document.apps.get(name)
-            if still is None and self.running:  # it was deleted, and ood isn't just stopping
+            ended, configured = self.apps.pop(name), self._document.apps.get(name)
+            if configured is None and self.running:  # it was deleted, and ood isn't just stopping
                 ended.forget()
-            elif still is not None and still.is_program:  # it has another type now
+            elif configured is not None and configured.is_program:  # it has another type now
                 self.converge(self._document)
         self._changes.notify()
 
@@ -263,7 +267,9 @@ def install_guard(run: Path, *, in_use: bool = False) -> str:
     :raises StartupError: it can't be copied.
     """
     source = resources.files("ood.procmon.guard")
-    files = {one.name: one.read_bytes() for one in source.iterdir() if one.name.endswith(".cjs")}
+    files = {
+        file.name: file.read_bytes() for file in source.iterdir() if file.name.endswith(".cjs")
+    }
     digest = hashlib.sha256(b"".join(name.encode() + files[name] for name in sorted(files)))
     target = run / f"guard-{digest.hexdigest()[:12]}"
     try:

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import Periodic
 from ood.procmon.app import NodeApp
-from ood.procmon.core.rebalance import LOOK_SECONDS, Load, Rebalance
+from ood.procmon.core.rebalance import SAMPLE_SECONDS, Load, Rebalance
 from ood.procmon.endpoints.joined import JoinedEndpoint
 
 
@@ -23,23 +23,25 @@ class _Watched(NamedTuple):
 class Rebalancer(Periodic):
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps
-        super().__init__(clock, LOOK_SECONDS, self._look)
+        super().__init__(clock, SAMPLE_SECONDS, self._check)
         self._watched: dict[str, _Watched] = {}
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         before, self._watched = self._watched, {}
         for app in self._apps():
             # sticky clients must not be moved
             if len(app.pool.sockets) > 1 and app.settings.stickiness() == "off":
-                self._watched[app.name] = self._level(app, before.get(app.name))
+                self._watched[app.name] = self._rebalance(app, before.get(app.name))
 
     @staticmethod
-    def _level(app: NodeApp, watched: _Watched | None) -> _Watched:
-        endpoints = [one for one in app.pool.sockets if isinstance(one, JoinedEndpoint)]
+    def _rebalance(app: NodeApp, watched: _Watched | None) -> _Watched:
+        endpoints = [
+            endpoint for endpoint in app.pool.sockets if isinstance(endpoint, JoinedEndpoint)
+        ]
         if watched is None or watched.endpoints != endpoints:
             watched = _Watched(endpoints, Rebalance())
-        for move in watched.rebalance.look([_load(one) for one in endpoints]):
-            endpoints[move.giver].relieve(move.share, endpoints[move.taker].worker)
+        for move in watched.rebalance.observe([_load(endpoint) for endpoint in endpoints]):
+            endpoints[move.source].shed_load(move.share, endpoints[move.target].backend)
         return watched
 
 

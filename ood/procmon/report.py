@@ -47,13 +47,13 @@ def worker_status(
     reason = OLDER_SETTINGS if stale and worker.state != "launching" else ""
     if worker.state == "online" and worker.held:
         reason = HELD
-    elif worker.state == "online" and any(endpoint.short for endpoint in sockets):
+    elif worker.state == "online" and any(endpoint.out_of_descriptors for endpoint in sockets):
         reason = "has no file descriptors left, and gets no connections"
     elif worker.state == "online" and worker.mode != "none" and not worker.endpoints.listening:
         reason = "no longer listens"
     elif worker.state == "launching" and before:
         reason = f"the one before {before}"
-    recent = _lately(worker, joined)
+    recent = _recent_counts(worker, joined)
     return WorkerStatus(
         instance=worker.instance,
         pid=worker.pid,
@@ -65,12 +65,12 @@ def worker_status(
         memory_bytes=usage.memory_bytes,
         requests=_requests(worker, joined),
         requests_per_second=(
-            round(sum(one.requests_per_second() for one in joined), 1)
+            round(sum(endpoint.requests_per_second() for endpoint in joined), 1)
             if joined
             else recent.requests_per_second
         ),
         **recent.shown(),
-        loop_lag_ms=max((one.stats.lag for one in joined), default=None),
+        loop_lag_ms=max((endpoint.stats.lag for endpoint in joined), default=None),
         unacknowledged=sum(len(endpoint.handoffs.pending) for endpoint in sockets),
         dropped=sum(endpoint.dropped for endpoint in sockets),
         reason=reason,
@@ -78,17 +78,17 @@ def worker_status(
 
 
 def _requests(worker: Worker, joined: Sequence[JoinedEndpoint]) -> int:
-    """Return a worker's request count, from the same source as :func:`_lately`."""
+    """Return a worker's request count, from the same source as :func:`_recent_counts`."""
     if joined:
         return sum(endpoint.stats.requests for endpoint in joined)
     return sum(worker.app.context.traffic.of(worker.app.name).worker(worker.instance).classes)
 
 
-def _lately(worker: Worker, joined: Sequence[JoinedEndpoint]) -> Lately:
+def _recent_counts(worker: Worker, joined: Sequence[JoinedEndpoint]) -> Lately:
     """Return recent request statistics: the guard's if available, otherwise the proxy's."""
     context = worker.app.context
     if joined:
-        tallies = [endpoint.told.tally for endpoint in joined]
+        tallies = [endpoint.request_stats.tally for endpoint in joined]
     else:
         tallies = [context.traffic.of(worker.app.name).worker(worker.instance)]
     return lately(tallies, context.clock.seconds())
@@ -170,8 +170,10 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
 
 def _port_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield advice about ports that the app opens for other machines, which can't reach them."""
-    further = (server for one in app.pool.reachable() for server in one.servers.further())
-    hidden = {server.port for server in further if server.public} - {*app.settings.open_ports}
+    additional = (
+        server for endpoint in app.pool.reachable() for server in endpoint.servers.additional()
+    )
+    hidden = {server.port for server in additional if server.public} - {*app.settings.open_ports}
     if hidden:
         ports = ", ".join(map(str, sorted(hidden)))
         text = f"only this machine can connect to the app's port {ports}; to open it to others"
@@ -206,7 +208,7 @@ def _session_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield advice about lost sessions, which the cookies of visitors reveal."""
     if app.wanted < 2 or not app.settings.is_site or app.settings.sticky != "off":
         return
-    replaced = [one.stats.sessions for one in app.joined()]
+    replaced = [endpoint.stats.sessions for endpoint in app.joined()]
     own, foreign = (sum(counts) for counts in zip((0, 0), *replaced, strict=True))
     if foreign >= LOST_SESSIONS_MIN and foreign >= own * LOST_SESSIONS_SHARE:
         text = "visitors lose their sessions, because each worker only knows its own"

@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import Periodic
 from ood.procmon.app import NodeApp
-from ood.procmon.core.scaling import LOOK_SECONDS, AppLoad, Scaling
+from ood.procmon.core.scaling import SAMPLE_SECONDS, AppLoad, Scaling
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.system.machine import WORKER_BYTES_MIN, Machine
 
@@ -24,21 +24,21 @@ class Scaler(Periodic):
     ) -> None:
         self._apps = apps
         self._machine = machine
-        super().__init__(clock, LOOK_SECONDS, self._look)
+        super().__init__(clock, SAMPLE_SECONDS, self._check)
         self._scaling = Scaling()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         awake = {app.name: app for app in list(self._apps()) if app.wanted}
         ranged = [app for app in awake.values() if _has_range(app)]
         if not ranged:
             return
         for app in ranged:
             most = app.settings.worker_count()
-            if app.wanted < most and app.answers and not _reports(app):
+            if app.wanted < most and app.is_online and not _reports(app):
                 app.resize(most, "ood can't see their load without its guard module in Node")
         loads = [_load(app) for app in awake.values()]
         machine = self._machine()
-        for change in self._scaling.look(loads, machine.cores, machine.free_bytes):
+        for change in self._scaling.observe(loads, machine.cores, machine.free_bytes):
             awake[change.name].resize(change.workers, change.reason)
 
 
@@ -55,8 +55,8 @@ def _load(app: NodeApp) -> AppLoad:
     """Return an app's load, with fixed limits while its number of workers is changing."""
     workers = app.wanted
     least, most = app.settings.worker_range()
-    joined = [one for one in app.pool.sockets if isinstance(one, JoinedEndpoint)]
-    if not joined or not app.answers or app.restarting:
+    joined = [endpoint for endpoint in app.pool.sockets if isinstance(endpoint, JoinedEndpoint)]
+    if not joined or not app.is_online or app.restarting:
         least = most = workers
     return AppLoad(
         app.name,
@@ -64,7 +64,7 @@ def _load(app: NodeApp) -> AppLoad:
         least,
         most,
         loops=len(joined),
-        busy=sum(one.utilization for one in joined),
-        waiting=sum(one.worker.waiting for one in joined),
-        worker_bytes=max([WORKER_BYTES_MIN, *(int(one.stats.rss) for one in joined)]),
+        busy=sum(endpoint.utilization for endpoint in joined),
+        waiting=sum(endpoint.backend.waiting for endpoint in joined),
+        worker_bytes=max([WORKER_BYTES_MIN, *(int(endpoint.stats.rss) for endpoint in joined)]),
     )

@@ -15,7 +15,7 @@ from ood.procmon.core.watching import IN_A_ROW_MAX, Debounce, Ignored
 from ood.procmon.crashes.record import describe_seconds
 from ood.procmon.system.watchedtree import WatchedTree
 
-TROUBLES_KEPT = 8
+PROBLEMS_KEPT = 8
 """Maximum number of problems to show: if many directories can't be watched, the reason is usually
 the same.
 """
@@ -31,7 +31,7 @@ def watch_key(app: App) -> _Key | None:
 class Watch:
     """Watches the files of one app, until it is stopped.
 
-    :ivar troubles: paths that can't be watched, with reasons.
+    :ivar problems: paths that can't be watched, with reasons.
     """
 
     def __init__(self, app: BaseApp, restart: Callable[[], Awaitable[None]]) -> None:
@@ -39,13 +39,13 @@ class Watch:
         self._app = app
         self._restart = restart
         self._clock = context.clock
-        self._pace = Debounce()
+        self._debounce = Debounce()
         self._timer: IDelayedCall | None = None
         self._rolling = False
-        self._over = False
+        self._stopped = False
         self.key = watch_key(settings)
-        self.troubles: list[str] = []
-        roots = [""] if settings.watch is True else [_root(one) for one in settings.watch or ()]
+        self.problems: list[str] = []
+        roots = [""] if settings.watch is True else [_root(path) for path in settings.watch or ()]
         self._tree = WatchedTree(
             context.reactor,
             context.clock,
@@ -53,24 +53,24 @@ class Watch:
             roots=list(dict.fromkeys(roots)),
             ignored=Ignored((*settings.ignore_watch, *_own_paths(settings.cwd, context.run))),
             changed=self._changed,
-            trouble=self._trouble,
+            on_problem=self._on_problem,
         )
         self._tree.start()
 
     def stop(self) -> None:
         """Stop watching; a restart in progress continues."""
-        self._over = True
+        self._stopped = True
         self._tree.stop()
         self._disarm()
 
-    def _trouble(self, text: str) -> None:
-        if len(self.troubles) < TROUBLES_KEPT and text not in self.troubles:
-            self.troubles.append(text)
-            self._app.remark(text)
+    def _on_problem(self, text: str) -> None:
+        if len(self.problems) < PROBLEMS_KEPT and text not in self.problems:
+            self.problems.append(text)
+            self._app.log(text)
 
     def _changed(self, path: str) -> None:
         shown = path if path.isprintable() else ascii(path)
-        self._pace.note(shown, self._clock.seconds())
+        self._debounce.add(shown, self._clock.seconds())
         self._arm()
 
     def _disarm(self) -> None:
@@ -81,8 +81,8 @@ class Watch:
     def _arm(self) -> None:
         """Schedule the restart."""
         self._disarm()
-        due = self._pace.due()
-        if due is not None and not self._rolling and not self._over:
+        due = self._debounce.due()
+        if due is not None and not self._rolling and not self._stopped:
             delay = max(due - self._clock.seconds(), 0)
             self._timer = self._clock.callLater(delay, self._begin)
 
@@ -93,25 +93,24 @@ class Watch:
         self._app.context.background.run(name, self._roll())
 
     async def _roll(self) -> None:
-        remark = self._app.remark
-        remark(f"watch: {self._pace.begin()} changed; restarting the workers")
-        if self._pace.in_a_row == IN_A_ROW_MAX:
-            remark(
+        log = self._app.log
+        log(f"watch: {self._debounce.begin()} changed; restarting the workers")
+        if self._debounce.in_a_row == IN_A_ROW_MAX:
+            log(
                 f"watch: it changed during each of the last {IN_A_ROW_MAX} restarts. If the app "
                 "writes it, add it to ignoreWatch. Further restarts are delayed"
             )
         try:
             await self._restart()
         except OodError as error:
-            remark(f"watch: the new files can't be used: {error.message}{self._still()}")
+            log(f"watch: the new files can't be used: {error.message}{self._still()}")
         finally:
-            self._pace.end(self._clock.seconds())
+            self._debounce.end(self._clock.seconds())
             self._rolling = False
             self._arm()
-        if self._pace.pause:
-            remark(
-                f"watch: the next restart will be in {describe_seconds(self._pace.pause)} or later"
-            )
+        if self._debounce.pause:
+            pause = describe_seconds(self._debounce.pause)
+            log(f"watch: the next restart will be in {pause} or later")
 
     def _still(self) -> str:
         return "; the old workers continue" if self._app.pool.accepting else ""
@@ -119,9 +118,9 @@ class Watch:
 
 def _own_paths(cwd: str, run: Path) -> list[str]:
     """Return the paths in ``cwd`` that ood itself writes, because its home may be there."""
-    found = [one for one in (run, run.parent) if one.is_relative_to(cwd) and str(one) != cwd]
+    found = [path for path in (run, run.parent) if path.is_relative_to(cwd) and str(path) != cwd]
     # Relative to cwd, not anywhere below it; characters with a meaning in globs match any letter.
-    return ["/" + re.sub(r"[*?\[{]", "?", str(one.relative_to(cwd))) for one in found]
+    return ["/" + re.sub(r"[*?\[{]", "?", str(path.relative_to(cwd))) for path in found]
 
 
 def _root(path: str) -> str:

@@ -12,9 +12,9 @@ from ood.procmon.crashes.evidence import memory
 from ood.procmon.jobs.timetable import due, find_zone
 from ood.procmon.workers.worker import Worker
 
-LOOK_SECONDS = 5.0
+CHECK_SECONDS = 5.0
 """Interval between checks: idle workers send messages at the same rate."""
-MEMORY_AGAIN_SECONDS = 60.0
+MEMORY_COOLDOWN_SECONDS = 60.0
 """Minimum time between replacements because of memory, unless it keeps growing: a limit that is too
 low for the app must not cause permanent restarts.
 """
@@ -27,8 +27,8 @@ def _hangs(worker: Worker, seconds: float) -> bool:
     A single request may legitimately keep it busy, and so may a debugger.
     """
     return not worker.settings.inspectors and any(
-        one.silent_seconds() > seconds and one.worker.busy + one.worker.waiting > 1
-        for one in worker.joined()
+        endpoint.silent_seconds() > seconds and endpoint.backend.busy + endpoint.backend.waiting > 1
+        for endpoint in worker.joined()
     )
 
 
@@ -45,57 +45,57 @@ class Watchdog:
         self._clock = clock = context.clock
         self._apps = apps
         self._wall = wall
-        self._looks = Periodic(clock, LOOK_SECONDS, self._look)
-        self._looked = self._awake = clock.seconds()
-        self._calendar = wall()
+        self._timer = Periodic(clock, CHECK_SECONDS, self._check)
+        self._last_check = self._awake = clock.seconds()
+        self._last_wall_time = wall()
         self._replaced: dict[tuple[str, int], float] = {}
 
     def start(self) -> None:
-        self._looked = self._awake = self._clock.seconds()
-        self._calendar = self._wall()
-        self._looks.start()
+        self._last_check = self._awake = self._clock.seconds()
+        self._last_wall_time = self._wall()
+        self._timer.start()
 
     def stop(self) -> None:
-        self._looks.stop()
+        self._timer.stop()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now, wall = self._clock.seconds(), self._wall()
-        if now - self._looked > 2 * LOOK_SECONDS:
+        if now - self._last_check > 2 * CHECK_SECONDS:
             self._awake = now  # ood itself was suspended, and received nothing meanwhile
         for app in list(self._apps()):
             if app.wanted:
-                self._look_at(app, now)
+                self._check_app(app, now)
                 self._restart_if_due(app, wall)
-        self._looked, self._calendar = now, wall
-        self._context.oom.look()
+        self._last_check, self._last_wall_time = now, wall
+        self._context.oom.poll()
 
-    def _look_at(self, app: NodeApp, now: float) -> None:
+    def _check_app(self, app: NodeApp, now: float) -> None:
         for slot in list(app.slots.values()):
             worker = slot.worker
             if worker is None or not slot.is_online:
                 continue
-            worker.evidence.weigh(self._memory(worker))
-            patience = app.settings.hang_timeout / 1000
-            if patience and now - self._awake > patience and _hangs(worker, patience):
-                worker.hangs(f"hangs: no response for {patience:g} s")
+            worker.evidence.sample_memory(self._memory(worker))
+            timeout = app.settings.hang_timeout / 1000
+            if timeout and now - self._awake > timeout and _hangs(worker, timeout):
+                worker.hangs(f"hangs: no response for {timeout:g} s")
             else:
-                self._weigh(app, worker, now)
+                self._check_memory(app, worker, now)
 
     def _memory(self, worker: Worker) -> float:
         """Return a worker's memory use; its own reports are cheaper than asking the system."""
         return memory(worker.joined()) or self._context.resources.usage(worker.pid).memory_bytes
 
-    def _weigh(self, app: NodeApp, worker: Worker, now: float) -> None:
+    def _check_memory(self, app: NodeApp, worker: Worker, now: float) -> None:
         limit = app.settings.max_memory_restart
         if limit is None:
             return
         memory = self._context.resources.usage(worker.pid).memory_bytes
         key = app.name, worker.instance
-        recently = now - self._replaced.get(key, -MEMORY_AGAIN_SECONDS) < MEMORY_AGAIN_SECONDS
-        if memory <= limit or (recently and not worker.evidence.growth.is_steady):
+        recently = now - self._replaced.get(key, -MEMORY_COOLDOWN_SECONDS) < MEMORY_COOLDOWN_SECONDS
+        if memory <= limit or (recently and not worker.evidence.growth.is_growing):
             return
         self._replaced = {
-            one: at for one, at in self._replaced.items() if now - at < MEMORY_AGAIN_SECONDS
+            slot: at for slot, at in self._replaced.items() if now - at < MEMORY_COOLDOWN_SECONDS
         }
         self._replaced[key] = now
         sizes = f"{memory // MEBIBYTE} MB, more than {limit / MEBIBYTE:g} MB"
@@ -106,13 +106,13 @@ class Watchdog:
         if settings.cron_restart is None:
             return
         expression, zone = settings.cron_restart, find_zone(settings.timezone)
-        if not due(expression, self._calendar.astimezone(zone), wall.astimezone(zone)):
+        if not due(expression, self._last_wall_time.astimezone(zone), wall.astimezone(zone)):
             return
-        app.remark(f"cronRestart {expression}: restarting the workers")
+        app.log(f"cronRestart {expression}: restarting the workers")
         self._context.background.run(f"cronRestart of {app.name}", self._restart(app))
 
     @staticmethod
     async def _restart(app: NodeApp) -> None:
         await app.roll().addErrback(
-            lambda failure: app.remark(f"cronRestart: {failure.getErrorMessage()}")
+            lambda failure: app.log(f"cronRestart: {failure.getErrorMessage()}")
         )

@@ -630,7 +630,7 @@ class Deployments(ControllerCase):
     def test_delete(self):
         """Releases and logs stay when an app is deleted, unless they are purged."""
         self.successResultOf(self.deploy())
-        self.logs.remark(self.NAME, "hello")
+        self.logs.notice(self.NAME, "hello")
         self.successResultOf(self.controller.delete(self.NAME))
         self.assertTrue((self.directory / "apps" / self.NAME).exists())
         self.assertTrue((self.directory / "logs" / self.NAME).exists())

@@ -26,7 +26,7 @@ from ood.model.apptypes import WORKER
 from ood.model.document import App
 from ood.model.release import Order
 from ood.model.rules import Route
-from ood.procmon.releases.steps import Told
+from ood.procmon.releases.steps import Progress
 from tests.data.support import NEW, OLD, Machine
 
 
@@ -122,7 +122,9 @@ class LoadTests(SiteDataCase):
         orders = []
         build = other.releases.build
 
-        def built(name: str, app: App, order: Order, told: Told, *, migrate: bool) -> Deferred[str]:
+        def built(
+            name: str, app: App, order: Order, told: Progress, *, migrate: bool
+        ) -> Deferred[str]:
             self.assertFalse(migrate, "its data is what it was")
             orders.append(sorted(os.listdir(str(order.source))))
             return build(name, app, order, told)

@@ -210,10 +210,9 @@ class KillTests(WorkersTestCase):
         assert old.pid is not None
         self.assertEqual(processes.family(processes.table(), {old.pid}), [])
         self.assertEqual((old.state, old.endpoints.all), ("stopped", []))
-        self.assertFalse(container.rolling and container.rolling.coming)
+        self.assertFalse(container.rolling and container.rolling.pending)
         await until(lambda: not container.restarting)
-        self.assertEqual(container._requests, {})
-        ours = [member.worker.instance for member in container.pool.all]
+        ours = [member.backend.instance for member in container.pool.all]
         self.assertEqual(ours, [0])
         names = {path.name for path in (self.home / "run").glob("app.*/*")}
         watched = {f"last-{member.pid}" for member in container.joined()}
@@ -272,7 +271,7 @@ class KillTests(WorkersTestCase):
         old = self.worker()
         self.write("server.js", f"setTimeout(() => {{ {SERVER} }}, 5000);")
         restarted = self.node_app.restart()
-        (replacement,) = self.node_app.rolling.coming
+        (replacement,) = self.node_app.rolling.pending
         fresh = replacement.worker
         assert fresh is not None and fresh.pid is not None
         os.kill(fresh.pid, signal.SIGKILL)
@@ -283,7 +282,7 @@ class KillTests(WorkersTestCase):
         else:
             self.fail("it was restarted")
         await until(lambda: fresh not in self.node_app.launcher.workers)
-        self.assertEqual(self.node_app.rolling.coming, [])
+        self.assertEqual(self.node_app.rolling.pending, [])
         self.assertEqual((await self.answers(1))[0]["pid"], old.pid)
         self.assertEqual(self.node_app.deaths().deaths[0].cause, "killed")
 

@@ -61,7 +61,7 @@ class HangTestCase(WhyTestCase):
         return death
 
     async def check(self, path: str, **changes: Any) -> None:
-        self.patch(stacks, "LOOK_SECONDS", PATIENCE_SECONDS)
+        self.patch(stacks, "TIMEOUT_SECONDS", PATIENCE_SECONDS)
         death = await self.hang(path, **changes)
         self.assertEqual((death.cause, death.reason), ("hang", "hangs: no response"))
         self.assertRegex(death.stack[0], rf"^burn \({self.cwd}/server.js:\d+:\d+\)$")

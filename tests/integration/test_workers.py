@@ -110,7 +110,7 @@ class HandOffTests(WorkersTestCase):
             f"http.createServer(own).listen({extra});" + SERVER.replace("const http", "var h2"),
         )
         await self.run_app(script="two.js")
-        await until(lambda: self.node_app.extras.ports)
+        await until(lambda: self.node_app.extra_ports.ports)
         self.assertEqual(await in_thread(get, extra), "extra")
         self.assertIn("instance", await in_thread(get, self.edge.port))
 

@@ -129,7 +129,7 @@ class Remarks:
     def lines(self, app: str, instance: int, stream: str, texts: list[str]) -> None:
         self.texts += texts
 
-    def remark(self, app: str, text: str) -> None:
+    def notice(self, app: str, text: str) -> None:
         self.texts.append(text)
 
     def last(self, app: str, lines: int) -> tuple[str, ...]:
@@ -160,7 +160,7 @@ class MachineTestCase(SynchronousTestCase):
             run=run,
             guard="/guard.cjs",
             inherited={},
-            chance=random.Random(7),
+            rng=random.Random(7),
             traffic=Traffic(self.clock),
             machine=lambda: self.room,
         )
@@ -175,7 +175,11 @@ class ContainerTestCase(MachineTestCase):
             cwd=str(self.home), port=3000, script="server.js", handoff="cluster", running=True
         )
         document = Document(apps={"app": self.app})
-        self.node_app = NodeApp(self.context, "app", self.app, HostsByApp(document).of("app"))
+        self.dependencies: list[str] = []  # those that aren't online
+        hosts = HostsByApp(document).of("app")
+        self.node_app = NodeApp(
+            self.context, "app", self.app, hosts, dependencies=self.dependencies.copy
+        )
         self.container = self.node_app
         self.edge: PoolEdge | None = None
         self.woken: list[str] = []

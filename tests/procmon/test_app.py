@@ -11,8 +11,8 @@ from twisted.python.failure import Failure
 from ood.common.waiting import AVAILABLE_SECONDS
 from ood.errors import UnavailableError, WorkerError
 from ood.procmon.core.restart import DELAY_MAX_SECONDS
-from ood.procmon.workers.ending import LAST_WORDS_SECONDS
-from ood.procmon.workers.slot import DEPENDENCIES_SECONDS, FAILED_STARTS, LOOK_AGAIN_SECONDS
+from ood.procmon.workers.slot import DEPENDENCIES_SECONDS, DEPENDENCY_POLL_SECONDS, FAILED_STARTS
+from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -69,7 +69,7 @@ class LifeTests(ContainerTestCase):
         self.patch(self.machine, "spawnProcess", spawn_and_exit)
         self.converge()
         settled = self.container.settled()
-        self.clock.pump([0, LAST_WORDS_SECONDS])
+        self.clock.pump([0, OUTPUT_FLUSH_SECONDS])
         self.assertIn("exited with status 3", self.failureResultOf(settled).value.message)
 
     def test_late(self) -> None:
@@ -97,16 +97,15 @@ class LifeTests(ContainerTestCase):
 
     def test_depends_on(self) -> None:
         """The first worker waits for the apps that this one needs; its successors don't."""
-        missing = ["api"]
-        self.container.missing = lambda: missing
+        self.dependencies.append("api")
         self.converge()
         self.clock.advance(10)
         self.assertEqual((self.states(), len(self.machine.nodes)), (["launching"], 0))
         self.assertIn("waits for api", self.container.slots[0].reason)
-        missing.clear()
-        self.clock.advance(LOOK_AGAIN_SECONDS)
+        self.dependencies.clear()
+        self.clock.advance(DEPENDENCY_POLL_SECONDS)
         (node,) = self.machine.nodes
-        missing.append("api")
+        self.dependencies.append("api")
         node.listen()
         self.machine.pump()
         self.assertEqual(self.container.slots[0].reason, "")
@@ -116,7 +115,7 @@ class LifeTests(ContainerTestCase):
 
     def test_depends_in_vain(self) -> None:
         """It does not wait for ever, and can be stopped meanwhile."""
-        self.container.missing = lambda: ["api"]
+        self.dependencies.append("api")
         self.converge()
         self.converge(running=False)
         self.clock.advance(60)

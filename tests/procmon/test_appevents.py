@@ -14,11 +14,11 @@ class TellingTests(RollTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.told: list[Event] = []
-        self.addCleanup(self.context.events.subscribe(self.told.append))
+        self.published: list[Event] = []
+        self.addCleanup(self.context.events.subscribe(self.published.append))
 
     def data(self, kind: str, *keys: str) -> list[tuple[Any, ...]]:
-        events = [event for event in self.told if event.kind == kind]
+        events = [event for event in self.published if event.kind == kind]
         self.assertLessEqual({event.app for event in events}, {"app"})
         return [tuple(event.data[key] for key in keys) for event in events]
 
@@ -86,7 +86,7 @@ class TellingTests(RollTestCase):
             ("ended", 2, 2, ""),
         ]
         self.assertEqual(self.data("restart", "phase", "done", "workers", "doing"), told)
-        self.told.clear()
+        self.published.clear()
         done = self.node_app.roll()
         self.machine.nodes[-1].exit(1)
         reason = self.failureResultOf(done, WorkerError).value.message

@@ -36,7 +36,9 @@ class CauseTests(SynchronousTestCase):
 
     def test_unsupported_node(self) -> None:
         """Native code that fails is built anew for another line of Node, if there is one."""
-        site = SiteFacts(lacking="engines.node: ^22.23.1 is not available", other_node="22")
+        site = SiteFacts(
+            unavailable_node="engines.node: ^22.23.1 is not available", other_node="22"
+        )
         frame = "/srv/node_modules/.pnpm/sql@1/node_modules/@x/sql/build/Release/sql.node]"
         stack = ("# Assertion failed: (env) != nullptr", f" 3: 0x7f Database::~Database() [{frame}")
         aborted = cause(signal="SIGABRT", err=stack, site=site)
@@ -172,9 +174,9 @@ class CauseTests(SynchronousTestCase):
     def test_news(self) -> None:
         """An error's one line says what its cause adds to the exit status, if anything."""
         missing = cause(code=1, err=["Error: Cannot find module 'moment'"])
-        self.assertEqual(missing.news, "a file or package that it loads is missing: moment")
-        self.assertEqual(cause(code=1, err=["Error: no price"]).news, "Error: no price")
-        self.assertEqual((cause(code=1).news, cause(signal="SIGKILL").news), ("", ""))
+        self.assertEqual(missing.detail, "a file or package that it loads is missing: moment")
+        self.assertEqual(cause(code=1, err=["Error: no price"]).detail, "Error: no price")
+        self.assertEqual((cause(code=1).detail, cause(signal="SIGKILL").detail), ("", ""))
 
     def test_signals(self) -> None:
         """Signals are told apart: ood's own never come here."""
@@ -258,7 +260,7 @@ class CauseTests(SynchronousTestCase):
         self.assertNotIn("worker", explain(replace(silent, site=SiteFacts(serves=True))).advice)
         log = ("[nodemon] app crashed - waiting for file changes before starting...",)
         watched = explain(replace(silent, err=tuple(UNCAUGHT.splitlines()), log=log))
-        self.assertEqual(watched.news, "TypeError: no price at /srv/shop/server.js:3:11")
+        self.assertEqual(watched.detail, "TypeError: no price at /srv/shop/server.js:3:11")
         self.assertNotIn("worker", watched.advice)
         unready = ExitFacts("a", "/", "did not report that it is ready within 3 s")
         self.assertEqual(explain(unready).kind, "unready")

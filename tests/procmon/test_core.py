@@ -186,9 +186,9 @@ class RestartTests(SynchronousTestCase):
 
     def test_ran_long(self) -> None:
         """Who ran longer than minUptime is replaced at once, whatever was before."""
-        decision = self.die(restart.RestartHistory(young=3), 1.0)
-        self.assertEqual((decision.delay, decision.history.young), (0, 0))
-        decision = self.die(restart.RestartHistory(young=3, short=3), 20.0)
+        decision = self.die(restart.RestartHistory(early_deaths=3), 1.0)
+        self.assertEqual((decision.delay, decision.history.early_deaths), (0, 0))
+        decision = self.die(restart.RestartHistory(early_deaths=3, short_runs=3), 20.0)
         self.assertEqual((decision.delay, decision.history), (0, restart.RestartHistory()))
 
     def test_loop(self) -> None:
@@ -204,7 +204,7 @@ class RestartTests(SynchronousTestCase):
     def test_never_answered(self) -> None:
         """Who never answered died young, however long it took."""
         decision = self.die(restart.RestartHistory(), 500, was_online=False)
-        self.assertEqual(decision.history.young, 1)
+        self.assertEqual(decision.history.early_deaths, 1)
 
     def test_series(self) -> None:
         """The pause doubles; then the state is errored, and it is tried on at the cap."""
@@ -225,10 +225,10 @@ class RestartTests(SynchronousTestCase):
         self.assertEqual((decision.delay, decision.state), (None, "stopped"))
 
     @given(st.integers(0, 10_000), st.floats(0, 1), st.floats(0, 604_800))
-    def test_bounds(self, young: int, chance: float, first: float) -> None:
+    def test_bounds(self, early_deaths: int, jitter: float, first: float) -> None:
         """The pause after a young death is never nothing and never above the cap."""
         limits = restart.Limits(first_delay=first, max_restarts=20_000)
         death = restart.Exit(0, was_online=False)
-        decision = restart.decide(restart.RestartHistory(young), death, 0, limits, chance)
+        decision = restart.decide(restart.RestartHistory(early_deaths), death, 0, limits, jitter)
         assert decision.delay is not None
         self.assertTrue(0 < decision.delay <= restart.DELAY_MAX_SECONDS)

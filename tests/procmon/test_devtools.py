@@ -16,7 +16,7 @@ from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.procmon.core import environment
-from ood.procmon.core.devtools import FRAMES_MAX, DevtoolsError, Talk, listening
+from ood.procmon.core.devtools import FRAMES_MAX, DevtoolsError, InspectorSession, listening
 from ood.procmon.crashes import stacks
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"
@@ -51,37 +51,37 @@ def flight(value: object) -> bytes:
 class TalkTests(SynchronousTestCase):
     """One talk."""
 
-    def talk(self) -> Talk:
-        return Talk(4711, UUID)
+    def session(self) -> InspectorSession:
+        return InspectorSession(4711, UUID)
 
     @given(st.integers(1, 200))
     def test_pieces(self, size: int) -> None:
         """The stack is read with the files' names, however the bytes come."""
-        talk = self.talk()
-        self.assertIn(f"GET /{UUID} HTTP/1.1\r\nHost: 127.0.0.1:4711\r\n".encode(), talk.begin())
+        session = self.session()
+        self.assertIn(f"GET /{UUID} HTTP/1.1\r\nHost: 127.0.0.1:4711\r\n".encode(), session.begin())
         data = UPGRADED + script("7", "file:///srv/a.js") + frame({"id": 1, "result": {}})
         data += paused(call("burn", "7", 2), call("", "8", 0))
-        sent = b"".join(talk.feed(data[at : at + size]) for at in range(0, len(data), size))
-        self.assertEqual(talk.stack, ("burn (/srv/a.js:3:5)", "<anonymous> (?:1:5)"))
+        sent = b"".join(session.feed(data[at : at + size]) for at in range(0, len(data), size))
+        self.assertEqual(session.stack, ("burn (/srv/a.js:3:5)", "<anonymous> (?:1:5)"))
         for method in (b"Debugger.enable", b"Debugger.pause", b"Runtime.evaluate"):
             self.assertEqual(sent.count(b'"' + method + b'"'), 1)
-        self.assertFalse(talk.over)
-        talk.feed(flight('[["GET","/a?b",12]]'))
-        self.assertEqual([one.path for one in talk.requests], ["/a"])
-        self.assertTrue(talk.over)
+        self.assertFalse(session.finished)
+        session.feed(flight('[["GET","/a?b",12]]'))
+        self.assertEqual([one.path for one in session.requests], ["/a"])
+        self.assertTrue(session.finished)
 
     def test_no_guard(self) -> None:
         """Where nobody answers for the requests the stack is enough."""
-        talk = self.talk()
-        talk.feed(UPGRADED + paused(call("f", "1", 0)) + flight(None))
-        self.assertTrue(talk.over)
-        self.assertEqual(talk.requests, ())
+        session = self.session()
+        session.feed(UPGRADED + paused(call("f", "1", 0)) + flight(None))
+        self.assertTrue(session.finished)
+        self.assertEqual(session.requests, ())
 
     def test_deep(self) -> None:
         """Of an endless recursion the innermost calls are kept."""
-        talk = self.talk()
-        talk.feed(UPGRADED + paused(*(call("f", "1", line) for line in range(900))))
-        self.assertEqual(len(talk.stack), FRAMES_MAX)
+        session = self.session()
+        session.feed(UPGRADED + paused(*(call("f", "1", line) for line in range(900))))
+        self.assertEqual(len(session.stack), FRAMES_MAX)
 
     def test_refused(self) -> None:
         """What is no inspector's is not listened to."""
@@ -95,15 +95,15 @@ class TalkTests(SynchronousTestCase):
             UPGRADED + flight("{}"),
         ):
             with self.assertRaises(DevtoolsError):
-                self.talk().feed(data)
+                self.session().feed(data)
 
     @given(st.lists(st.binary(max_size=300)))
     def test_nonsense(self, pieces: list[bytes]) -> None:
         """Nothing that is sent does more harm than that."""
-        talk = self.talk()
+        session = self.session()
         with contextlib.suppress(DevtoolsError):
             for piece in (UPGRADED, *pieces):
-                talk.feed(piece)
+                session.feed(piece)
 
     def test_listening(self) -> None:
         """The address stands on stderr; the last one counts."""
@@ -120,13 +120,13 @@ class SilentInspectorTests(SynchronousTestCase):
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: 0))
         reactor = MemoryReactorClock()
         stderr = [f"Debugger listening on ws://127.0.0.1:9229/{UUID}"]
-        looking = stacks.Stacks(reactor, reactor).look(os.getpid(), lambda: stderr)
+        looking = stacks.Stacks(reactor, reactor).capture(os.getpid(), lambda: stderr)
         result = Deferred.fromCoroutine(looking)
-        reactor.advance(stacks.LOOK_SECONDS)
+        reactor.advance(stacks.TIMEOUT_SECONDS)
         ((_, _, factory, _, _),) = reactor.tcpClients
         protocol, transport = factory.buildProtocol(None), StringTransport()
         protocol.makeConnection(transport)
-        reactor.advance(stacks.LOOK_SECONDS)
+        reactor.advance(stacks.TIMEOUT_SECONDS)
         self.assertTrue(transport.disconnected)
         protocol.connectionLost(connectionDone)
         self.assertEqual(self.successResultOf(result).stack, ())

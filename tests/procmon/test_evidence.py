@@ -15,7 +15,7 @@ from ood.model.document import App
 from ood.procmon.core.causes import ExitFacts, explain
 from ood.procmon.core.crashreport import NOTHING
 from ood.procmon.core.join import Stats
-from ood.procmon.crashes.evidence import CrashEvidence, take
+from ood.procmon.crashes.evidence import CrashEvidence, take_report
 from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory
 from ood.procmon.crashes.record import Death
 from ood.procmon.crashes.tail import TAIL_LINES, Tail
@@ -45,24 +45,24 @@ class TakeTests(CrashEvidenceTestCase):
     def test_taken(self) -> None:
         """It is read once."""
         path = self.leave(7)
-        self.assertEqual([one.path for one in take(self.directory, 7).requests], ["/left"])
+        self.assertEqual([one.path for one in take_report(self.directory, 7).requests], ["/left"])
         self.assertFalse(path.exists())
-        self.assertEqual(take(self.directory, 7), NOTHING)
+        self.assertEqual(take_report(self.directory, 7), NOTHING)
 
     def test_links(self) -> None:
         """A link in its place leads to no file of somebody else's."""
         secret = self.leave(1)
         (self.directory / "last-2").symlink_to(secret)
         os.link(secret, self.directory / "last-3")
-        self.assertEqual(take(self.directory, 2), NOTHING)
-        self.assertEqual(take(self.directory, 3), NOTHING)
+        self.assertEqual(take_report(self.directory, 2), NOTHING)
+        self.assertEqual(take_report(self.directory, 3), NOTHING)
 
     def test_no_file(self) -> None:
         """A pipe or a directory in its place holds nothing up."""
         os.mkfifo(self.directory / "last-4")
         (self.directory / "last-5").mkdir()
-        self.assertEqual(take(self.directory, 4), NOTHING)
-        self.assertEqual(take(self.directory, 5), NOTHING)
+        self.assertEqual(take_report(self.directory, 4), NOTHING)
+        self.assertEqual(take_report(self.directory, 5), NOTHING)
 
 
 class Member:
@@ -106,7 +106,7 @@ class EvidenceTests(CrashEvidenceTestCase):
         """Memory, its growth, the release and the last lines."""
         for second in range(0, 60, 5):
             self.clock.advance(5)
-            self.evidence.weigh(1000 * second)
+            self.evidence.sample_memory(1000 * second)
         self.tail.add("out", [str(number) for number in range(1000)])
         self.tail.add("err", ["Error: x" + "y" * 9999])
         found = self.evidence.evidence(self.app, [Member(7, rss=50_000)])
@@ -169,9 +169,9 @@ class OomTests(CrashEvidenceTestCase):
         self.assertFalse(kills.rose())
         self.write("system/ood/memory.events", "oom 3\noom_kill 2\n")
         self.assertTrue(kills.rose())
-        kills.look()
+        kills.poll()
         self.assertTrue(kills.rose())  # of a worker whose death was not noticed yet
-        kills.look()
+        kills.poll()
         self.assertFalse(kills.rose())
 
     def test_machine(self) -> None:

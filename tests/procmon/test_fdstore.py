@@ -20,7 +20,7 @@ from ood.procmon.core.join import Stats
 from ood.procmon.fdstore import process
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.system import processes
-from ood.procmon.system.heritage import UNKNOWN, SavedEndpoint, SavedWorker
+from ood.procmon.system.inheritance import UNKNOWN, SavedEndpoint, SavedWorker
 from tests.support.ood import PATIENCE_SECONDS
 
 OUTPUT = 1
@@ -173,4 +173,4 @@ class FdStoreTests(SynchronousTestCase):
             self.assertEqual(theirs.recv(10), b"")
             theirs.close()
         os.waitpid(store.pid, 0)
-        self.assertFalse(processes.lives(child))
+        self.assertFalse(processes.is_alive(child))

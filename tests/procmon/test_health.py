@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 
 from ood.errors import WorkerError
-from ood.procmon.workers.startup import ASK_AGAIN_SECONDS
+from ood.procmon.workers.startup import HEALTH_RETRY_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -68,7 +68,7 @@ class CheckupTests(ContainerTestCase):
         for bad in (b"HTTP/1.1 503 Later\r\n\r\n", b"", b"ssh\r\n"):
             self.answer(node, bad)
             self.assertEqual(self.states(), ["launching"])
-            self.clock.advance(ASK_AGAIN_SECONDS)
+            self.clock.advance(HEALTH_RETRY_SECONDS)
         self.answer(node, b"HTTP/1.1 200 OK\r\n\r\n")
         self.assertEqual(self.states(), ["online"])
 

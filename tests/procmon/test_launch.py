@@ -36,7 +36,7 @@ class ModeTests(SynchronousTestCase):
     def test_modes(self) -> None:
         """The setting decides, and where Node forbids the guard, Node's channel."""
         app = App(cwd="/", port=1)
-        for changes, unfit, expected in (
+        for changes, guard_unsupported, expected in (
             ({}, False, "guard"),
             ({}, True, "cluster"),
             ({"interpreter": "npm"}, False, "guard"),
@@ -49,7 +49,7 @@ class ModeTests(SynchronousTestCase):
             ({"env": {"NODE_OPTIONS": "--permission"}}, False, "cluster"),
         ):
             changed = App(**{"cwd": app.cwd, "port": 1, **changes})  # type: ignore[arg-type]
-            self.assertEqual(mode(changed, unfit), expected, changes)
+            self.assertEqual(mode(changed, guard_unsupported), expected, changes)
 
 
 class EnvironmentTests(ContainerTestCase):
@@ -138,7 +138,9 @@ class PermissionTests(TemporaryTestCase):
         (self.directory / "package.json").write_text(json.dumps({"scripts": scripts}))
         app = App(cwd=str(self.directory), port=1, interpreter="npm")
         for script, expected in ((None, "port"), ("start", "port"), ("other", "guard")):
-            self.assertEqual(mode(structs.replace(app, script=script), unfit=False), expected)
+            self.assertEqual(
+                mode(structs.replace(app, script=script), guard_unsupported=False), expected
+            )
 
 
 class PreflightTests(TemporaryTestCase):

@@ -67,7 +67,7 @@ class WritingTests(LogsTestCase):
     def test_format(self) -> None:
         """A line has time stamp, worker, stream and text; ood's remarks are worker -1."""
         self.logs.lines("app", 3, "err", ["what?"])
-        self.logs.remark("app", "worker 3 died")
+        self.logs.notice("app", "worker 3 died")
         self.assertEqual(
             self.current.read_text(),
             "2026-01-02T03:04:05.000Z 3 err what?\n2026-01-02T03:04:05.000Z -1 ood worker 3 died\n",

@@ -15,7 +15,7 @@ from ood.errors import WorkerError
 from ood.interfaces import IApp, ILogs
 from ood.model.document import App, Document
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.system.heritage import Heritage, SavedWorker
+from ood.procmon.system.inheritance import InheritedWorkers, SavedWorker
 from tests.procmon.support import SERVER, MonitorTestCase, alive, until
 from tests.support.ports import free_port
 
@@ -81,7 +81,7 @@ class MonitorTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(play())
 
-    def test_dead_heritage(self) -> Deferred[None]:
+    def test_dead_inherited_worker(self) -> Deferred[None]:
         """A worker that died while ood was updated is replaced."""
         child = subprocess.Popen(["true"])
         os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
@@ -90,7 +90,7 @@ class MonitorTests(MonitorTestCase):
             pid=child.pid, started=self.clock.seconds(), outputs={}, ipc=None, own_port=None,
             endpoints=(),
         )  # fmt: skip
-        self.context.heritage = Heritage((saved,))
+        self.context.inherited_workers = InheritedWorkers((saved,))
 
         async def play() -> None:
             self.converge()

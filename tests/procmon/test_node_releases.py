@@ -20,7 +20,8 @@ from twisted.internet.threads import deferToThread
 from twisted.trial import unittest
 
 from ood.common.clock import MonotonicClock
-from ood.errors import UnavailableError
+from ood.errors import InvalidError, UnavailableError
+from ood.model.document import App
 from ood.procmon.nodes.installer import NodeInstaller
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.system.command import NodeRuntime
@@ -104,8 +105,11 @@ class ReleasesTests(unittest.TestCase):
             NodeRuntime(None, "/nowhere", self.home / "nodes"),
             inherited={**os.environ, "NVM_NODEJS_ORG_MIRROR": self.url},
         )
+        versions.startService()
+        self.addCleanup(versions.stopService)
         self.assertEqual(versions.shortcoming("99.1.0"), "")
-        await versions._ask()
+        with self.assertRaises(InvalidError):  # but it has fetched the list of versions
+            await versions.choose(App(cwd=str(self.home), node="98"))
         self.assertIn("which 99.2.0 doesn't have", versions.shortcoming("99.1.0"))
         self.assertEqual(versions.shortcoming("99.2.0"), "")
         self.assertIn("no security fixes since May 2019", versions.shortcoming("6.1.0"))
@@ -117,7 +121,7 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual((place / "node").stat().st_mode & 0o777, 0o755)
         with self.assertRaisesRegex(UnavailableError, "pip says"):
             await installer.fetch((99, 1, 0), lambda _: None)
-        self.assertEqual(installer.present(), [(99, 2, 0)])
+        self.assertEqual(installer.installed(), [(99, 2, 0)])
 
     @run
     async def test_registry(self) -> None:

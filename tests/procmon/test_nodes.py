@@ -18,12 +18,10 @@ from ood.common.clock import MonotonicClock, wall_time
 from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeChoice, supported_lts
-from ood.procmon.core.lockfiles import needs
+from ood.procmon.core.lockfiles import package_requirements
 from ood.procmon.crashes.site import site_facts
-from ood.procmon.nodes import versions
-from ood.procmon.nodes import wanted as requirements
+from ood.procmon.nodes import requirements, versions
 from ood.procmon.nodes.versions import NodeVersions
-from ood.procmon.nodes.wanted import wishes
 from ood.procmon.nodes.wheel import unpack
 from ood.procmon.system.command import NodeRuntime
 from tests.integration.workers import run
@@ -31,12 +29,12 @@ from tests.procmon.support import until
 from tests.support.nodewheel import only_wheels, tiny_wheel, write_wheel
 
 
-class WishTests(unittest.SynchronousTestCase):
+class RequirementTests(unittest.SynchronousTestCase):
     """What a site's files ask for."""
 
     def asked(self, package: dict[str, Any], **files: str) -> list[str]:
         names = {name.replace("_", ".", 1).replace("_", "-"): text for name, text in files.items()}
-        return [str(wish) for wish in wishes(package, names.get)]
+        return [*map(str, requirements.requirements(package, names.get))]
 
     def test_files(self) -> None:
         """Every place where it can stand is known, the most exact first."""
@@ -86,8 +84,8 @@ class NeedTests(unittest.SynchronousTestCase):
 
     def asked(self, lock: Any, file: str = "package-lock.json", **package: Any) -> list[str]:
         text = lock if isinstance(lock, str) else json.dumps(lock)
-        found = needs(package, {file: text.encode()}.get)
-        return [*map(str, found.named), "others:", *map(str, found.others)]
+        found = package_requirements(package, {file: text.encode()}.get)
+        return [*map(str, found.direct), "others:", *map(str, found.indirect)]
 
     def test_npm(self) -> None:
         """What the site or a member of its workspace names, and what it can't run without."""
@@ -140,8 +138,8 @@ snapshots:
         site = {"dependencies": {"next": "16", "@scope/x": "1"}, "devDependencies": {"vite": "7"}}
         wanted = ["@scope/x in pnpm-lock.yaml: >=18", "next in pnpm-lock.yaml: >=20.9.0"]
         vite = "vite in pnpm-lock.yaml: ^20.19.0 || >=22.12.0"
-        others = ["others:", "other in pnpm-lock.yaml: >=99"]
-        self.assertEqual(self.asked(lock, "pnpm-lock.yaml", **site), [*wanted, vite, *others])
+        indirect = ["others:", "other in pnpm-lock.yaml: >=99"]
+        self.assertEqual(self.asked(lock, "pnpm-lock.yaml", **site), [*wanted, vite, *indirect])
 
 
 class AdviceTests(unittest.SynchronousTestCase):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import tempfile
@@ -59,7 +60,7 @@ class JoinListenerTests(TemporaryTestCase):
     def misrouted_requests(self, sock: socket.socket, pid: int) -> bool:
         return False
 
-    def remark(self, text: str) -> None:
+    def log(self, text: str) -> None:
         self.remarks.append(text)
 
     def join_listener(self, directory: Path | None = None, uid: int | None = None) -> JoinListener:
@@ -69,7 +70,7 @@ class JoinListenerTests(TemporaryTestCase):
         machine: Any = self.machine
         where = directory or self.directory / "app.0"
         join_listener = JoinListener(
-            machine, self.clock, directory=where, account=account, host=self
+            machine, self.clock, directory=where, account=account, handler=self
         )
         join_listener.open()
         self.addCleanup(join_listener.close)
@@ -213,6 +214,17 @@ class ReturnedTests(ConnectionTestCase):
                 self.assertIsNone(returned_socket(sock, {self.port, 0}))
 
 
+class CongestedSocket(socket.socket):
+    """Fails as the kernel does while too many descriptors are in flight."""
+
+    congested = True
+
+    def sendmsg(self, *arguments: Any) -> int:
+        if self.congested:
+            raise OSError(errno.ETOOMANYREFS, "Too many references: cannot splice")
+        return super().sendmsg(*arguments)
+
+
 class BlockedTests(ConnectionTestCase):
     """A channel whose other end doesn't read."""
 
@@ -220,26 +232,22 @@ class BlockedTests(ConnectionTestCase):
         """When the kernel has too many descriptors in flight it is tried again soon."""
         machine: Any = Machine()
         clock = Clock()
-        ours, theirs = socket.socketpair()
+        plain, theirs = socket.socketpair()
         self.addCleanup(theirs.close)
+        ours = CongestedSocket(fileno=plain.detach())
         channel = FdChannel(machine, clock, ours, lambda _d, _f: None, lambda: None)
         self.addCleanup(channel.close)
-        send, channel._sendmsg = channel._sendmsg, self.too_many
         self.assertTrue(channel.send(b"ab", self.ours.fileno()))
         self.assertTrue(channel.blocked)
         self.assertEqual(machine.writers, set())
         clock.advance(1)
         channel.doWrite()
         self.assertTrue(channel.blocked)
-        channel._sendmsg = send
+        ours.congested = False
         clock.advance(1)
         self.assertEqual(machine.writers, {channel})
         channel.doWrite()
         self.assertEqual(theirs.recv(10), b"ab")
-
-    @staticmethod
-    def too_many(*_: object) -> int:
-        raise OSError(109, "Too many references: cannot splice")
 
 
 class AcknowledgementTests(ConnectionTestCase):
@@ -277,7 +285,7 @@ class AcknowledgementTests(ConnectionTestCase):
     def misbehaved(self, why: str) -> None:
         self.complaints.append(why)
 
-    def remark(self, text: str) -> None:
+    def log(self, text: str) -> None:
         self.remarks.append(text)
 
     def say(self, data: bytes) -> None:
@@ -305,11 +313,11 @@ class AcknowledgementTests(ConnectionTestCase):
         for number in (b"1", b"2"):
             self.say(b'{"ood":"nack","n":%b,"full":true}\n' % number)
         self.assertEqual([3], list(self.endpoint.handoffs.pending))
-        self.assertEqual((True, 2), (self.endpoint.short, self.endpoint.dropped))
+        self.assertEqual((True, 2), (self.endpoint.out_of_descriptors, self.endpoint.dropped))
         self.clock.advance(REST_SECONDS)
-        self.assertFalse(self.endpoint.short)
+        self.assertFalse(self.endpoint.out_of_descriptors)
         self.say(b'{"ood":"nack","n":3,"full":true}\n')
-        self.assertTrue(self.endpoint.short)
+        self.assertTrue(self.endpoint.out_of_descriptors)
         self.assertEqual(1, len(self.remarks), self.remarks)
         self.assertEqual([], self.complaints)
         self.endpoint.close()

@@ -16,10 +16,10 @@ from ood.interfaces import Backend
 from ood.model.document import App
 from ood.net.fdchannel import FdChannel
 from ood.procmon.core.rebalance import (
-    LASTING_LOOKS,
-    PAUSE_LOOKS_MAX,
-    SETTLING_LOOKS,
+    PAUSE_SAMPLES_MAX,
     UNEVEN,
+    UNEVEN_SAMPLES,
+    WARMUP_SAMPLES,
     Load,
     Move,
     Rebalance,
@@ -31,7 +31,7 @@ from ood.procmon.rebalancer import Rebalancer
 from ood.traffic.traffic import AppTraffic
 from tests.procmon.machine import Machine
 
-FIRST_MOVE_LOOKS = SETTLING_LOOKS + LASTING_LOOKS
+FIRST_MOVE_SAMPLES = WARMUP_SAMPLES + UNEVEN_SAMPLES
 """When an uneven load is levelled for the first time."""
 Clients = list[float]
 """How much each client of a process asks in a second."""
@@ -73,9 +73,9 @@ class Simulation:
     def run(self, looks: int) -> None:
         for _ in range(looks):
             self.looks += 1
-            for move in self.rebalance.look([Load(sum(one)) for one in self.processes]):
-                gone = given_back(self.processes[move.giver], move.share)
-                self.processes[move.taker] += gone
+            for move in self.rebalance.observe([Load(sum(one)) for one in self.processes]):
+                gone = given_back(self.processes[move.source], move.share)
+                self.processes[move.target] += gone
                 self.asked.append(self.looks)
                 self.moved += [self.looks] * bool(gone)
 
@@ -100,10 +100,10 @@ class MovesTests(SynchronousTestCase):
 
     def test_slow(self) -> None:
         """A process that answers less because it is slow gets nothing; the next one does."""
-        giver = Load(1000, in_flight=20, busy=0.6)
+        source = Load(1000, in_flight=20, busy=0.6)
         for slow in (Load(100, in_flight=20), Load(100, busy=0.6)):
-            self.assertEqual([], moves([giver, slow]))
-            self.assertEqual([(0, 2)], [one[:2] for one in moves([giver, slow, Load(400)])])
+            self.assertEqual([], moves([source, slow]))
+            self.assertEqual([(0, 2)], [one[:2] for one in moves([source, slow, Load(400)])])
 
     @given(st.lists(process, max_size=20))
     def test_no_more_than_needed(self, loads: list[Load]) -> None:
@@ -112,11 +112,11 @@ class MovesTests(SynchronousTestCase):
         concerned = [one for move in found for one in move[:2]]
         self.assertEqual(len(set(concerned)), len(concerned))
         moved = 0.0
-        for giver, taker, share in found:
-            part = share * loads[giver].requests
+        for source, target, share in found:
+            part = share * loads[source].requests
             moved += part
             self.assertGreater(part, 0)
-            self.assertAlmostEqual(loads[giver].requests - part, loads[taker].requests + part, 3)
+            self.assertAlmostEqual(loads[source].requests - part, loads[target].requests + part, 3)
         average = sum(one.requests for one in loads) / max(len(loads), 1)
         above = sum(max(one.requests - average, 0) for one in loads)
         self.assertLessEqual(moved, above * 1.000001)
@@ -128,10 +128,10 @@ class RebalanceTests(SynchronousTestCase):
     def test_scaled(self) -> None:
         """New processes get their part: at once if they are as many as the old ones."""
         simulation = Simulation([[10.0] * 50, [10.0] * 50, [], []])
-        simulation.run(FIRST_MOVE_LOOKS)
+        simulation.run(FIRST_MOVE_SAMPLES)
         self.assertEqual([1, 1, 1, 1], simulation.shares())
         simulation = Simulation([[10.0] * 80, *([] for _ in range(7))])
-        simulation.run(3 * FIRST_MOVE_LOOKS)
+        simulation.run(3 * FIRST_MOVE_SAMPLES)
         self.assertEqual([1] * 8, simulation.shares())
 
     def test_changes_soon(self) -> None:
@@ -140,7 +140,7 @@ class RebalanceTests(SynchronousTestCase):
         simulation.run(100)
         self.assertEqual([], simulation.asked)
         simulation.processes[1] = [1.0] * 50
-        simulation.run(LASTING_LOOKS)
+        simulation.run(UNEVEN_SAMPLES)
         self.assertNotEqual([], simulation.moved)
 
     def test_in_vain(self) -> None:
@@ -148,7 +148,7 @@ class RebalanceTests(SynchronousTestCase):
         simulation = Simulation([[1000.0], []])
         simulation.run(1000)
         self.assertEqual([], simulation.moved)
-        self.assertLess(len(simulation.asked), 10 + 1000 / PAUSE_LOOKS_MAX)
+        self.assertLess(len(simulation.asked), 10 + 1000 / PAUSE_SAMPLES_MAX)
 
     @given(st.lists(st.lists(st.floats(0.1, 1000), max_size=30), min_size=2, max_size=8))
     def test_it_ends(self, processes: list[Clients]) -> None:
@@ -167,7 +167,7 @@ class RebalanceTests(SynchronousTestCase):
     def test_it_gets_even(self, counts: list[int]) -> None:
         """Clients that ask alike, and are many, are spread evenly within some rounds."""
         simulation = Simulation([[10.0] * 10 * count for count in counts])
-        simulation.run(8 * FIRST_MOVE_LOOKS)
+        simulation.run(8 * FIRST_MOVE_SAMPLES)
         shares = simulation.shares()
         smallest = len(counts) / sum(counts) / 10
         self.assertLess(max(shares) - min(shares), UNEVEN + 2 * smallest)
@@ -225,9 +225,9 @@ class RebalancerTests(SynchronousTestCase):
     def endpoint_changed(self) -> None:
         pass
 
-    def came_back(self, sock: socket.socket, heir: Backend | None) -> None:
+    def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
         self.addCleanup(sock.close)
-        self.returned.append((sock, heir))
+        self.returned.append((sock, recipient))
 
     def heard(self, sticky: str = "off") -> list[bytes]:
         """Let some seconds pass under load; return what ood told each process."""
@@ -235,7 +235,7 @@ class RebalancerTests(SynchronousTestCase):
         app: Any = SimpleNamespace(name="app", settings=settings, pool=self.pool)
         rebalancer = Rebalancer(self.clock, lambda: [app])
         rebalancer.start()
-        for second in range(FIRST_MOVE_LOOKS + 1):
+        for second in range(FIRST_MOVE_SAMPLES + 1):
             for process, requests in zip(self.processes, (1000 * second, 0), strict=True):
                 process.say({"ood": "stats", "requests": requests, "busy": 0.1})
             self.clock.advance(1)
@@ -248,8 +248,8 @@ class RebalancerTests(SynchronousTestCase):
         self.assertEqual([b'{"ood":"return","share":0.500}\n', b""], self.heard())
         busy, other = self.processes
         busy.say({"ood": "back"}, socket.socket().detach())
-        ((_, heir),) = self.returned
-        self.assertIs(other.endpoint.worker, heir)
+        ((_, recipient),) = self.returned
+        self.assertIs(other.endpoint.backend, recipient)
 
     def test_drain(self) -> None:
         """What a draining process gives back is for anybody."""

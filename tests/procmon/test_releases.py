@@ -72,7 +72,7 @@ class ReleasesCase(TestCase):
         )
         self.releases.startService()
         self.addCleanup(self.releases.stopService)
-        self.told: list[tuple[str, str]] = []
+        self.progress: list[tuple[str, str]] = []
 
     def write(self, name: str, text: str) -> Path:
         path = self.directory / name
@@ -88,7 +88,7 @@ class ReleasesCase(TestCase):
 
     def build(self, **order: Any) -> Deferred[str]:
         return self.releases.build(
-            "app", self.app, Order(**order), lambda *step: self.told.append(step)
+            "app", self.app, Order(**order), lambda *step: self.progress.append(step)
         )
 
     async def made(self, **order: Any) -> Path:
@@ -126,7 +126,7 @@ class MakingTests(ReleasesCase):
         (listed,) = self.releases.listed("app", release.name)
         self.assertEqual((listed.source, listed.current), (str(self.site), True))
         self.assertEqual(listed.script, "server.js")
-        self.assertEqual(self.told[0], (f"copying {self.site}", ""))
+        self.assertEqual(self.progress[0], (f"copying {self.site}", ""))
 
     @run
     async def test_release_command(self) -> None:
@@ -258,7 +258,7 @@ class MakingTests(ReleasesCase):
         shutil.copy(release / "package-lock.json", self.site)
         self.app = App(cwd=self.app.cwd, port=1, env={"NODE_OPTIONS": "--require ./none.js"})
         await self.made()
-        steps = [step for step, line in self.told if not line]
+        steps = [step for step, line in self.progress if not line]
         self.assertIn("installing dependencies (npm, by package.json)", steps)
         self.assertIn("installing dependencies (npm, by package-lock.json)", steps)
 
@@ -271,7 +271,7 @@ class MakingTests(ReleasesCase):
         self.package(dependencies={"dep": "file:dep", "new": "file:new"})
         self.assertTrue((await self.made() / "node_modules/new/package.json").exists())
         warning = "package-lock.json doesn't match package.json: installing by the latter"
-        self.assertIn((warning, ""), self.told)
+        self.assertIn((warning, ""), self.progress)
         self.assertEqual(self.releases.listed("app", None)[0].notes[0], warning)
 
     @run
@@ -306,7 +306,7 @@ class MakingTests(ReleasesCase):
             )
             self.assertEqual(listed.found["script"], script)
             self.assertTrue((release / script).is_file())
-        self.assertIn(("fetching blog@latest", ""), self.told)
+        self.assertIn(("fetching blog@latest", ""), self.progress)
         shutil.rmtree(self.apps)
         error = await self.refused(ReleaseError, source="npm:none")
         self.assertIn("is not in the registry", error.message)
@@ -314,10 +314,10 @@ class MakingTests(ReleasesCase):
             {"name": "half", "version": "3.0.0", "bin": "x.js", "dependencies": {"none": "1"}},
             {"x.js": ""},
         )
-        self.told.clear()
+        self.progress.clear()
         error = await self.refused(ReleaseError, source="npm:half")
         self.assertIn("a package, or this version of it, is not in the registry", error.message)
-        steps = [step for step, line in self.told if not line]
+        steps = [step for step, line in self.progress if not line]
         self.assertEqual(steps, ["looking for half@latest", "resolving dependencies"])
 
     @run
@@ -695,7 +695,7 @@ class MakingTests(ReleasesCase):
     async def interrupted(self, end: Any) -> None:
         self.package(scripts={"build": f"echo begun; trap '' TERM; sleep {LONG} & sleep {LONG}"})
         build = self.build(build=True)
-        await until(lambda: ("building (npm run build)", "begun") in self.told)
+        await until(lambda: ("building (npm run build)", "begun") in self.progress)
         await until(lambda: len(sleepers()) == 2)
         stopped = end(build)
         try:

@@ -33,38 +33,38 @@ class ToldTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.traffic = AppTraffic("a")
-        self.told = ProcessRequestStats(Backend(app="a", instance=3), self.traffic)
+        self.stats = ProcessRequestStats(Backend(app="a", instance=3), self.traffic)
 
     def test_counts(self) -> None:
         """Only what is new is added: to the app what clients' connections brought, to the
         process all."""
-        self.told.count(join.Stats(handed=meter(2, 1), piped=meter(5, 0)), 1.0)
-        self.told.count(join.Stats(handed=meter(4, 1, bytes=70), piped=meter(5, 0)), 2.0)
+        self.stats.count(join.Stats(handed=meter(2, 1), piped=meter(5, 0)), 1.0)
+        self.stats.count(join.Stats(handed=meter(4, 1, bytes=70), piped=meter(5, 0)), 2.0)
         handed = self.traffic.tally(HANDED)
         self.assertEqual((handed.classes, handed.size), ([0, 0, 4, 0, 0, 1], 70))
-        self.assertEqual(self.told.tally.classes, [0, 0, 9, 0, 0, 1])
-        self.assertEqual(lately([self.told.tally], 2.0).errors_per_second, 0.1)
+        self.assertEqual(self.stats.tally.classes, [0, 0, 9, 0, 0, 1])
+        self.assertEqual(lately([self.stats.tally], 2.0).errors_per_second, 0.1)
 
     def test_nonsense(self) -> None:
         """Counts that go back take nothing away."""
-        self.told.count(join.Stats(handed=meter(4, 1)), 1.0)
-        self.told.count(join.Stats(handed=meter(0, 2)), 2.0)
+        self.stats.count(join.Stats(handed=meter(4, 1)), 1.0)
+        self.stats.count(join.Stats(handed=meter(0, 2)), 2.0)
         self.assertEqual(self.traffic.tally(HANDED).classes, [0, 0, 4, 0, 0, 2])
 
     def test_countless_answers(self) -> None:
         """However often a process tells of countless answers, the sum fits a database."""
         for number in range(2000):
-            self.told.count(join.Stats(handed=meter((1 << 53) - 1, 0)), number)
-            self.told.count(join.Stats(), number)
+            self.stats.count(join.Stats(handed=meter((1 << 53) - 1, 0)), number)
+            self.stats.count(join.Stats(), number)
         self.assertLess(sum(self.traffic.tally(HANDED).buckets), 1 << 63)
 
     def test_in_flight(self) -> None:
         """What a process had under way ends with it."""
-        self.told.count(join.Stats(handed=meter(0, 0, in_flight=3)), 1.0)
-        self.told.count(join.Stats(handed=meter(0, 0, in_flight=2)), 2.0)
+        self.stats.count(join.Stats(handed=meter(0, 0, in_flight=3)), 1.0)
+        self.stats.count(join.Stats(handed=meter(0, 0, in_flight=2)), 2.0)
         self.assertEqual(self.traffic.tally(HANDED).in_flight, 2)
-        self.told.end()
-        self.told.end()
+        self.stats.end()
+        self.stats.end()
         self.assertEqual(self.traffic.tally(HANDED).in_flight, 0)
 
     def access(self, *lines: object, lost: int = 0) -> join.Access:
@@ -87,7 +87,7 @@ class ToldTests(SynchronousTestCase):
     def test_lines(self) -> None:
         """A line has the worker's number from ood's own books, and stays one line."""
         seen = self.log()
-        self.told.write(self.access(LINE, lost=2), 0.0)
+        self.stats.write(self.access(LINE, lost=2), 0.0)
         [line] = seen
         self.assertEqual(line.instance, 3)
         self.assertIn('"GET /a\\x0Ab HTTP/1.1" 200 5', line.text)
@@ -98,7 +98,7 @@ class ToldTests(SynchronousTestCase):
         self.patch(requeststats, "LINES_PER_SECOND_MAX", 5)
         seen = self.log()
         for now in (1.0, 1.2, 2.5):
-            self.told.write(self.access(*[LINE] * 4), now)
+            self.stats.write(self.access(*[LINE] * 4), now)
         self.assertEqual((len(seen), self.lost()), (9, 3))
 
     def test_refused(self) -> None:

@@ -29,12 +29,12 @@ class Scenario:
     def limits(self, text: str) -> None:
         """Take what a line of limits says."""
         said = dict(pair.split("=") for pair in text.split())
-        self.chance = float(said.pop("chance", "0.5"))
+        self.rng = float(said.pop("chance", "0.5"))
         self.now = restart.Limits(
             min_uptime=float(said.pop("minUptime", "1")),
             max_restarts=int(said.pop("maxRestarts", "16")),
             first_delay=float(said.pop("firstDelay", "0.1")),
-            least_delay=float(said.pop("leastDelay", "0")),
+            min_delay=float(said.pop("leastDelay", "0")),
             autorestart=said.pop("autorestart", "yes") == "yes",
         )
         assert not said, said
@@ -43,7 +43,7 @@ class Scenario:
         """Decide about a death; return state and pause as the files write them."""
         death = restart.Exit(STARTED, was_online=answered)
         now = STARTED + uptime
-        decision = restart.decide(self.history, death, now, self.now, self.chance)
+        decision = restart.decide(self.history, death, now, self.now, self.rng)
         self.history = decision.history
         delay = "never" if decision.delay is None else f"{decision.delay:g}"
         return f"{decision.state} {delay}"
@@ -94,5 +94,5 @@ class AskedTests(SynchronousTestCase):
             (None, signal.SIGABRT, TERM, False, False),
             (None, signal.SIGSEGV, TERM, False, False),
         ):
-            found = restart.as_asked(code, number, sent, thrown=thrown)
+            found = restart.is_clean_stop(code, number, sent, thrown=thrown)
             self.assertEqual(found, expected, (code, number, sent, thrown))

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 
 from ood.errors import WorkerError
 from ood.procmon.rolling import trust
-from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -22,7 +22,7 @@ class RollTestCase(ContainerTestCase):
         node = self.machine.nodes[-1]
         node.listen()
         self.machine.pump()
-        self.clock.advance(SETTLE_FIRST_SECONDS)
+        self.clock.advance(FIRST_PROBATION_SECONDS)
         return node
 
     def pause(self) -> None:
@@ -70,7 +70,7 @@ class RollTests(RollTestCase):
         fresh = self.machine.nodes[-1]
         fresh.listen()
         self.machine.pump()
-        self.clock.advance(SETTLE_FIRST_SECONDS - 0.5)
+        self.clock.advance(FIRST_PROBATION_SECONDS - 0.5)
         self.assertEqual(len(self.container.pool.accepting), 1)
         self.assertNoResult(done)
         fresh.exit(1)
@@ -98,7 +98,7 @@ class RollTests(RollTestCase):
     def test_unchanged(self) -> None:
         """Where settings and files are those that run well, new workers aren't watched."""
         self.start(2)
-        self.clock.advance(SETTLE_FIRST_SECONDS)
+        self.clock.advance(FIRST_PROBATION_SECONDS)
         later = datetime.now(timezone.utc) + timedelta(hours=1)
         self.patch(trust, "wall_time", lambda: later)
         self.node_app.roll()

@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.procmon.core.scaling import (
-    CALM_LOOKS,
-    FULL_LOOKS,
+    CALM_SAMPLES,
+    FULL_SAMPLES,
     MEMORY_SHARE,
-    SCARCE_LOOKS,
+    SCARCE_SAMPLES,
     AppLoad,
     Change,
     Scaling,
@@ -37,40 +37,40 @@ class ScalingTests(SynchronousTestCase):
     ) -> dict[str, int]:
         """Return the changes of the last of so many looks; there must be none before it."""
         for _ in range(looks - 1):
-            self.assertEqual(self.scaling.look(loads, cores, free), [])
-        return {one.name: one.workers for one in self.scaling.look(loads, cores, free)}
+            self.assertEqual(self.scaling.observe(loads, cores, free), [])
+        return {one.name: one.workers for one in self.scaling.observe(loads, cores, free)}
 
     def test_full(self) -> None:
         """Busy loops get company within two looks, and twice as much if they stay busy."""
-        self.assertEqual(self.after(FULL_LOOKS, load(busy=0.95)), {"shop": 2})
-        self.assertEqual(self.after(FULL_LOOKS, load(workers=2, busy=0.95)), {"shop": 4})
-        self.assertEqual(self.after(CALM_LOOKS, load(workers=4, busy=0.6)), {})
+        self.assertEqual(self.after(FULL_SAMPLES, load(busy=0.95)), {"shop": 2})
+        self.assertEqual(self.after(FULL_SAMPLES, load(workers=2, busy=0.95)), {"shop": 4})
+        self.assertEqual(self.after(CALM_SAMPLES, load(workers=4, busy=0.6)), {})
 
     def test_waiting(self) -> None:
         """Connections that wait count, unless it is not for the loops."""
-        self.assertEqual(self.after(FULL_LOOKS, load(busy=0.6, waiting=9)), {"shop": 2})
-        self.assertEqual(self.after(CALM_LOOKS, load(busy=0.1, waiting=9)), {})
+        self.assertEqual(self.after(FULL_SAMPLES, load(busy=0.6, waiting=9)), {"shop": 2})
+        self.assertEqual(self.after(CALM_SAMPLES, load(busy=0.1, waiting=9)), {})
 
     def test_cores(self) -> None:
         """Apps share the processors that are left; the busiest comes first."""
         both = load("blog", busy=0.85), load("shop", busy=1.0)
-        self.assertEqual(self.after(FULL_LOOKS, *both, cores=3), {"shop": 2})
+        self.assertEqual(self.after(FULL_SAMPLES, *both, cores=3), {"shop": 2})
         self.scaling = Scaling()
-        self.assertEqual(self.after(FULL_LOOKS, *both, cores=4), {"shop": 2, "blog": 2})
-        self.assertEqual(self.after(CALM_LOOKS, *both, cores=2), {})
-        self.assertEqual(self.after(CALM_LOOKS, load(workers=2, busy=0.8), cores=2), {})
+        self.assertEqual(self.after(FULL_SAMPLES, *both, cores=4), {"shop": 2, "blog": 2})
+        self.assertEqual(self.after(CALM_SAMPLES, *both, cores=2), {})
+        self.assertEqual(self.after(CALM_SAMPLES, load(workers=2, busy=0.8), cores=2), {})
 
     def test_memory(self) -> None:
         """Without memory there are no more workers, and idle ones soon make room."""
         idle = load("blog", workers=3, busy=0.01)
         loads = idle, load(busy=0.9)
-        self.assertEqual(self.after(SCARCE_LOOKS, *loads, free=0), {"blog": 2})
+        self.assertEqual(self.after(SCARCE_SAMPLES, *loads, free=0), {"blog": 2})
 
     def test_calm(self) -> None:
         """They get fewer slowly, one at a time."""
-        self.assertEqual(self.after(CALM_LOOKS, load(workers=4, busy=0.1)), {"shop": 3})
-        self.assertEqual(self.after(CALM_LOOKS, load(workers=3, busy=0.1)), {"shop": 2})
-        self.assertEqual(self.after(CALM_LOOKS, load(workers=1, busy=0)), {})
+        self.assertEqual(self.after(CALM_SAMPLES, load(workers=4, busy=0.1)), {"shop": 3})
+        self.assertEqual(self.after(CALM_SAMPLES, load(workers=3, busy=0.1)), {"shop": 2})
+        self.assertEqual(self.after(CALM_SAMPLES, load(workers=1, busy=0)), {})
 
     def test_tenfold(self) -> None:
         """A load that grows tenfold within 10 s has enough workers 5 s later, and no backlog."""
@@ -80,7 +80,7 @@ class ScalingTests(SynchronousTestCase):
             busy = min(offered, workers)
             backlog = offered - busy
             now = load(workers=workers, busy=busy / workers, waiting=round(backlog))
-            for change in self.scaling.look([now], 8, PLENTY):
+            for change in self.scaling.observe([now], 8, PLENTY):
                 workers = change.workers
             seen.append((busy / now.workers, backlog))
         for utilization, left in seen[15:]:
@@ -107,8 +107,8 @@ class ScalingTests(SynchronousTestCase):
             for number, (workers, busy, most, wait) in enumerate(apps)
         }
         changes: list[Change] = []
-        for _ in range(FULL_LOOKS):
-            changes = scaling.look([*loads.values()], cores, free)
+        for _ in range(FULL_SAMPLES):
+            changes = scaling.observe([*loads.values()], cores, free)
         more = sum(one.workers - loads[one.name].workers for one in changes)
         self.assertLessEqual(more * 100 * MEBIBYTE, free * MEMORY_SHARE)
         self.assertLess(more, max(cores - sum(one.busy for one in loads.values()), 0) + 1)

@@ -14,7 +14,7 @@ from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.core.join import Work
 from ood.procmon.endpoints.hosts import HostsByApp
-from ood.procmon.sleeper import LOOK_SECONDS, QUIET_SECONDS, Sleeper
+from ood.procmon.sleeper import CHECK_SECONDS, QUIET_SECONDS, Sleeper
 from ood.procmon.system.machine import Machine
 from tests.procmon.machine import ContainerTestCase, Node
 from tests.procmon.support import MonitorTestCase, get, in_thread, until
@@ -161,8 +161,8 @@ class WorkTests(SynchronousTestCase):
         clock = Clock()
         process = SimpleNamespace(
             pid=1,
-            worker=SimpleNamespace(busy=0, waiting=0),
-            servers=SimpleNamespace(further=tuple),
+            backend=SimpleNamespace(busy=0, waiting=0),
+            servers=SimpleNamespace(additional=tuple),
             ask_work=lambda: None,
         )
         settings = SimpleNamespace(may_sleep=True, idle_timeout=900_000)
@@ -171,7 +171,7 @@ class WorkTests(SynchronousTestCase):
             settings=settings,
             wanted=True,
             work=(),
-            answers=True,
+            is_online=True,
             restarting=False,
             workers=[SimpleNamespace(joined=lambda: [process])],
         )
@@ -179,6 +179,6 @@ class WorkTests(SynchronousTestCase):
         sleeper.start()
         for idle, said in ((100, ()), (QUIET_SECONDS * 1000, ("a timer",)), (0, ("a timer",))):
             process.work = Work(idle=int(idle), keeps=("a timer",))
-            clock.advance(LOOK_SECONDS)
+            clock.advance(CHECK_SECONDS)
             self.assertEqual(said, app.work)
         sleeper.stop()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.procmon.workers.slot import NEXT_SECONDS, TRY_AGAIN_SECONDS
+from ood.procmon.workers.slot import SPARE_REFILL_SECONDS, SPARE_RETRY_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -28,7 +28,7 @@ class SpareTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
         self.assertEqual(self.machine.nodes[1].env["NODE_APP_INSTANCE"], "1")
         self.assertEqual(len(self.container.pool.accepting), 1)
-        self.assertTrue(self.container.answers)
+        self.assertTrue(self.container.is_online)
 
     def test_takes_over(self) -> None:
         """At a crash it serves within the same turn; another spare follows."""
@@ -39,7 +39,7 @@ class SpareTests(ContainerTestCase):
         self.assertIs(self.container.slots[0].worker, spare)
         self.assertEqual(len(self.container.pool.accepting), 1)
         self.assertEqual(len(self.machine.nodes), 2, "first those who wait are answered")
-        self.clock.advance(NEXT_SECONDS)
+        self.clock.advance(SPARE_REFILL_SECONDS)
         self.assertEqual(len(self.machine.nodes), 3)
         self.assertEqual(self.machine.nodes[2].env["NODE_APP_INSTANCE"], "2")
         self.listen()
@@ -52,7 +52,7 @@ class SpareTests(ContainerTestCase):
         _, spare = self.begin()
         spare.exit(1)
         self.assertEqual(self.states(), ["online"])
-        self.clock.advance(TRY_AGAIN_SECONDS - 1)
+        self.clock.advance(SPARE_RETRY_SECONDS - 1)
         self.assertEqual(len(self.machine.nodes), 2)
         self.clock.advance(1)
         self.assertEqual(len(self.machine.nodes), 3)

@@ -47,7 +47,7 @@ class StartScriptTests(MonitorTestCase):
             self.write("web.js", server % ("web", other))
             self.write("package.json", '{"scripts": {"start": "node web.js & node api.js"}}')
             await self.run_app(running=True, interpreter="npm", script="start")
-            await until(lambda: self.node_app.extras.ports == {other})
+            await until(lambda: self.node_app.extra_ports.ports == {other})
             found = {await in_thread(get, self.edge.port) for _ in range(5)}
             self.assertEqual((found, await in_thread(get, other)), ({"api"}, "web"))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.procmon.core.watching import QUIET_SECONDS
-from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
 
 
@@ -36,7 +36,7 @@ class WatchTests(ContainerTestCase):
         node = self.machine.nodes[-1]
         node.listen()
         self.machine.pump()
-        self.clock.advance(SETTLE_FIRST_SECONDS)
+        self.clock.advance(FIRST_PROBATION_SECONDS)
         return node
 
     def leave(self, number: int) -> None:

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.net.fdchannel import FdChannel
 from ood.procmon.jobs.timetable import due
 from ood.procmon.system.resources import Usage
-from ood.procmon.watchdog import LOOK_SECONDS, Watchdog
+from ood.procmon.watchdog import CHECK_SECONDS, Watchdog
 from tests.procmon.machine import FIRST_PID, ContainerTestCase
 
 NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()
@@ -45,7 +45,7 @@ class WatchdogTests(ContainerTestCase):
 
     def looks(self, number: int) -> None:
         for _ in range(number):
-            self.clock.advance(LOOK_SECONDS)
+            self.clock.advance(CHECK_SECONDS)
 
     def join(self) -> socket.socket:
         """Have a process join the worker; return its end of the channel."""
@@ -74,10 +74,10 @@ class WatchdogTests(ContainerTestCase):
             self.live(sock)
             self.looks(1)
         (joined,) = self.container.slots[0].worker.joined()
-        joined.worker.waiting = 1  # the request that it works on
-        self.looks(int(20 / LOOK_SECONDS) + 1)
+        joined.backend.waiting = 1  # the request that it works on
+        self.looks(int(20 / CHECK_SECONDS) + 1)
         self.assertEqual(len(self.machine.nodes), 1)
-        joined.worker.busy = 1
+        joined.backend.busy = 1
         self.converge(hang_timeout=0)
         self.looks(1)
         self.assertEqual(len(self.machine.nodes), 1)

@@ -46,7 +46,7 @@ class TreeTests(SynchronousTestCase):
         self.cwd.mkdir(parents=True)
         self.reactor, self.clock = Readers(), Clock()
         self.changes: list[str] = []
-        self.troubles: list[str] = []
+        self.problems: list[str] = []
         self.write("server.js")
         self.write("lib/a.js")
         self.write("node_modules/dep/index.js")
@@ -65,7 +65,7 @@ class TreeTests(SynchronousTestCase):
             roots=roots or [""],
             ignored=Ignored(ignore),
             changed=self.changes.append,
-            trouble=self.troubles.append,
+            on_problem=self.problems.append,
         )
         found.start()
         self.addCleanup(found.stop)
@@ -202,7 +202,7 @@ class TreeTests(SynchronousTestCase):
     def test_missing(self) -> None:
         """What is not there is said, and watched once it is."""
         self.watch("src")
-        self.assertIn("doesn't exist", self.troubles[0])
+        self.assertIn("doesn't exist", self.problems[0])
         self.write("src/x.js")
         self.assertEqual(self.changed(), ["src/x.js"])
 
@@ -210,8 +210,8 @@ class TreeTests(SynchronousTestCase):
         """Too many directories: said once, the others are watched."""
         self.patch(watchedtree, "DIRECTORIES_MAX", 2)
         self.watch()
-        self.assertEqual(len(self.troubles), 1)
-        self.assertIn("only 2 directories are watched: there are more than 2", self.troubles[0])
+        self.assertEqual(len(self.problems), 1)
+        self.assertIn("only 2 directories are watched: there are more than 2", self.problems[0])
         self.write("server.js", "y")
         self.assertEqual(self.changed(), ["server.js"])
 
@@ -231,23 +231,26 @@ class TreeTests(SynchronousTestCase):
         """The limit that is used up is named, and what to do about it."""
         self.refuse(errno.ENOSPC, after=2)
         self.watch()
-        (trouble,) = self.troubles
-        self.assertIn("fs.inotify.max_user_watches", trouble)
-        self.assertIn("ignoreWatch", trouble)
+        (on_problem,) = self.problems
+        self.assertIn("fs.inotify.max_user_watches", on_problem)
+        self.assertIn("ignoreWatch", on_problem)
 
     def test_unreadable(self) -> None:
         """A directory that may not be read is named; the others are watched."""
         self.refuse(errno.EACCES, after=2)
         self.watch()
-        self.assertEqual(len(self.troubles), 1)
-        self.assertIn("lib: Permission denied", self.troubles[0])
+        self.assertEqual(len(self.problems), 1)
+        self.assertIn("lib: Permission denied", self.problems[0])
 
     def test_overflow(self) -> None:
-        """When the kernel lost events, something has changed, and all is looked through."""
-        one = self.watch()
-        event = watchedtree.Happening(-1, watchedtree.inotify.OVERFLOW, "")
-        one._happened(event)
-        self.assertEqual(len(self.changed()), 1)
+        """Lost events count as a change, even if all the others concern ignored files."""
+        events = int(watchedtree.limit("max_queued_events"))
+        if events > 100_000:
+            self.skipTest("the kernel's queue is too long to fill")
+        self.watch()
+        for number in range(events):  # the kernel merges consecutive equal events
+            (self.cwd / f"{number % 2}.log").open("a").close()
+        self.assertEqual(self.changed(), ["(too many changes at once)"])
 
     def test_stop(self) -> None:
         """Nothing is left, even in the middle."""

@@ -106,20 +106,20 @@ class PaceTests(SynchronousTestCase):
         """After a moment without changes; never much later than the first one."""
         pace = Debounce()
         self.assertIsNone(pace.due())
-        pace.note("a", 10.0)
+        pace.add("a", 10.0)
         self.assertEqual(pace.due(), 10.0 + QUIET_SECONDS)
         for step in range(100):
-            pace.note("a", 10.0 + step * 0.1)
+            pace.add("a", 10.0 + step * 0.1)
         self.assertEqual(pace.due(), 10.0 + WAIT_SECONDS_MAX)
 
     def test_names(self) -> None:
         """The first changed files are named."""
         pace = Debounce()
         for name in ("a", "b", "a"):
-            pace.note(name, 0.0)
+            pace.add(name, 0.0)
         self.assertEqual(pace.begin(), "a, b")
         for name in "abcde":
-            pace.note(name, 0.0)
+            pace.add(name, 0.0)
         self.assertEqual(pace.begin(), "a, b, c and more")
         self.assertIsNone(pace.due())
 
@@ -127,7 +127,7 @@ class PaceTests(SynchronousTestCase):
         """Who changes what is watched at each start is restarted ever more seldom."""
         pace, now, pauses = Debounce(), 0.0, []
         for _ in range(IN_A_ROW_MAX + 6):
-            pace.note("state.json", now)
+            pace.add("state.json", now)
             due = pace.due()
             assert due is not None
             pauses.append(due - now)
@@ -136,6 +136,6 @@ class PaceTests(SynchronousTestCase):
             pace.end(now)
         self.assertLess(max(pauses[:IN_A_ROW_MAX]), 1.0)
         self.assertAlmostEqual(pauses[-1], PAUSE_SECONDS_MAX)
-        pace.note("state.json", now + 600.0)
+        pace.add("state.json", now + 600.0)
         pace.begin()
         self.assertEqual(pace.pause, 0.0, "after a rest nothing is held against it")

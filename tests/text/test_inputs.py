@@ -24,7 +24,7 @@ from ood.detect.directory import Directory
 from ood.model.document import Settings
 from ood.model.schema.checks import read_document
 from ood.model.sitefile import read_site_file
-from ood.procmon.nodes.wanted import read_wishes
+from ood.procmon.nodes.requirements import read_requirements
 from ood.procmon.system.command import package
 
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252")
@@ -59,7 +59,7 @@ INPUTS: dict[str, tuple[str, Callable[[Path], object]]] = {
         lambda path: read_site_file("a.test", Directory(path.parent).text),
     ),
     "package.json": ('{\n  "name": "käse"\n}\n', lambda path: package(str(path.parent))),
-    ".nvmrc": ("22.1.0\n", lambda path: read_wishes(str(path.parent))),
+    ".nvmrc": ("22.1.0\n", lambda path: read_requirements(str(path.parent))),
     "app of the API": (APP, lambda path: json_body(_request(path))),
     "service of the API": (APP, lambda path: body(_request(path))),
     "ood lb -j": (

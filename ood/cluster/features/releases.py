@@ -32,7 +32,7 @@ from ood.procmon.core.usernames import PREFIX as OWN_USERS
 from ood.procmon.releases.archive import Packed, platform, sha256_of
 from ood.procmon.releases.copies import ReleaseCopies
 from ood.procmon.releases.files import PARTIAL
-from ood.procmon.releases.steps import Told
+from ood.procmon.releases.steps import Progress
 from ood.procmon.system.accounts import find
 
 KEYS = "releases/"
@@ -161,7 +161,7 @@ class SharedReleases(BackgroundService):
         """Return the releases of an app that some machine has."""
         return [one.release for one in self._known.get(name, {}).values()]
 
-    async def publish(self, name: str, app: App, release: Release, told: Told) -> None:
+    async def publish(self, name: str, app: App, release: Release, told: Progress) -> None:
         """Publish a complete release of this machine."""
         if not self._runs_elsewhere(app):
             return

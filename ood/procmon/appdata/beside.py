@@ -29,12 +29,16 @@ def files_beside(release: Tree, directory: str) -> Files:
     if not directory:
         return {}
     found = release.files()
-    return {path: one for path, one in found.items() if not path.startswith(f"{directory}/")}
+    return {
+        path: version for path, version in found.items() if not path.startswith(f"{directory}/")
+    }
 
 
 def written_beside(manifest: Files | None, release: Tree, directory: str) -> Iterable[str]:
     """Return files written outside ``directory`` since the manifest, if it covers such files."""
-    before = {path.removeprefix(UP): one for path, one in (manifest or {}).items() if UP in path}
+    before = {
+        path.removeprefix(UP): version for path, version in (manifest or {}).items() if UP in path
+    }
     return written(before, files_beside(release, directory)).shared if before else ()
 
 

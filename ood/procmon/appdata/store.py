@@ -29,7 +29,7 @@ from ood.model.document import App
 from ood.model.release import data_directory, release_directory
 from ood.model.written import Written
 from ood.procmon.appdata.beside import DIRECTORY, UP, KeptPaths, files_beside, written_beside
-from ood.procmon.appdata.tree import DIRECTORY_MODE, Tree, own
+from ood.procmon.appdata.tree import DIRECTORY_MODE, Tree, change_owner
 from ood.procmon.appdata.users import SystemUsers, home_of
 from ood.procmon.core.usernames import PREFIX
 from ood.procmon.core.written import BESIDE_DATABASE, Files, Version, outermost, written
@@ -122,7 +122,7 @@ class AppData(Service):
         with suppress(FileExistsError):
             data.mkdir(mode=DIRECTORY_MODE)
         if os.geteuid() == 0:
-            own(data, account.uid, account.gid)
+            change_owner(data, account.uid, account.gid)
 
     def _give(self, name: str, uid: int, gid: int | None = None) -> int | None:
         """Change the owner of the app's data and releases; return the previous one if different.
@@ -130,8 +130,8 @@ class AppData(Service):
         :param gid: the new group; None keeps the old one.
         """
         kept = (self._data(name), *(self._apps / name / "releases").glob("*/"))
-        before = [own(directory, uid, gid) for directory in kept if directory.is_dir()]
-        return next((one for one in before if one != uid), None)
+        before = [change_owner(directory, uid, gid) for directory in kept if directory.is_dir()]
+        return next((owner for owner in before if owner != uid), None)
 
     def _release(self, name: str, app: App) -> Path:
         assert app.release is not None, "only releases share data"
@@ -150,7 +150,7 @@ class AppData(Service):
         before = _manifest(release)
         if before is None:  # made by an older ood: the original files predate the record
             complete = Path(f"{release}.json").stat().st_mtime_ns
-            before = {path: one for path, one in now.items() if one[0] <= complete}
+            before = {path: version for path, version in now.items() if version[0] <= complete}
         return written(before, now)
 
     def _share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
@@ -159,7 +159,7 @@ class AppData(Service):
         with ExitStack() as stack:
             data = stack.enter_context(Tree(self._data(name), account))
             new = stack.enter_context(Tree(self._release(name, app), account, app.directory))
-            _note_files(self._release(name, app), app.directory, new, account)
+            _write_manifest(self._release(name, app), app.directory, new, account)
             old = None
             if before is not None and self._is_here(name, before):
                 old = stack.enter_context(
@@ -205,7 +205,7 @@ def _manifest(release: Path) -> Files | None:
         return None
 
 
-def _note_files(release: Path, directory: str, tree: Tree, account: SystemUser) -> None:
+def _write_manifest(release: Path, directory: str, tree: Tree, account: SystemUser) -> None:
     """Record the files of a release, once, and forget deleted releases."""
     path = _manifest_path(release)
     path.parent.mkdir(exist_ok=True, mode=0o700)
@@ -215,7 +215,7 @@ def _note_files(release: Path, directory: str, tree: Tree, account: SystemUser) 
     if not path.exists():
         with Tree(release, account) as whole:
             beside = {"": (0, 0), **files_beside(whole, directory)}
-        files = {**tree.files(), **{f"{UP}{one}": version for one, version in beside.items()}}
+        files = {**tree.files(), **{f"{UP}{name}": version for name, version in beside.items()}}
         path.write_bytes(msgspec.json.encode(files))
 
 

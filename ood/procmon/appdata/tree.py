@@ -41,20 +41,22 @@ def give_all(top: Path, before: Owner, after: Owner) -> None:
 
 
 def _give(name: str, directory: int, before: Owner, after: Owner) -> None:
-    place = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
+    descriptor = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
     try:
-        status = os.fstat(place)
+        status = os.fstat(descriptor)
         if status.st_uid != before.uid and status.st_nlink > 1 and stat.S_ISREG(status.st_mode):
             return  # a hard link, possibly to a file outside the tree
         uid = after.uid if status.st_uid == before.uid else status.st_uid
         gid = after.gid if status.st_gid == before.gid else status.st_gid
         if (uid, gid) != (status.st_uid, status.st_gid):
-            os.chown(f"/proc/self/fd/{place}", uid, gid)  # the name may refer to another file now
+            os.chown(
+                f"/proc/self/fd/{descriptor}", uid, gid
+            )  # the name may refer to another file now
     finally:
-        os.close(place)
+        os.close(descriptor)
 
 
-def own(directory: Path, uid: int, gid: int | None = None) -> int:
+def change_owner(directory: Path, uid: int, gid: int | None = None) -> int:
     """Give a directory and its owner's files to another user; return the previous owner.
 
     :param gid: the new group; None keeps the old one.
@@ -81,11 +83,11 @@ class Tree:
         self._owner = owner
         self._handle = os.open(top, userfiles.DIRECTORY_FLAGS)
         for name in filter(None, below.split("/")):
-            above = self._handle
+            parent = self._handle
             try:
-                self._handle = os.open(name, userfiles.DIRECTORY_FLAGS, dir_fd=above)
+                self._handle = os.open(name, userfiles.DIRECTORY_FLAGS, dir_fd=parent)
             finally:
-                os.close(above)
+                os.close(parent)
 
     def __enter__(self) -> Tree:
         return self
@@ -94,8 +96,8 @@ class Tree:
         os.close(self._handle)
 
     @contextmanager
-    def above(self, path: str, *, make: bool = False) -> Iterator[tuple[int, str]]:
-        """Return the open parent directory of ``path``, and the name in it.
+    def parent(self, path: str, *, make: bool = False) -> Iterator[tuple[int, str]]:
+        """Yield the open parent directory of ``path``, and the name in it.
 
         :param make: whether to create missing directories.
         :raises OSError: a directory is missing, or is a link.
@@ -141,7 +143,7 @@ class Tree:
     def is_real(self, path: str) -> bool:
         """Whether there is a file or directory at ``path``, not a link."""
         try:
-            with self.above(path) as (handle, name):
+            with self.parent(path) as (handle, name):
                 mode = os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode
         except OSError as error:
             if error.errno in {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
@@ -150,7 +152,7 @@ class Tree:
         return not stat.S_ISLNK(mode)
 
     def make_directory(self, path: str) -> None:
-        with self.above(path, make=True) as (handle, name):
+        with self.parent(path, make=True) as (handle, name):
             self._make(handle, name)
 
     def write(self, path: str, data: bytes, *, mode: int = FILE_MODE) -> None:
@@ -159,7 +161,7 @@ class Tree:
         :raises FileExistsError: ``path`` already exists.
         """
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-        with self.above(path, make=True) as (handle, name):
+        with self.parent(path, make=True) as (handle, name):
             with self._as_owner_of(handle):
                 descriptor = os.open(name, flags, mode, dir_fd=handle)
             with open(descriptor, "wb") as file:
@@ -171,7 +173,7 @@ class Tree:
         An existing file is replaced; an existing directory is renamed, because its content may
         matter.
         """
-        with other.above(path) as (from_, name), self.above(path, make=True) as (to, _):
+        with other.parent(path) as (from_, name), self.parent(path, make=True) as (to, _):
             try:
                 os.rename(name, name, src_dir_fd=from_, dst_dir_fd=to)
             except OSError as error:
@@ -182,15 +184,15 @@ class Tree:
 
     def link(self, path: str, target: Path) -> None:
         """Create a symbolic link to ``target`` at ``path``, replacing any existing entry."""
-        way = os.path.relpath(target, (self.path / path).parent)
-        with self.above(path, make=True) as (handle, name):
+        relative = os.path.relpath(target, (self.path / path).parent)
+        with self.parent(path, make=True) as (handle, name):
             self._remove(handle, name)
             with self._as_owner_of(handle):
-                os.symlink(way, name, dir_fd=handle)
+                os.symlink(relative, name, dir_fd=handle)
 
     def join(self, other: Tree, path: str) -> None:
         """Hard-link ``path`` from the tree ``other``, replacing any existing entry."""
-        with other.above(path) as (from_, name), self.above(path, make=True) as (to, _):
+        with other.parent(path) as (from_, name), self.parent(path, make=True) as (to, _):
             self._remove(to, name)
             os.link(name, name, src_dir_fd=from_, dst_dir_fd=to, follow_symlinks=False)
 
@@ -207,4 +209,5 @@ class Tree:
 def _free(handle: int, name: str) -> str:
     """Return an unused name like ``name``."""
     taken = set(os.listdir(handle))
-    return next(one for number in range(1, 1 << 31) if (one := f"{name}.{number}") not in taken)
+    numbered = (f"{name}.{number}" for number in range(1, 1 << 31))
+    return next(candidate for candidate in numbered if candidate not in taken)

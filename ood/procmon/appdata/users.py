@@ -18,7 +18,7 @@ from ood.procmon.core import usernames
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import find
 from ood.procmon.system.command import ResolvedCommand
-from ood.procmon.system.processtree import KILLED_SECONDS, LOOK_AGAIN_SECONDS
+from ood.procmon.system.processtree import KILLED_SECONDS, POLL_SECONDS
 from ood.procmon.system.runner import Runner
 
 COMMAND_SECONDS_MAX = 60.0
@@ -55,9 +55,11 @@ class SystemUsers:
             else:
                 name, exists = wanted, home_of(wanted) is not None
             if not exists:
-                shell = next((one for one in SHELLS if os.path.exists(one)), SHELLS[-1])
-                about, busybox = f"{app} (ood)", _is_busybox()
-                for command in usernames.making(name, home, shell, about, busybox=busybox):
+                shell = next((shell for shell in SHELLS if os.path.exists(shell)), SHELLS[-1])
+                comment, busybox = f"{app} (ood)", _is_busybox()
+                for command in usernames.create_commands(
+                    name, home, shell, comment, busybox=busybox
+                ):
                     await self._do(command, f"can't create the user {name}", app)
             return name
 
@@ -68,18 +70,18 @@ class SystemUsers:
         uid = str(find(name, None).uid)
 
         def ended() -> bool:
-            left = [
+            remaining = [
                 process
                 for process in processes.table().values()
                 if not process.zombie and processes.status_field(process.pid, "Uid") == uid
             ]
-            processes.send_signal(left, signal.SIGKILL)
-            return not left
+            processes.send_signal(remaining, signal.SIGKILL)
+            return not remaining
 
         # A user with processes can't be removed; these can only be the app's.
         deadline = self._clock.seconds() + KILLED_SECONDS
-        await Condition(self._clock).until(ended, deadline, LOOK_AGAIN_SECONDS)
-        command = usernames.removing(name, busybox=_is_busybox())
+        await Condition(self._clock).until(ended, deadline, POLL_SECONDS)
+        command = usernames.remove_command(name, busybox=_is_busybox())
         await self._do(command, f"can't remove the user {name}", "")
 
     async def _do(self, command: tuple[str, ...], fault: str, app: str) -> None:

@@ -41,8 +41,8 @@ def download(url: str, directory: str, accept: str = "*/*") -> IO[bytes]:
         request.add_unredirected_header("Authorization", f"Basic {value}")
     opener = urllib.request.build_opener(_Https(parts.hostname or ""), _Redirects())
     try:
-        with opener.open(request, timeout=SILENCE_SECONDS_MAX) as answer:
-            return _kept(answer, directory)
+        with opener.open(request, timeout=SILENCE_SECONDS_MAX) as response:
+            return _save(response, directory)
     except urllib.error.HTTPError as error:
         hint = "check the URL, and whether it requires a login"
         raise NoArchiveError(
@@ -58,10 +58,10 @@ def download(url: str, directory: str, accept: str = "*/*") -> IO[bytes]:
         raise ArchiveError(f"the download was interrupted: {error}", "deploy again") from None
 
 
-def _kept(answer: Any, directory: str) -> IO[bytes]:
+def _save(response: Any, directory: str) -> IO[bytes]:
     file = tempfile.TemporaryFile(dir=directory)  # noqa: SIM115 - the caller's
-    size, length = 0, answer.headers.get("Content-Length", "")
-    while piece := answer.read(PIECE_BYTES):
+    size, length = 0, response.headers.get("Content-Length", "")
+    while piece := response.read(PIECE_BYTES):
         size += len(piece)
         if size > BYTES_MAX:
             raise ArchiveError(f"it is larger than {BYTES_MAX >> 30} GiB")
@@ -91,18 +91,18 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
 class _Https(urllib.request.HTTPSHandler):
     """Connects to private networks only for the host that the administrator named."""
 
-    def __init__(self, typed: str) -> None:
+    def __init__(self, trusted_host: str) -> None:
         super().__init__()
-        self._typed = typed
+        self._trusted_host = trusted_host
 
     def https_open(self, request: urllib.request.Request) -> Any:
         return self.do_open(self._connection, request)
 
     def _connection(self, host: str, **options: Any) -> http.client.HTTPSConnection:
-        made = http.client.HTTPSConnection(host, **options)
-        if made.host != self._typed:
-            made._create_connection = _connect_outside  # type: ignore[attr-defined]
-        return made
+        connection = http.client.HTTPSConnection(host, **options)
+        if connection.host != self._trusted_host:
+            connection._create_connection = _connect_outside  # type: ignore[attr-defined]
+        return connection
 
 
 def _connect_outside(address: tuple[str, int], *arguments: Any) -> socket.socket:

@@ -105,7 +105,7 @@ def _entries(file: IO[bytes]) -> Iterator[Entry]:
         buffered = io.BufferedReader(opened, BUFFER_BYTES)
         content, head = buffered, buffered.peek(HEAD_BYTES)[:HEAD_BYTES]
     if not _is_tar(head):
-        raise _told(head, compressed=content is not file)
+        raise _not_an_archive(head, compressed=content is not file)
     return _tar_entries(content)
 
 
@@ -139,17 +139,17 @@ def _is_tar(head: bytes) -> bool:
     return True
 
 
-def _told(head: bytes, *, compressed: bool) -> NoArchiveError:
+def _not_an_archive(head: bytes, *, compressed: bool) -> NoArchiveError:
     """Return the error that names the type of a file that isn't an archive."""
-    what = next((name for magic, name in _OTHERS if head.startswith(magic)), "")
+    kind = next((name for magic, name in _OTHERS if head.startswith(magic)), "")
     hint = "pack it as .zip or .tar.gz"
     if not head:
-        what, hint = "empty", "check that it was copied or downloaded completely"
+        kind, hint = "empty", "check that it was copied or downloaded completely"
     elif _PAGE.match(head):
-        what, hint = "a web page", "check the URL, and whether it requires a login"
-    elif not what:
-        what = "a single compressed file" if compressed else "not an archive"
-    return NoArchiveError(f"it is {what}", hint)
+        kind, hint = "a web page", "check the URL, and whether it requires a login"
+    elif not kind:
+        kind = "a single compressed file" if compressed else "not an archive"
+    return NoArchiveError(f"it is {kind}", hint)
 
 
 def _tar_entries(content: IO[bytes]) -> Iterator[Entry]:

@@ -38,13 +38,13 @@ def main(kind: str, root: str, keep: str, user: str) -> int:
     try:
         unpack(_archive(kind, root), root, keep)
     except ArchiveError as error:
-        _tell(str(error), error.hint)
+        _report(str(error), error.hint)
         return NO_ARCHIVE if isinstance(error, NoArchiveError) else FAILED
     except MemoryError:
-        _tell("unpacking it takes too much memory", "pack it again")
+        _report("unpacking it takes too much memory", "pack it again")
         return FAILED
     except OSError as error:
-        _tell(f"{error.filename or 'a file'} can't be written: {error.strerror}", "")
+        _report(f"{error.filename or 'a file'} can't be written: {error.strerror}", "")
         return FAILED
     return 0
 
@@ -83,7 +83,7 @@ def fill(archive: IO[bytes], root: str, keep: str = "") -> None:
     tree.finish(keep)
 
 
-def _tell(problem: str, hint: str) -> None:
+def _report(problem: str, hint: str) -> None:
     print(json.dumps({"problem": problem, "hint": hint}))
 
 

@@ -129,8 +129,8 @@ class Tree:
         wrapper = self._unwrap(keep)
         real = os.path.realpath(self._root)
         for path, target in self._links.items():
-            place = f"{self._root}/{path.removeprefix(wrapper)}"
-            if os.path.commonpath((real, os.path.realpath(place))) != real or target[0] == "/":
+            link = f"{self._root}/{path.removeprefix(wrapper)}"
+            if os.path.commonpath((real, os.path.realpath(link))) != real or target[0] == "/":
                 hint = "pack its target instead, or leave it out"
                 raise ArchiveError(f"the link {path} points outside the archive: {target}", hint)
 

@@ -37,19 +37,19 @@ _START = (
 class Archive:
     """An archive's location.
 
-    :ivar place: the path of a file, or a URL that begins with ``https://``.
+    :ivar location: the path of a file, or a URL that begins with ``https://``.
     :ivar shown: the location with secrets removed.
     :ivar certain: whether it can't be anything else, such as a git repository.
     """
 
-    place: str
+    location: str
     shown: str
     certain: bool = True
 
     @property
     def remote(self) -> bool:
         """Whether it has to be downloaded first."""
-        return self.place.startswith("https://")
+        return self.location.startswith("https://")
 
 
 def downloader_environment(env: Mapping[str, str]) -> dict[str, str]:
@@ -106,10 +106,10 @@ async def unpack(
 def _opened(archive: Archive) -> Iterator[int | bytes]:
     """Open the unpacker's input, which the app's user may not be allowed to open."""
     if archive.remote:
-        yield archive.place.encode()
+        yield archive.location.encode()
         return
     try:
-        descriptor = userfiles.open_file(archive.place)
+        descriptor = userfiles.open_file(archive.location)
     except OSError as error:
         reason = f"{archive.shown} can't be read: {error.strerror}"
         raise ReleaseError(reason, "choose another file") from None
@@ -122,8 +122,8 @@ def _opened(archive: Archive) -> Iterator[int | bytes]:
 def _explained(archive: Archive, done: CommandResult) -> ReleaseError:
     """Return the program's error, or one made from its exit status if it died."""
     try:
-        told = json.loads(done.lines[-1])  # noqa: TID251 - our program's answer
-        problem, hint = str(told["problem"]), str(told["hint"])
+        answer = json.loads(done.lines[-1])  # noqa: TID251 - our program's answer
+        problem, hint = str(answer["problem"]), str(answer["hint"])
     except (IndexError, ValueError, KeyError, TypeError):
         problem, hint = f"it {done.fault}", "see the lines above"
         return ReleaseError(f"unpacking {archive.shown} failed: {problem}", hint, done.lines)

@@ -23,15 +23,15 @@ class SiteFacts:
     :ivar scripts: the scripts of its package.json.
     :ivar commands: programs in its own node_modules that can run TypeScript.
     :ivar windows_file: a start script with Windows line endings; empty if there is none.
-    :ivar barred: nearest existing parent of a path that the app can't access.
-    :ivar absent: missing directory that the app wanted to write to, relative to its own.
+    :ivar denied_path: nearest existing parent of a path that the app can't access.
+    :ivar missing_directory: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
     :ivar serves: whether it depends on a framework for servers.
     :ivar handed: whether ood listens for it and hands over connections.
     :ivar unset: environment variables that its code reads, but that aren't set.
     :ivar port_variable: the unset variable that holds its port; only determined while it runs.
     :ivar memory_mb: the machine's memory.
-    :ivar lacking: the Node that its files require but that isn't available; otherwise empty.
+    :ivar unavailable_node: the Node that its files require but that isn't available, if any.
     :ivar other_node: another release line of Node that it could run on; empty if there is none.
     :ivar newer_node: value of the setting ``node`` for a newer version than the current one.
     :ivar released: whether it runs from a release.
@@ -44,14 +44,14 @@ class SiteFacts:
     scripts: frozenset[str] = frozenset()
     commands: tuple[str, ...] = ()
     windows_file: str = ""
-    barred: str = ""
-    absent: str = ""
+    denied_path: str = ""
+    missing_directory: str = ""
     silent: bool = False
     handed: bool = True
     unset: tuple[str, ...] = ()
     port_variable: str = ""
     memory_mb: int = 0
-    lacking: str = ""
+    unavailable_node: str = ""
     other_node: str = ""
     newer_node: str = "lts"
     released: bool = False
@@ -61,7 +61,7 @@ class SiteFacts:
 UNKNOWN_SITE = SiteFacts()
 
 Advise = Callable[[SiteFacts, str], str]
-"""``advise(site, about)``: ``about`` is the module, file or variable in the error."""
+"""``advise(site, about)``: ``subject`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
 """File extensions that Node supports only partly or not at all."""
@@ -93,7 +93,7 @@ def other_node(site: SiteFacts) -> str:
     """Suggest another release line of Node, with native code rebuilt for it."""
     if not site.other_node:
         return "update the app's native modules, and rebuild them: ood deploy {app}"
-    why = f" ({site.lacking})" if site.lacking else ""
+    why = f" ({site.unavailable_node})" if site.unavailable_node else ""
     return (
         f"it may not support the version of Node that it runs on{why}. To try another one: ood "
         f"config -a {{app}} -s node {shlex.quote(site.other_node)}{REBUILD}"
@@ -115,8 +115,8 @@ process gets the exit status.
 def elsewhere(site: SiteFacts, port: str) -> str:
     """Suggest listening on the expected port, or forwarding requests to the actual one."""
     if site.port_variable:
-        typed = shlex.quote(f"env.{site.port_variable}")
-        command = f"ood config -a {{app}} -s {typed} '{{port}}'{RESTART}"
+        quoted = shlex.quote(f"env.{site.port_variable}")
+        command = f"ood config -a {{app}} -s {quoted} '{{port}}'{RESTART}"
         return f"it takes its port from another variable, {site.port_variable}: {command}"
     return (
         "it must listen on the port in PORT; in args, {port} stands for that. If it can't, run it "
@@ -141,9 +141,9 @@ def silent(site: SiteFacts) -> str:
 def with_option(site: SiteFacts, option: str) -> str:
     """Return the command that adds a Node option to the app's settings."""
     name = option.partition("=")[0]
-    kept = [one for one in site.node_args if one.partition("=")[0] != name]
-    typed = shlex.quote(shlex.join([*kept, option]))
-    return f"ood config -a {{app}} -s nodeArgs {typed}{RESTART}"
+    kept = [argument for argument in site.node_args if argument.partition("=")[0] != name]
+    quoted = shlex.quote(shlex.join([*kept, option]))
+    return f"ood config -a {{app}} -s nodeArgs {quoted}{RESTART}"
 
 
 def old_openssl(site: SiteFacts, _: str) -> str:
@@ -154,7 +154,9 @@ def old_openssl(site: SiteFacts, _: str) -> str:
 
 def larger_heap(site: SiteFacts, _: str) -> str:
     """Suggest a larger V8 heap, within the machine's memory."""
-    limits = [one for one in site.node_args if one.startswith("--max-old-space-size=")]
+    limits = [
+        argument for argument in site.node_args if argument.startswith("--max-old-space-size=")
+    ]
     given = limits[-1].partition("=")[2] if limits else ""
     wanted = max(2 * int(given), 1) if given.isdigit() else HEAP_USUAL_MB
     most = int(site.memory_mb * HEAP_SHARE_MAX) or wanted
@@ -190,40 +192,40 @@ def typescript(site: SiteFacts, _: str) -> str:
     return f"newer versions of Node can run simple TypeScript: {newer_node(site)}"
 
 
-def syntax(site: SiteFacts, about: str) -> str:
+def syntax(site: SiteFacts, subject: str) -> str:
     """Distinguish invalid syntax from syntax that this Node doesn't support yet."""
     if site.script.endswith(TYPESCRIPT):
-        return typescript(site, about)
+        return typescript(site, subject)
     return (
         "if the code is right, it needs a newer version of Node; otherwise return to an earlier "
         f"release (ood rollback {{app}}). To try a newer Node: {newer_node(site)}"
     )
 
 
-def barred(site: SiteFacts, about: str) -> str:
+def permission_denied(site: SiteFacts, subject: str) -> str:
     """Suggest how to give the app's user access."""
-    if about.startswith("listen") or not site.barred:
+    if subject.startswith("listen") or not site.denied_path:
         return (
             "check which user it runs as, and that user's permissions: ood config -a {app} -g user"
         )
-    typed = shlex.join((site.user, site.barred))
-    return f"it runs as {site.user}; as root: chown -R {typed}{RESTART}"
+    quoted = shlex.join((site.user, site.denied_path))
+    return f"it runs as {site.user}; as root: chown -R {quoted}{RESTART}"
 
 
 def no_file(site: SiteFacts, _: str) -> str:
     """Suggest creating a directory that is missing from the sources."""
-    if not site.absent:
+    if not site.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
-    typed = shlex.join((site.user, site.absent))
+    quoted = shlex.join((site.user, site.missing_directory))
     return (
         "its directory doesn't exist either. If the app keeps data there, create it, as root: "
-        f"{THERE}install -d -o {typed}{RESTART}"
+        f"{THERE}install -d -o {quoted}{RESTART}"
     )
 
 
 def variable(_: SiteFacts, name: str) -> str:
-    typed = shlex.quote(f"env.{name}")
-    command = f"ood config -a {{app}} -s {typed} VALUE{RESTART}"
+    quoted = shlex.quote(f"env.{name}")
+    command = f"ood config -a {{app}} -s {quoted} VALUE{RESTART}"
     return f"the app's documentation or its developer has the value. To set it: {command}"
 
 
@@ -236,12 +238,12 @@ def unset(site: SiteFacts) -> str:
     if not site.unset:
         return ""
     shown = site.unset[:VARIABLES_SHOWN]
-    typed = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
+    quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
     return (
         f"variables that it may need are not set: {', '.join(shown)}. The app's "
         "documentation or its developer has their values (for a secret that only it uses, the "
         "output of openssl rand -hex 32 will do). To set them: "
-        f"ood config -a {{app}} {typed}{RESTART}"
+        f"ood config -a {{app}} {quoted}{RESTART}"
     )
 
 
@@ -289,17 +291,17 @@ def refused(_: SiteFacts, address: str) -> str:
 
 def postgres_login(_: SiteFacts, user: str) -> str:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
-    typed = shlex.quote(f"\\password {user or 'USER'}")
+    quoted = shlex.quote(f"\\password {user or 'USER'}")
     return (
-        f"give that user the password that the app has: sudo -u postgres psql -c {typed}; if "
+        f"give that user the password that the app has: sudo -u postgres psql -c {quoted}; if "
         f"there is none: sudo -u postgres createuser --pwprompt {shlex.quote(user or 'USER')}"
     )
 
 
 def postgres_database(_: SiteFacts, database: str) -> str:
     """Suggest creating the PostgreSQL database."""
-    typed = shlex.quote(database or "DATABASE")
-    return f"create it, with the app's database user: sudo -u postgres createdb -O USER {typed}"
+    quoted = shlex.quote(database or "DATABASE")
+    return f"create it, with the app's database user: sudo -u postgres createdb -O USER {quoted}"
 
 
 def mysql_login(_: SiteFacts, user: str) -> str:

@@ -24,7 +24,7 @@ from ood.procmon.core.advice import (
     unset,
 )
 from ood.procmon.core.crashreport import Thrown
-from ood.procmon.core.nodeerrors import ERRORS, STATUSES, Known
+from ood.procmon.core.nodeerrors import ERRORS, STATUSES, KnownError
 from ood.text.encoding import without_colours
 
 HEAP = re.compile(r"JavaScript heap out of memory|Reached heap limit|Allocation failed - process")
@@ -42,10 +42,10 @@ LEVEL = re.compile(
     r"|\{.*\"level\":(?:[56]0|\"(?:error|fatal)\").*\"(?:msg|message)\":\"(?P<text>[^\"]+)\".*"
 )
 """A line that the app's logger marks as an error, as log4js, winston and pino do."""
-LEAVES = re.compile(r".*\b(?:[Ee]xiting|[Ss]hutting down|[Ss]topping|[Aa]borting)\b.*")
+EXITING = re.compile(r".*\b(?:[Ee]xiting|[Ss]hutting down|[Ss]topping|[Aa]borting)\b.*")
 """A message in which the app announces its exit; later lines are not the cause."""
 CODE = re.compile(r"\s+code: '(\w+)'")
-PLACE = re.compile(r"\s+at (?:.* \()?(?:file://)?(/[^():]+:\d+:\d+)\)?$")
+POSITION = re.compile(r"\s+at (?:.* \()?(?:file://)?(/[^():]+:\d+:\d+)\)?$")
 SOURCE = re.compile(r"(?:file://)?(/.+:\d+)")
 """Position of a syntax error, which Node writes above the error."""
 LISTENS = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]):\d+")
@@ -115,7 +115,7 @@ class Cause:
     error: str = ""
 
     @property
-    def news(self) -> str:
+    def detail(self) -> str:
         """The explanation, if it says more than the exit status or signal; otherwise empty."""
         if self.kind == "exception":
             return self.error
@@ -135,8 +135,8 @@ def explain(facts: ExitFacts) -> Cause:
 
 def _for_sources(advice: str) -> str:
     """Adapt advice to a removed release: only its sources still exist."""
-    told = advice.replace(THERE, "in its sources, ").replace("{cwd}", "its sources")
-    return told.replace(RESTART, REPEAT)
+    adapted = advice.replace(THERE, "in its sources, ").replace("{cwd}", "its sources")
+    return adapted.replace(RESTART, REPEAT)
 
 
 OF_PAGES = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
@@ -148,9 +148,9 @@ def explain_page(app: str, lines: Sequence[str]) -> Cause | None:
     text = "\n".join(map(without_colours, lines))
     for known in ERRORS:
         if known.kind in OF_PAGES and known.pattern.search(text):
-            about = known.about(text)
-            advice = _filled(known.advise(UNKNOWN_SITE, about), {"app": app})
-            return Cause(known.kind, f"{known.text}: {about}" if about else known.text, advice)
+            subject = known.subject(text)
+            advice = _filled(known.advise(UNKNOWN_SITE, subject), {"app": app})
+            return Cause(known.kind, f"{known.text}: {subject}" if subject else known.text, advice)
     return None
 
 
@@ -246,7 +246,7 @@ _MODULE = re.compile(r"\s*\d+: .*\[.*/node_modules/((?:@[^/]+/)?[^/]+)/(?:[^/]+/
 def _native_module(lines: Sequence[str]) -> str:
     """Return the package whose native code is in Node's stack; empty if there is none."""
     found = (_MODULE.match(line) for line in lines)
-    return next((one[1] for one in found if one is not None), "")
+    return next((match[1] for match in found if match is not None), "")
 
 
 def _by_signal(facts: ExitFacts) -> Cause | None:
@@ -278,20 +278,20 @@ def _by_signal(facts: ExitFacts) -> Cause | None:
 
 
 def _by_exit(facts: ExitFacts) -> Cause:
-    name, code, message, place = _thrown(facts)
-    if name == "SyntaxError" and not place:
-        place = _unreadable(facts.err)
-    error = _one_line(name, message, place)
-    known = _known(name, code, message, facts.err)
+    name, code, message, position = _thrown(facts)
+    if name == "SyntaxError" and not position:
+        position = _syntax_error_position(facts.err)
+    error = _one_line(name, message, position)
+    known = _known_error(name, code, message, facts.err)
     if known is not None:
-        about = known.about(message, "\n".join(facts.err))
-        text = f"{known.text}: {about}" if about else known.text
-        return Cause(known.kind, text, known.advise(facts.site, about), error)
+        subject = known.subject(message, "\n".join(facts.err))
+        text = f"{known.text}: {subject}" if subject else known.text
+        return Cause(known.kind, text, known.advise(facts.site, subject), error)
     if error:
         return Cause("exception", "an uncaught exception", unset(facts.site), error)
     if any(HELP.match(line) for line in facts.log):
         return _usage(facts)
-    lines = _until_it_left([*facts.err, *facts.log])[::-1]
+    lines = _before_exit_message([*facts.err, *facts.log])[::-1]
     logged = next(filter(None, map(LOGGED.fullmatch, lines)), None)
     if logged is not None and facts.code in (0, 1):
         return _by_logged(facts, logged["name"], logged["code"] or "", logged["message"])
@@ -307,9 +307,9 @@ def _by_exit(facts: ExitFacts) -> Cause:
     return Cause(status.kind, status.text, status.advice)
 
 
-def _until_it_left(lines: list[str]) -> list[str]:
+def _before_exit_message(lines: list[str]) -> list[str]:
     """Return the lines before the first message that the app exits; all if there is none."""
-    return lines[: next((at for at, one in enumerate(lines) if LEAVES.fullmatch(one)), None)]
+    return lines[: next((at for at, line in enumerate(lines) if EXITING.fullmatch(line)), None)]
 
 
 def _usage(facts: ExitFacts) -> Cause:
@@ -331,19 +331,19 @@ def _usage(facts: ExitFacts) -> Cause:
 
 def _by_logged(facts: ExitFacts, name: str, code: str, message: str) -> Cause:
     """Return the cause for an app that logged an error and exited."""
-    known = _known(name, code, message, ())
+    known = _known_error(name, code, message, ())
     if known is not None:
-        about = known.about(message)
-        text = f"{known.text}: {about}" if about else known.text
-        return Cause(known.kind, text, known.advise(facts.site, about))
+        subject = known.subject(message)
+        text = f"{known.text}: {subject}" if subject else known.text
+        return Cause(known.kind, text, known.advise(facts.site, subject))
     text = f"it exited after an error that it logged: {_one_line('', message, '')}"
     return Cause("exit" if facts.code else "ended", text, unset(facts.site))
 
 
-def _known(name: str, code: str, message: str, err: Sequence[str]) -> Known | None:
-    about = f"{name} {code} {message}".strip()
-    if about:
-        return next((known for known in ERRORS if known.pattern.search(about)), None)
+def _known_error(name: str, code: str, message: str, err: Sequence[str]) -> KnownError | None:
+    text = f"{name} {code} {message}".strip()
+    if text:
+        return next((known for known in ERRORS if known.pattern.search(text)), None)
     lines = "\n".join(err)
     return next((known for known in ERRORS if known.anywhere and known.pattern.search(lines)), None)
 
@@ -352,8 +352,8 @@ def _thrown(facts: ExitFacts) -> tuple[str, str, str, str]:
     """Return name, code, message and position of the exception."""
     thrown = facts.thrown
     if thrown is not None and (thrown.name or thrown.message):
-        place = _place(thrown.stack.splitlines())
-        return thrown.name, thrown.code, thrown.message, place
+        position = _position(thrown.stack.splitlines())
+        return thrown.name, thrown.code, thrown.message, position
     if facts.code == 0:
         return "", "", "", ""  # anything logged did not cause the exit
     for number in range(len(facts.err) - 1, -1, -1):
@@ -361,25 +361,25 @@ def _thrown(facts: ExitFacts) -> tuple[str, str, str, str]:
         if match is not None:
             after = facts.err[number + 1 :]
             codes = (CODE.match(line) for line in after)
-            code = match["code"] or next((one[1] for one in codes if one), "")
-            return match["name"], code, match["message"], _place(after)
+            code = match["code"] or next((match[1] for match in codes if match), "")
+            return match["name"], code, match["message"], _position(after)
     return "", "", "", ""
 
 
-def _place(lines: Sequence[str]) -> str:
+def _position(lines: Sequence[str]) -> str:
     """Return the first stack location that is in a file."""
-    found = (PLACE.match(line) for line in lines)
-    return next((one[1] for one in found if one is not None), "")
+    found = (POSITION.match(line) for line in lines)
+    return next((match[1] for match in found if match is not None), "")
 
 
-def _unreadable(lines: Sequence[str]) -> str:
+def _syntax_error_position(lines: Sequence[str]) -> str:
     """Return file and line of a syntax error; empty if unknown."""
     found = (SOURCE.fullmatch(line) for line in lines)
-    return next((one[1] for one in found if one is not None), "")
+    return next((match[1] for match in found if match is not None), "")
 
 
-def _one_line(name: str, message: str, place: str) -> str:
+def _one_line(name: str, message: str, position: str) -> str:
     text = ": ".join(part for part in (name, " ".join(message.split())) if part)
     if len(text) > ERROR_LENGTH_MAX:
         text = text[:ERROR_LENGTH_MAX] + "..."
-    return f"{text} at {place}" if text and place else text
+    return f"{text} at {position}" if text and position else text

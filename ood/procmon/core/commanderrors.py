@@ -79,8 +79,7 @@ _REASONS = (
     (r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
      r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
      "it runs a program that is not in package.json",
-     "add its package to devDependencies (for tsc, this is typescript), and deploy "
-"again"),
+     "add its package to devDependencies (for tsc, this is typescript), and deploy again"),
     (r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
      "a file that its sources load is missing, or its name has other capital letters",
      "add or rename that file in the sources: on Linux, Page.js and page.js are two files"),
@@ -123,7 +122,7 @@ class CommandErrors:
 
     def __init__(self) -> None:
         self._last: deque[str] = deque(maxlen=LINES_KEPT)
-        self._telling: dict[int, str] = {}
+        self._explanatory: dict[int, str] = {}
         self._usage = False
         self._stack = 0
 
@@ -139,20 +138,20 @@ class CommandErrors:
         if _ERROR.match(line):
             reason = _reason((line,))
             if reason is not None:
-                self._telling.setdefault(reason, line)
+                self._explanatory.setdefault(reason, line)
 
     @property
     def lines(self) -> tuple[str, ...]:
         """The lines with the reason, followed by the last ones."""
-        first = min(self._telling, default=None)
+        first = min(self._explanatory, default=None)
         if _reason(self._last) is not None or first is None:
             return tuple(self._last)
-        return (self._telling[first], *self._last)
+        return (self._explanatory[first], *self._last)
 
     def explain(self) -> tuple[str, str]:
         """Return why the command failed, and what to do about it."""
         found = _reason(self._last)
-        found = min(self._telling, default=None) if found is None else found
+        found = min(self._explanatory, default=None) if found is None else found
         if found is None:
             thrown = next(filter(None, map(_THROWN.match, reversed(self._last))), None)
             return thrown[1] if thrown else "", "see the lines above"
@@ -161,7 +160,7 @@ class CommandErrors:
         if host := _HOST.search(text):
             reason = reason.replace("the server", host[1])
         if "NAME" in reason:
-            names = [one for one in _VARIABLE.findall(text) if not one.startswith("ERR_")]
+            names = [name for name in _VARIABLE.findall(text) if not name.startswith("ERR_")]
             reason = reason.replace("NAME", names[0]) if names else reason.removesuffix(": NAME")
             hint = hint.replace("NAME", names[0]) if names else hint
         if "OLDER" in hint:
@@ -176,5 +175,5 @@ class CommandErrors:
 def _reason(lines: Iterable[str]) -> int | None:
     """Return the index of the first reason in ``lines``."""
     text = "\n".join(lines)
-    found = (number for number, (one, _, _) in enumerate(_REASONS) if re.search(one, text))
+    found = (number for number, (pattern, _, _) in enumerate(_REASONS) if re.search(pattern, text))
     return next(found, None)

@@ -42,7 +42,7 @@ class Thrown(msgspec.Struct, frozen=True):
     stack: Text = ""
 
 
-class _Left(msgspec.Struct, frozen=True):
+class _ReportFile(msgspec.Struct, frozen=True):
     error: Thrown | None = None
     requests: Annotated[tuple[Entry, ...], Meta(max_length=REQUESTS_MAX)] = ()
 
@@ -56,7 +56,7 @@ class CrashReport:
 
 
 NOTHING = CrashReport()
-_decode = msgspec.json.Decoder(_Left).decode  # noqa: TID251 - the guard's messages
+_decode = msgspec.json.Decoder(_ReportFile).decode  # noqa: TID251 - the guard's messages
 
 
 def parse(content: bytes) -> CrashReport:
@@ -64,10 +64,10 @@ def parse(content: bytes) -> CrashReport:
     if not content.startswith(b"{"):
         return CrashReport(_slots(content))
     try:
-        left = _decode(content)
+        report = _decode(content)
     except msgspec.MsgspecError:
         return NOTHING
-    return CrashReport(requests_of(left.requests), left.error)
+    return CrashReport(requests_of(report.requests), report.error)
 
 
 def _slots(content: bytes) -> tuple[RequestInFlight, ...]:
@@ -103,20 +103,20 @@ def _general(request: str) -> str:
 
 def _likely(death: DeathReport) -> set[str]:
     short = [
-        one
-        for one in death.requests
-        if one.age_ms is None or one.age_ms < LONG_MILLISECONDS or death.cause == "hang"
+        request
+        for request in death.requests
+        if request.age_ms is None or request.age_ms < LONG_MILLISECONDS or death.cause == "hang"
     ]
-    return {f"{one.method} {one.path}" for one in short}
+    return {f"{request.method} {request.path}" for request in short}
 
 
 def _common(sets: Sequence[set[str]]) -> tuple[int, list[str]]:
     """Return how many leading sets have elements in common, and those elements."""
     common, count = set(sets[0]) if sets else set(), 0
-    for one in sets:
-        if not common & one:
+    for members in sets:
+        if not common & members:
             break
-        common, count = common & one, count + 1
+        common, count = common & members, count + 1
     return count, sorted(common)
 
 
@@ -127,7 +127,7 @@ def pattern(deaths: Sequence[DeathReport]) -> str:
     """
     exact = [_likely(death) for death in deaths]
     count, named = _common(exact)
-    wide, general = _common([{_general(one) for one in each} for each in exact])
+    wide, general = _common([{_general(request) for request in each} for each in exact])
     if wide > count:
         count, named = wide, general
     if count < 2 or len(named) > NAMED_MAX:

@@ -32,7 +32,7 @@ _UPGRADE = (
     "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n"
 )
 _KEY = "b29kIGFza3Mgd2hlcmUhIQ=="  # sixteen bytes, as the protocol requires; not a secret
-_NONSENSE = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
+_MALFORMED = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 _TEXT_LAST = 0x81
 _MASKED = 0x80
 _entries = msgspec.json.Decoder(list[tuple[str, str, float]]).decode  # noqa: TID251 - Node's messages
@@ -58,23 +58,23 @@ def _frame(message: Mapping[str, Any]) -> bytes:
     return bytes((_TEXT_LAST,)) + size + bytes(4) + data
 
 
-class Talk:
+class InspectorSession:
     """The inspector protocol, without I/O.
 
     :ivar stack: the process's stack, innermost call first; once it is known.
     :ivar requests: its requests in flight.
-    :ivar over: whether all answers have arrived.
+    :ivar finished: whether all answers have arrived.
     """
 
     def __init__(self, port: int, path: str) -> None:
         self._begin = _UPGRADE.format(port=port, path=path, key=_KEY).encode()
         self._rest = b""
-        self._got = 0
+        self._received_bytes = 0
         self._upgraded = False
         self._scripts: dict[str, str] = {}
         self.stack: tuple[str, ...] = ()
         self.requests: tuple[RequestInFlight, ...] = ()
-        self.over = False
+        self.finished = False
 
     def begin(self) -> bytes:
         """Return the first data to send."""
@@ -86,8 +86,8 @@ class Talk:
         :raises DevtoolsError: it doesn't come from an inspector, or is too long.
         """
         self._rest += data
-        self._got += len(data)
-        if self._got > BYTES_MAX:
+        self._received_bytes += len(data)
+        if self._received_bytes > BYTES_MAX:
             raise DevtoolsError("it sends too much")
         answers = b""
         if not self._upgraded:
@@ -100,7 +100,7 @@ class Talk:
             answers = _frame({"id": 1, "method": "Debugger.enable"})
             answers += _frame({"id": 2, "method": "Debugger.pause"})
         while (message := self._next()) is not None:
-            answers += self._heard(message)
+            answers += self._received(message)
         return answers
 
     def _next(self) -> bytes | None:
@@ -119,13 +119,13 @@ class Talk:
         self._rest = rest[start + size :]
         return rest[start : start + size]
 
-    def _heard(self, data: bytes) -> bytes:
+    def _received(self, data: bytes) -> bytes:
         try:
-            return self._understood(json.loads(data))  # noqa: TID251 - Node's messages
-        except (*_NONSENSE, msgspec.MsgspecError) as error:
+            return self._handle(json.loads(data))  # noqa: TID251 - Node's messages
+        except (*_MALFORMED, msgspec.MsgspecError) as error:
             raise DevtoolsError(f"it sent invalid data: {error}") from None
 
-    def _understood(self, message: dict[str, Any]) -> bytes:
+    def _handle(self, message: dict[str, Any]) -> bytes:
         match message.get("method"):
             case "Debugger.scriptParsed":
                 params = message["params"]
@@ -133,10 +133,10 @@ class Talk:
             case "Debugger.paused" if not self.stack:
                 frames = message["params"]["callFrames"][:FRAMES_MAX]
                 self.stack = tuple(self._call(frame) for frame in frames)
-                about = {"expression": FLIGHT, "returnByValue": True}
-                return _frame({"id": 3, "method": "Runtime.evaluate", "params": about})
+                arguments = {"expression": FLIGHT, "returnByValue": True}
+                return _frame({"id": 3, "method": "Runtime.evaluate", "params": arguments})
             case None if message.get("id") == 3:
-                self.over = True
+                self.finished = True
                 value = message.get("result", {}).get("result", {}).get("value")
                 if isinstance(value, str):
                     self.requests = requests_of(_entries(value))
@@ -150,5 +150,5 @@ class Talk:
         url = self._scripts.get(location["scriptId"], "") or "?"
         line, column = location["lineNumber"] + 1, location.get("columnNumber", 0) + 1
         name = frame["functionName"] or "<anonymous>"
-        place = f"{url.removeprefix('file://')}:{line}:{column}"
-        return f"{name[:NAME_LENGTH_MAX]} ({place[-NAME_LENGTH_MAX:]})"
+        position = f"{url.removeprefix('file://')}:{line}:{column}"
+        return f"{name[:NAME_LENGTH_MAX]} ({position[-NAME_LENGTH_MAX:]})"

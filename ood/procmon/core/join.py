@@ -279,7 +279,7 @@ LEAVE = b'{"ood":"leave"}\n'
 """The stop signal comes next: send final messages."""
 
 
-def open_way(number: int) -> bytes:
+def request_channel(number: int) -> bytes:
     """Ask a process for an additional channel for connections."""
     return b'{"ood":"way","n":%d}\n' % number
 

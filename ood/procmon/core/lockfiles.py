@@ -24,7 +24,7 @@ _PNPM_ENGINES = re.compile(r"^    engines: \{.*?\bnode: (?:'([^']+)'|\"([^\"]+)\
 
 
 @dataclass(frozen=True)
-class NodeWish:
+class Requirement:
     """:ivar text: an npm version range or an nvm alias.
     :ivar source: the file that contains it.
     """
@@ -37,15 +37,15 @@ class NodeWish:
 
 
 @dataclass(frozen=True)
-class Needs:
+class PackageRequirements:
     """Requirements of packages.
 
-    :ivar named: requirements of the site's direct dependencies.
-    :ivar others: requirements of indirect dependencies that are used at run time.
+    :ivar direct: requirements of the site's direct dependencies.
+    :ivar indirect: requirements of indirect dependencies that are used at run time.
     """
 
-    named: tuple[NodeWish, ...] = ()
-    others: tuple[NodeWish, ...] = ()
+    direct: tuple[Requirement, ...] = ()
+    indirect: tuple[Requirement, ...] = ()
 
 
 class _Package(msgspec.Struct, rename="camel"):
@@ -61,64 +61,70 @@ class _Lock(msgspec.Struct):
     packages: dict[str, _Package] = {}
 
 
-def needs(package: Mapping[str, Any], read: Callable[[str], bytes | None]) -> Needs:
+def package_requirements(
+    package: Mapping[str, Any], read: Callable[[str], bytes | None]
+) -> PackageRequirements:
     """:param package: the site's package.json.
     :param read: returns a lock file; None if there is none.
     """
     found = _of_lock(package, read)
-    return Needs((*_of_manager(package), *found.named), found.others)
+    return PackageRequirements((*_of_manager(package), *found.direct), found.indirect)
 
 
-def _of_manager(package: Mapping[str, Any]) -> Iterator[NodeWish]:
+def _of_manager(package: Mapping[str, Any]) -> Iterator[Requirement]:
     """pnpm 11 requires a newer Node than the versions before and after it."""
     if str(package.get("packageManager")).startswith("pnpm@11."):
-        yield NodeWish(">=22.13", "pnpm 11 in package.json")
+        yield Requirement(">=22.13", "pnpm 11 in package.json")
 
 
-def _of_lock(package: Mapping[str, Any], read: Callable[[str], bytes | None]) -> Needs:
+def _of_lock(
+    package: Mapping[str, Any], read: Callable[[str], bytes | None]
+) -> PackageRequirements:
     for name in NPM:
         if (data := read(name)) is not None:
             return _of_npm(data, name)
     text = (read(PNPM) or b"").decode("utf-8", "replace")
     site = _Package(None, package.get("dependencies"), package.get("devDependencies"))
-    return _parted(_of_pnpm(text), _names(site))
+    return _partition(_of_pnpm(text), _names(site))
 
 
-def _of_npm(data: bytes, file: str) -> Needs:
+def _of_npm(data: bytes, file: str) -> PackageRequirements:
     try:
         packages = msgspec.json.decode(data, type=_Lock).packages  # noqa: TID251 - npm's file
     except msgspec.DecodeError:
-        return Needs()
-    own = (one for path, one in packages.items() if _INSTALLED not in path)
-    named = {f"{_INSTALLED}{name}" for one in own for name in _names(one)}
+        return PackageRequirements()
+    own = (package for path, package in packages.items() if _INSTALLED not in path)
+    direct_names = {f"{_INSTALLED}{name}" for package in own for name in _names(package)}
     found = [
-        (path, NodeWish(text, f"{path.rpartition(_INSTALLED)[2]} in {file}"))
-        for path, one in sorted(packages.items())
+        (path, Requirement(text, f"{path.rpartition(_INSTALLED)[2]} in {file}"))
+        for path, package in sorted(packages.items())
         if _INSTALLED in path
-        and (path in named or not (one.dev or one.optional or one.dev_optional))
-        and (text := _node_of(one.engines))
+        and (path in direct_names or not (package.dev or package.optional or package.dev_optional))
+        and (text := _node_of(package.engines))
     ]
-    return _parted(found, named)
+    return _partition(found, direct_names)
 
 
-def _of_pnpm(text: str) -> Iterator[tuple[str, NodeWish]]:
-    for name, about in _PNPM_PACKAGE.findall(text):
-        engines = _PNPM_ENGINES.search(about)
+def _of_pnpm(text: str) -> Iterator[tuple[str, Requirement]]:
+    for name, body in _PNPM_PACKAGE.findall(text):
+        engines = _PNPM_ENGINES.search(body)
         if engines is not None:
             asked = next(filter(None, engines.groups())).strip()
-            yield name, NodeWish(asked, f"{name} in {PNPM}")
+            yield name, Requirement(asked, f"{name} in {PNPM}")
 
 
-def _parted(found: Iterable[tuple[str, NodeWish]], named: Collection[str]) -> Needs:
+def _partition(
+    found: Iterable[tuple[str, Requirement]], direct_names: Collection[str]
+) -> PackageRequirements:
     """Separate direct dependencies from indirect ones, which are merged into one range."""
-    direct: list[NodeWish] = []
-    others: dict[str, NodeWish] = {}
-    for name, wish in found:
-        if name in named:
-            direct.append(wish)
+    direct: list[Requirement] = []
+    indirect: dict[str, Requirement] = {}
+    for name, requirement in found:
+        if name in direct_names:
+            direct.append(requirement)
         else:
-            others.setdefault(wish.text, wish)
-    return Needs(tuple(direct), tuple(others.values()))
+            indirect.setdefault(requirement.text, requirement)
+    return PackageRequirements(tuple(direct), tuple(indirect.values()))
 
 
 def _node_of(engines: Any) -> str:

@@ -10,12 +10,12 @@ from ood.procmon.core.advice import (
     RESTART,
     Advise,
     SiteFacts,
-    barred,
     missing_module,
     mysql_database,
     mysql_login,
     no_file,
     old_openssl,
+    permission_denied,
     postgres_database,
     postgres_login,
     refused,
@@ -28,8 +28,8 @@ from ood.procmon.core.advice import (
 
 
 @dataclass(frozen=True)
-class Known:
-    """A known error.
+class KnownError:
+    """An error that is recognized by its message.
 
     :ivar kind: a machine-readable identifier.
     :ivar pattern: searched in ``name code message``; a group matches the subject.
@@ -44,20 +44,20 @@ class Known:
     advice: str | Advise
     anywhere: bool = False
 
-    def about(self, *texts: str) -> str:
+    def subject(self, *texts: str) -> str:
         """Return the subject from the first of ``texts`` that has one."""
         matches = (match for text in texts for match in self.pattern.finditer(text))
         groups = (group for match in matches for group in match.groups() if group)
         return next(groups, "")
 
-    def advise(self, site: SiteFacts, about: str) -> str:
-        return self.advice if isinstance(self.advice, str) else self.advice(site, about)
+    def advise(self, site: SiteFacts, subject: str) -> str:
+        return self.advice if isinstance(self.advice, str) else self.advice(site, subject)
 
 
 def _known(
     kind: str, pattern: str, text: str, advice: str | Advise, *, anywhere: bool = False
-) -> Known:
-    return Known(kind, re.compile(pattern), text, advice, anywhere)
+) -> KnownError:
+    return KnownError(kind, re.compile(pattern), text, advice, anywhere)
 
 
 UNSET_VARIABLE = (
@@ -67,7 +67,7 @@ UNSET_VARIABLE = (
 )
 """Phrases with which programs report an unset environment variable."""
 
-ERRORS: tuple[Known, ...] = (
+ERRORS: tuple[KnownError, ...] = (
     _known(
         "address-in-use",
         r"address already in use (\S+)|EADDRINUSE",
@@ -209,7 +209,7 @@ ERRORS: tuple[Known, ...] = (
         "not-allowed",
         r"EACCES|EPERM",
         "permission denied",
-        barred,
+        permission_denied,
     ),
     _known(
         "no-file",

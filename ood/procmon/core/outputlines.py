@@ -49,7 +49,7 @@ class CutLines:
         self._cut += len(part) - len(kept)
 
 
-class Allowance:
+class TokenBucket:
     """A token bucket for output.
 
     Once it is empty, nothing is allowed until a part is refilled, so that a flood is reported only

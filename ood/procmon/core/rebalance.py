@@ -12,17 +12,17 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
-LOOK_SECONDS = 1.0
+SAMPLE_SECONDS = 1.0
 """Sampling interval, at which processes report their counts."""
-SETTLING_LOOKS = 2
+WARMUP_SAMPLES = 2
 """Samples to ignore after a change: connections are in transit, and counts are a second old."""
-LASTING_LOOKS = 3
+UNEVEN_SAMPLES = 3
 """Consecutive uneven samples required for a move, so that short bursts are ignored."""
 FEW_REQUESTS = 300
 """Requests needed in those samples for a decision; with fewer, older samples count too."""
-REMEMBERED_LOOKS = 10
+SAMPLES_MAX = 10
 """Maximum number of samples to consider."""
-PAUSE_LOOKS_MAX = 60
+PAUSE_SAMPLES_MAX = 60
 """Longest pause between ineffective moves, as when one client sends nearly all requests."""
 SAME = 0.75
 """A move was ineffective if at least this fraction of the difference remains."""
@@ -61,8 +61,8 @@ class Move(NamedTuple):
     :ivar share: the fraction of the donor's requests that the connections account for.
     """
 
-    giver: int
-    taker: int
+    source: int
+    target: int
     share: float
 
 
@@ -71,30 +71,30 @@ def moves(loads: Sequence[Load], seconds: int = 1) -> list[Move]:
 
     :param loads: averages over ``seconds``.
     """
-    order = sorted(range(len(loads)), key=lambda one: loads[one].requests)
-    worth = UNEVEN * sum(one.requests for one in loads) / max(len(loads), 1)
+    order = sorted(range(len(loads)), key=lambda index: loads[index].requests)
+    threshold = UNEVEN * sum(load.requests for load in loads) / max(len(loads), 1)
 
     def differ(more: Load, less: Load) -> bool:
         noise = NOISE * math.sqrt((more.requests + less.requests) / seconds)
-        return more.requests - less.requests > max(worth, noise)
+        return more.requests - less.requests > max(threshold, noise)
 
     found = []
     while len(order) > 1:
-        giver = order.pop()
-        most = loads[giver]
+        source = order.pop()
+        most = loads[source]
         if not differ(most, loads[order[0]]):
             break
-        taker = next((one for one in order if _may_take(loads[one], most)), None)
-        if taker is not None and differ(most, loads[taker]):
-            order.remove(taker)
-            share = (most.requests - loads[taker].requests) / 2 / most.requests
-            found.append(Move(giver, taker, share))
+        target = next((index for index in order if _may_take(loads[index], most)), None)
+        if target is not None and differ(most, loads[target]):
+            order.remove(target)
+            share = (most.requests - loads[target].requests) / 2 / most.requests
+            found.append(Move(source, target, share))
     return found
 
 
-def _may_take(taker: Load, giver: Load) -> bool:
-    return taker.in_flight <= max(LIGHTER * giver.in_flight, IN_FLIGHT_MIN) and (
-        taker.busy <= max(LIGHTER * giver.busy, BUSY_MIN)
+def _may_take(target: Load, source: Load) -> bool:
+    return target.in_flight <= max(LIGHTER * source.in_flight, IN_FLIGHT_MIN) and (
+        target.busy <= max(LIGHTER * source.busy, BUSY_MIN)
     )
 
 
@@ -108,22 +108,22 @@ class Rebalance:
     """Watches the load of a fixed set of processes."""
 
     def __init__(self) -> None:
-        self._seen: deque[Sequence[Load]] = deque(maxlen=REMEMBERED_LOOKS)
-        self._settling = SETTLING_LOOKS
+        self._samples: deque[Sequence[Load]] = deque(maxlen=SAMPLES_MAX)
+        self._warmup = WARMUP_SAMPLES
         self._uneven = 0
-        self._pause = LASTING_LOOKS
+        self._pause = UNEVEN_SAMPLES
         self._difference = math.inf
 
-    def look(self, loads: Sequence[Load]) -> list[Move]:
+    def observe(self, loads: Sequence[Load]) -> list[Move]:
         """Record the ``loads`` of the last second; return the moves to make now."""
-        if self._settling:
-            self._settling -= 1
+        if self._warmup:
+            self._warmup -= 1
             return []
-        self._seen.append(loads)
+        self._samples.append(loads)
         found = self._moves()
         self._uneven = self._uneven + 1 if found else 0
         if not found:
-            self._pause, self._difference = LASTING_LOOKS, math.inf
+            self._pause, self._difference = UNEVEN_SAMPLES, math.inf
         if self._uneven < self._pause:
             return []
         self._moved(loads)
@@ -131,20 +131,20 @@ class Rebalance:
 
     def _moves(self) -> list[Move]:
         """Return the moves for the combined recent samples."""
-        recent = [*self._seen][-LASTING_LOOKS:]
+        recent = [*self._samples][-UNEVEN_SAMPLES:]
         requests = sum(load.requests for loads in recent for load in loads)
         if not requests:
             return []
         if requests < FEW_REQUESTS:
-            recent = [*self._seen]
-        return moves([_average(one) for one in zip(*recent, strict=True)], len(recent))
+            recent = [*self._samples]
+        return moves([_average(samples) for samples in zip(*recent, strict=True)], len(recent))
 
     def _moved(self, loads: Sequence[Load]) -> None:
         """Reset the samples, and back off while moves have no effect."""
-        requests = [one.requests for one in loads]
+        requests = [load.requests for load in loads]
         difference = (max(requests) - min(requests)) / max(sum(requests), 1)
-        in_vain = SAME < difference / self._difference < 1 / SAME
-        self._pause = min(2 * self._pause, PAUSE_LOOKS_MAX) if in_vain else LASTING_LOOKS
+        ineffective = SAME < difference / self._difference < 1 / SAME
+        self._pause = min(2 * self._pause, PAUSE_SAMPLES_MAX) if ineffective else UNEVEN_SAMPLES
         self._difference = difference
-        self._seen.clear()
-        self._settling, self._uneven = SETTLING_LOOKS, 0
+        self._samples.clear()
+        self._warmup, self._uneven = WARMUP_SAMPLES, 0

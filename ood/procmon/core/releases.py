@@ -35,15 +35,15 @@ _GIT_HELPER = """!f() {
 _REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}")
 
 
-def release_id(moment: datetime, chance: int, names: Collection[str]) -> str:
+def release_id(moment: datetime, nonce: int, names: Collection[str]) -> str:
     """Return the name for a release made at ``moment``.
 
     Names sort by age, even for releases of the same second, or if the clock was set back.
 
-    :param chance: a random number, which makes names of different machines distinct.
+    :param nonce: a random number, which makes names of different machines distinct.
     :param names: existing names.
     """
-    made = f"{moment:{_MOMENT}}-{chance & _LAST:04x}"
+    made = f"{moment:{_MOMENT}}-{nonce & _LAST:04x}"
     newest = next(iter(newest_first(names)), "")
     return made if made > newest else _after(newest)
 
@@ -191,31 +191,31 @@ def git_environment(url: str) -> dict[str, str]:
     if found is None:
         return {}
     user, _, password = map(unquote, found[2].partition(":"))
-    place = f"credential.{found[1]}{found[3]}"
+    section = f"credential.{found[1]}{found[3]}"
     return {
         "GIT_CONFIG_COUNT": "2",
-        "GIT_CONFIG_KEY_0": f"{place}.username",  # the user's own helpers get the name, too
+        "GIT_CONFIG_KEY_0": f"{section}.username",  # the user's own helpers get the name, too
         "GIT_CONFIG_VALUE_0": user,
-        "GIT_CONFIG_KEY_1": f"{place}.helper",
+        "GIT_CONFIG_KEY_1": f"{section}.helper",
         "GIT_CONFIG_VALUE_1": _GIT_HELPER,
         "OOD_GIT_PASSWORD": password,
     }
 
 
-def local_git_settings(url: str, home: str, own: str) -> Sequence[tuple[str, ...]]:
+def local_git_settings(url: str, home: str, user_home: str) -> Sequence[tuple[str, ...]]:
     """Return the commands that write git's settings for a local repository.
 
     It usually belongs to another user than the app's, and git then refuses it without these
     settings.
 
     :param home: HOME of git: its child processes inherit little else.
-    :param own: home of the app's user.
+    :param user_home: home of the app's user.
     """
     if not url.startswith(("/", "file://")):
         return ()
     git = ("git", "config", "--file", f"{home}/.gitconfig")
     return (
-        (*git, "include.path", f"{own}/.gitconfig"),
+        (*git, "include.path", f"{user_home}/.gitconfig"),
         (*git, "safe.directory", "*"),
         (*git, "protocol.file.allow", "always"),
     )

@@ -14,11 +14,13 @@ LOOP_SECONDS = 15.0
 """Repeated exits within this time count as a crash loop, whatever minUptime is."""
 JITTER = 0.25
 """Random variation of the delay, so that workers that died together don't restart together."""
-POLITE = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """Signals that init, a shell or a container runtime uses to stop a process."""
 
 
-def as_asked(code: int | None, number: int | None, sent: Collection[int], *, thrown: bool) -> bool:
+def is_clean_stop(
+    code: int | None, number: int | None, sent: Collection[int], *, thrown: bool
+) -> bool:
     """Whether a worker that was being stopped ended as requested, not by an error.
 
     :param code: its exit status, if it exited; any is accepted after a signal.
@@ -27,7 +29,7 @@ def as_asked(code: int | None, number: int | None, sent: Collection[int], *, thr
     :param thrown: whether an uncaught exception ended it.
     """
     if number is not None:
-        return number in sent or number in POLITE
+        return number in sent or number in STOP_SIGNALS
     return not thrown and (code == 0 or bool(sent))
 
 
@@ -37,24 +39,24 @@ class Limits:
     :ivar max_restarts: consecutive early deaths after which the worker is ``errored``.
     :ivar first_delay: seconds of the first pause; it doubles.
     :ivar autorestart: whether to restart at all.
-    :ivar least_delay: seconds of the shortest pause after any death.
+    :ivar min_delay: seconds of the shortest pause after any death.
     """
 
     min_uptime: float = 1.0
     max_restarts: int = 16
     first_delay: float = 0.1
     autorestart: bool = True
-    least_delay: float = 0.0
+    min_delay: float = 0.0
 
 
 @dataclass(frozen=True)
 class RestartHistory:
-    """:ivar young: consecutive early deaths.
-    :ivar short: consecutive later deaths, but within :data:`LOOP_SECONDS`.
+    """:ivar early_deaths: consecutive early deaths.
+    :ivar short_runs: consecutive later deaths, but within :data:`LOOP_SECONDS`.
     """
 
-    young: int = 0
-    short: int = 0
+    early_deaths: int = 0
+    short_runs: int = 0
 
 
 @dataclass(frozen=True)
@@ -80,25 +82,27 @@ class Decision:
 
 
 def decide(
-    history: RestartHistory, death: Exit, now: float, limits: Limits, chance: float
+    history: RestartHistory, death: Exit, now: float, limits: Limits, jitter: float
 ) -> Decision:
-    """Decide about a death at ``now``; ``chance`` is random, from 0 to 1."""
+    """Decide about a death at ``now``; ``jitter`` is random, from 0 to 1."""
     if not limits.autorestart:
         return Decision(history, None, "stopped")
     uptime = now - death.started
     if death.was_online and uptime >= limits.min_uptime:
-        short = history.short + 1 if uptime < LOOP_SECONDS else 0
-        if short >= limits.max_restarts:
-            delay = max(DELAY_MAX_SECONDS, limits.least_delay)
-            return Decision(RestartHistory(young=short, short=short), delay, "errored")
-        state = "waiting-restart" if limits.least_delay else "launching"
-        return Decision(RestartHistory(short=short), limits.least_delay, state)
-    young = history.young + 1
-    doubled = max(limits.first_delay, DELAY_MIN_SECONDS) * 2.0 ** min(young - 1, 30)
-    varied = min(doubled, DELAY_MAX_SECONDS) * (1 - JITTER + 2 * JITTER * chance)
-    if young >= limits.max_restarts:
+        short_runs = history.short_runs + 1 if uptime < LOOP_SECONDS else 0
+        if short_runs >= limits.max_restarts:
+            delay = max(DELAY_MAX_SECONDS, limits.min_delay)
+            return Decision(
+                RestartHistory(early_deaths=short_runs, short_runs=short_runs), delay, "errored"
+            )
+        state = "waiting-restart" if limits.min_delay else "launching"
+        return Decision(RestartHistory(short_runs=short_runs), limits.min_delay, state)
+    early_deaths = history.early_deaths + 1
+    doubled = max(limits.first_delay, DELAY_MIN_SECONDS) * 2.0 ** min(early_deaths - 1, 30)
+    varied = min(doubled, DELAY_MAX_SECONDS) * (1 - JITTER + 2 * JITTER * jitter)
+    if early_deaths >= limits.max_restarts:
         return Decision(
-            RestartHistory(young), max(DELAY_MAX_SECONDS, limits.least_delay), "errored"
+            RestartHistory(early_deaths), max(DELAY_MAX_SECONDS, limits.min_delay), "errored"
         )
-    delay = max(min(varied, DELAY_MAX_SECONDS), limits.least_delay)
-    return Decision(RestartHistory(young), delay, "waiting-restart")
+    delay = max(min(varied, DELAY_MAX_SECONDS), limits.min_delay)
+    return Decision(RestartHistory(early_deaths), delay, "waiting-restart")

@@ -11,7 +11,7 @@ import math
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-LOOK_SECONDS = 1.0
+SAMPLE_SECONDS = 1.0
 """Sampling interval, at which processes report their load."""
 FULL = 0.8
 """Utilization at which requests start to queue noticeably."""
@@ -19,12 +19,12 @@ HALF = 0.5
 """Utilization that justifies scaling up if connections are waiting, and that the remaining workers
 may reach after scaling down. Between this and :data:`FULL` the number is stable.
 """
-FULL_LOOKS = 2
+FULL_SAMPLES = 2
 """Consecutive overloaded samples before scaling up."""
-CALM_LOOKS = 120
+CALM_SAMPLES = 120
 """Consecutive quiet samples before removing a worker: traffic comes in waves."""
-SCARCE_LOOKS = 10
-"""Replaces :data:`CALM_LOOKS` while another app lacks memory for a worker."""
+SCARCE_SAMPLES = 10
+"""Replaces :data:`CALM_SAMPLES` while another app lacks memory for a worker."""
 CORES_MIN = 0.3
 """Idle processor capacity required to add a worker."""
 MEMORY_SHARE = 0.5
@@ -80,31 +80,35 @@ class Scaling:
         self._full: dict[str, int] = {}
         self._calm: dict[str, int] = {}
 
-    def look(self, loads: Sequence[AppLoad], cores: int, free_bytes: int) -> list[Change]:
+    def observe(self, loads: Sequence[AppLoad], cores: int, free_bytes: int) -> list[Change]:
         """Record the ``loads`` of the last second; return the changes to make now.
 
         :param loads: the loads of all apps; an app that can't be scaled has equal limits.
         :param free_bytes: unused memory.
         """
         full, calm = self._full, self._calm
-        self._full = {one.name: full.get(one.name, 0) + 1 for one in loads if one.is_full}
-        self._calm = {one.name: calm.get(one.name, 0) + 1 for one in loads if one.is_calm}
-        found = [*self._more(loads, cores, int(free_bytes * MEMORY_SHARE))]
-        lacking = {one.name for one in loads if self._wants(one)} - {one.name for one in found}
-        found += self._fewer(loads, lacking)
+        self._full = {load.name: full.get(load.name, 0) + 1 for load in loads if load.is_full}
+        self._calm = {load.name: calm.get(load.name, 0) + 1 for load in loads if load.is_calm}
+        found = [*self._scale_up(loads, cores, int(free_bytes * MEMORY_SHARE))]
+        starved = {load.name for load in loads if self._wants(load)} - {
+            change.name for change in found
+        }
+        found += self._scale_down(loads, starved)
         for change in found:
             self._full.pop(change.name, None)
             self._calm.pop(change.name, None)
         return found
 
     def _wants(self, load: AppLoad) -> bool:
-        return load.workers < load.most and self._full.get(load.name, 0) >= FULL_LOOKS
+        return load.workers < load.most and self._full.get(load.name, 0) >= FULL_SAMPLES
 
-    def _more(self, loads: Sequence[AppLoad], cores: int, room: int) -> Iterator[Change]:
+    def _scale_up(self, loads: Sequence[AppLoad], cores: int, room: int) -> Iterator[Change]:
         """Allocate free resources to overloaded apps, busiest first, at most doubling each."""
-        unused = cores - sum(one.busy for one in loads)
-        wanting = [one for one in loads if self._wants(one)]
-        for load in sorted(wanting, key=lambda one: (one.utilization, one.waiting), reverse=True):
+        unused = cores - sum(load.busy for load in loads)
+        wanting = [load for load in loads if self._wants(load)]
+        for load in sorted(
+            wanting, key=lambda load: (load.utilization, load.waiting), reverse=True
+        ):
             allowed = math.ceil(unused) if unused >= CORES_MIN else 0
             fitting = room // max(load.worker_bytes, 1)
             most = min(load.most, cores)  # a loop can't use more than one processor
@@ -112,15 +116,15 @@ class Scaling:
             if more > 0:
                 unused -= more
                 room -= more * load.worker_bytes
-                yield Change(load.name, load.workers + more, _busy(load))
+                yield Change(load.name, load.workers + more, _reason(load))
 
-    def _fewer(self, loads: Sequence[AppLoad], lacking: Collection[str]) -> Iterator[Change]:
-        enough = SCARCE_LOOKS if lacking else CALM_LOOKS
+    def _scale_down(self, loads: Sequence[AppLoad], starved: Collection[str]) -> Iterator[Change]:
+        enough = SCARCE_SAMPLES if starved else CALM_SAMPLES
         for load in loads:
             if load.workers > max(load.least, 1) and self._calm.get(load.name, 0) >= enough:
-                yield Change(load.name, load.workers - 1, _busy(load))
+                yield Change(load.name, load.workers - 1, _reason(load))
 
 
-def _busy(load: AppLoad) -> str:
+def _reason(load: AppLoad) -> str:
     text = f"they were busy {load.utilization:.0%} of the time"
     return f"{text}, and {load.waiting} connections waited" if load.waiting else text

@@ -29,8 +29,8 @@ def candidates(app: str, home: str) -> Iterator[str]:
         if len(name) <= NAME_LENGTH_MAX and name not in (EDGE_USER, ETCD_USER):
             yield name
     room = NAME_LENGTH_MAX - len(PREFIX) - _HASH_LENGTH - 1
-    for told_by in (app, home):
-        digest = hashlib.sha256(told_by.encode()).hexdigest()
+    for seed in (app, home):
+        digest = hashlib.sha256(seed.encode()).hexdigest()
         yield f"{PREFIX}{whole[:room].rstrip('-')}-{digest[:_HASH_LENGTH]}"
 
 
@@ -47,17 +47,17 @@ def choose(app: str, home: str, home_of: Callable[[str], str | None]) -> tuple[s
     return next((name for name in names if home_of(name) is None), names[-1]), False
 
 
-def making(
-    name: str, home: str, shell: str, about: str, *, busybox: bool
+def create_commands(
+    name: str, home: str, shell: str, comment: str, *, busybox: bool
 ) -> tuple[tuple[str, ...], ...]:
     """Return the commands that create a user and its group, but not its home."""
     if busybox:
-        options = ("-S", "-D", "-H", "-h", home, "-s", shell, "-g", about)
+        options = ("-S", "-D", "-H", "-h", home, "-s", shell, "-g", comment)
         return ("addgroup", "-S", name), ("adduser", *options, "-G", name, name)
-    place = ("--no-create-home", "--home-dir", home, "--shell", shell, "--comment", about)
-    return (("useradd", "--system", "--user-group", *place, name),)
+    account = ("--no-create-home", "--home-dir", home, "--shell", shell, "--comment", comment)
+    return (("useradd", "--system", "--user-group", *account, name),)
 
 
-def removing(name: str, *, busybox: bool) -> tuple[str, ...]:
+def remove_command(name: str, *, busybox: bool) -> tuple[str, ...]:
     """Return the command that removes a user and its group."""
     return ("deluser" if busybox else "userdel", name)

@@ -76,7 +76,7 @@ class Debounce:
     _last: float = 0.0
     _ended: float | None = None
 
-    def note(self, name: str, now: float) -> None:
+    def add(self, name: str, now: float) -> None:
         if not self._count:
             self._first = now
         self._last = now

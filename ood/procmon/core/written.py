@@ -20,7 +20,7 @@ suggests pictures and the like rather than settings or databases, so they are co
 
 UNWATCHED = frozenset({"node_modules", ".git"})
 """Directories to ignore: they are large, and each release reinstalls them."""
-REMADE = frozenset(
+GENERATED = frozenset(
     {
         ".angular", ".astro", ".cache", ".next", ".npm", ".nuxt", ".output", ".parcel-cache",
         ".svelte-kit", ".turbo", ".vite", ".yarn", "__pycache__", "build", "cache", "coverage",
@@ -28,7 +28,7 @@ REMADE = frozenset(
     }
 )  # fmt: skip
 """Directories with generated content."""
-PASSING = (".pid", ".sock", ".lock", ".tmp", ".swp", "~")
+TRANSIENT = (".pid", ".sock", ".lock", ".tmp", ".swp", "~")
 """Suffixes of transient files, which mean nothing to the next process."""
 CODE = (
     ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".vue", ".svelte", ".astro",
@@ -75,7 +75,7 @@ def _matters(path: str, *, known: bool) -> bool:
     :param known: whether it is part of the release.
     """
     *directories, name = path.split("/")
-    if not REMADE.isdisjoint(directories) or name.endswith(PASSING):
+    if not GENERATED.isdisjoint(directories) or name.endswith(TRANSIENT):
         return False
     if name.endswith(BESIDE_DATABASE):
         return False  # they are moved with their database

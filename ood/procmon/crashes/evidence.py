@@ -35,7 +35,7 @@ RISE_MIN = 1.02
 """Smallest ratio of two samples that counts as a rise."""
 
 
-def take(directory: Path, pid: int) -> CrashReport:
+def take_report(directory: Path, pid: int) -> CrashReport:
     """Return and remove the crash report of process ``pid``.
 
     The directory belongs to the app's user: only a regular file of the same user is read.
@@ -46,8 +46,8 @@ def take(directory: Path, pid: int) -> CrashReport:
         owner = directory.stat().st_uid
         with open(os.open(path, flags), "rb") as file:
             status = os.fstat(file.fileno())
-            right = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
-            content = file.read(FILE_BYTES_MAX) if right and status.st_uid == owner else b""
+            is_regular = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
+            content = file.read(FILE_BYTES_MAX) if is_regular and status.st_uid == owner else b""
     except OSError:
         return NOTHING
     with suppress(OSError):
@@ -84,36 +84,36 @@ class CrashEvidence:
         self._tail = tail
         self._runtime = runtime
         self.growth = Growth()
-        self._words = NOTHING
-        self._words_at = 0.0
+        self._report = NOTHING
+        self._report_at = 0.0
         self._pids: set[int] = set()
         self.hung = False
         self.stack: tuple[str, ...] = ()
         self.requests: tuple[RequestInFlight, ...] = ()
 
-    def weigh(self, count: float) -> None:
+    def sample_memory(self, size: float) -> None:
         """Record the worker's current memory use."""
-        self.growth.add(self._clock.seconds(), count)
+        self.growth.add(self._clock.seconds(), size)
 
     def gone(self, joined: JoinedEndpoint) -> None:
         """Keep the report of a dead process, or its last messages."""
         if joined.stats.rss > self.growth.last:  # else it was one of several processes
-            self.weigh(joined.stats.rss)
+            self.sample_memory(joined.stats.rss)
         self._pids.add(joined.pid)
-        left = take(self._directory, joined.pid)
-        self._note(CrashReport(left.requests or _slow(joined), left.thrown))
+        report = take_report(self._directory, joined.pid)
+        self._keep_report(CrashReport(report.requests or _slow(joined), report.thrown))
 
-    def _note(self, words: CrashReport) -> None:
-        if words != NOTHING:
-            self._words, self._words_at = words, self._clock.seconds()
+    def _keep_report(self, report: CrashReport) -> None:
+        if report != NOTHING:
+            self._report, self._report_at = report, self._clock.seconds()
 
-    async def look_into(self, joined: Sequence[JoinedEndpoint], stacks: Stacks) -> None:
+    async def capture_stack(self, joined: Sequence[JoinedEndpoint], stacks: Stacks) -> None:
         """Determine the stack of the process that has been silent for longest."""
         if not joined:
             return
         stuck = max(joined, key=lambda process: process.silent_seconds())
-        look = await stacks.look(stuck.pid, lambda: self._tail.err)
-        self.stack, self.requests = look.stack, look.requests
+        snapshot = await stacks.capture(stuck.pid, lambda: self._tail.err)
+        self.stack, self.requests = snapshot.stack, snapshot.requests
 
     def evidence(
         self, app: App, joined: Iterable[JoinedEndpoint], *, running: bool = False
@@ -123,19 +123,19 @@ class CrashEvidence:
         :param joined: processes whose death hasn't been noticed yet.
         :param running: whether the worker is still alive, and ood ends it.
         """
-        for one in joined:
-            self.gone(one)
+        for endpoint in joined:
+            self.gone(endpoint)
         for pid in self._pids:  # one that left may still have been running
-            self._note(take(self._directory, pid))
-        recent = self._clock.seconds() - self._words_at <= FRESH_SECONDS
-        words = self._words if recent else NOTHING
+            self._keep_report(take_report(self._directory, pid))
+        recent = self._clock.seconds() - self._report_at <= FRESH_SECONDS
+        report = self._report if recent else NOTHING
         return CrashFacts(
             release=app.release or "",
             cwd=app.cwd,
             memory_bytes=self.growth.last,
             memory_growth=self.growth.per_minute(),
-            requests=self.requests or words.requests,
-            thrown=words.thrown,
+            requests=self.requests or report.requests,
+            thrown=report.thrown,
             oom_killed=self._oom.rose(),
             hung=self.hung,
             stack=self.stack,
@@ -143,7 +143,11 @@ class CrashEvidence:
             log=self._tail.last(),
             site=site_facts(
                 app,
-                (*self._tail.err, *self._tail.last(), words.thrown.message if words.thrown else ""),
+                (
+                    *self._tail.err,
+                    *self._tail.last(),
+                    report.thrown.message if report.thrown else "",
+                ),
                 node=self._runtime.version(app),
                 running=running,
             ),
@@ -167,14 +171,14 @@ class Growth:
         """The newest sample, in bytes; 0 if there is none."""
         return int(self._samples[-1][1]) if self._samples else 0
 
-    def add(self, at: float, count: float) -> None:
-        """Record ``count`` bytes at ``at`` seconds."""
-        self._samples.append((at, count))
+    def add(self, at: float, size: float) -> None:
+        """Record ``size`` bytes at ``at`` seconds."""
+        self._samples.append((at, size))
 
     @property
-    def is_steady(self) -> bool:
+    def is_growing(self) -> bool:
         """Whether memory still grows: each of the last samples is clearly above the one before."""
-        last = [count for _, count in self._samples][-RISES - 1 :]
+        last = [size for _, size in self._samples][-RISES - 1 :]
         return len(last) > RISES and all(
             after >= before * RISE_MIN for before, after in pairwise(last)
         )
@@ -185,6 +189,6 @@ class Growth:
         if len(samples) < 3 or samples[-1][0] - samples[0][0] < SPAN_SECONDS_MIN:
             return None
         middle_at = sum(at for at, _ in samples) / len(samples)
-        middle = sum(count for _, count in samples) / len(samples)
-        above = sum((at - middle_at) * (count - middle) for at, count in samples)
+        middle = sum(size for _, size in samples) / len(samples)
+        above = sum((at - middle_at) * (size - middle) for at, size in samples)
         return above / sum((at - middle_at) ** 2 for at, _ in samples) * 60

@@ -37,9 +37,9 @@ _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 
 
 def site_facts(
-    app: App, said: Iterable[str], *, node: Version | None = None, running: bool = False
+    app: App, output: Iterable[str], *, node: Version | None = None, running: bool = False
 ) -> SiteFacts:
-    """:param said: the worker's last output.
+    """:param output: the worker's last output.
     :param node: its version of Node, if known.
     :param running: whether it was alive, and ood ended it.
     """
@@ -50,25 +50,27 @@ def site_facts(
     programs = Path(app.cwd, OWN_PROGRAMS)
     files = Directory(Path(app.cwd), confined=True)
     unset = _unset(app, files)
-    lacking = app.node_choice.lacking if app.node_choice is not None else ""
+    unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     return SiteFacts(
         handed=app.handoff != "never",
         user=name_of(app.user, app.group),
         script=app.script or "",
         node_args=app.node_args,
-        packages=frozenset(name for one in dependencies if isinstance(one, dict) for name in one),
+        packages=frozenset(
+            name for table in dependencies if isinstance(table, dict) for name in table
+        ),
         scripts=frozenset(scripts),
         commands=tuple(name for name in TYPESCRIPT_RUNNERS if userfiles.is_file(programs / name)),
         windows_file=next(_windows_files(app, scripts), ""),
-        barred=_barred("\n".join(said), app),
-        absent=_absent("\n".join(said), app),
+        denied_path=_denied_path("\n".join(output), app),
+        missing_directory=_missing_directory("\n".join(output), app),
         silent=running and is_worker(files, to_plain(app)),
         serves=running and is_server(files),
         unset=() if running else unset,
-        port_variable=next((one for one in unset if running and _OWN_PORT.fullmatch(one)), ""),
+        port_variable=next((name for name in unset if running and _OWN_PORT.fullmatch(name)), ""),
         memory_mb=total_bytes() >> 20,
-        lacking=lacking,
-        other_node=_other_node(node, lacking),
+        unavailable_node=unavailable,
+        other_node=_other_node(node, unavailable),
         newer_node=_newer_node(node),
         released=app.release is not None,
     )
@@ -81,23 +83,23 @@ def _unset(app: App, files: Directory) -> tuple[str, ...]:
         return ()
 
 
-def _lines() -> set[int]:
+def _lts_lines() -> set[int]:
     """Return the supported LTS lines of Node."""
     return {low[0] for low, _ in supported_lts(wall_time().date()).intervals}
 
 
-def _other_node(node: Version | None, lacking: str) -> str:
+def _other_node(node: Version | None, unavailable: str) -> str:
     """Return the oldest other supported line, if possible one that the site accepts."""
-    others = _lines() - set((node or ())[:1])
-    return str(min(others & {int(one) for one in _MAJOR.findall(lacking)} or others))
+    others = _lts_lines() - set((node or ())[:1])
+    return str(min(others & {int(major) for major in _MAJOR.findall(unavailable)} or others))
 
 
 def _newer_node(node: Version | None) -> str:
     """Return the value of the setting ``node`` for a newer version than ``node``."""
-    lines = _lines()
+    lines = _lts_lines()
     if node is None or node[0] < min(lines):
         return "lts"
-    return str(min((one for one in lines if one > node[0]), default=node[0] + 1))
+    return str(min((line for line in lines if line > node[0]), default=node[0] + 1))
 
 
 def _rights(app: App) -> AbstractContextManager[None]:
@@ -108,28 +110,28 @@ def _rights(app: App) -> AbstractContextManager[None]:
         return nullcontext()
 
 
-def _barred(said: str, app: App) -> str:
+def _denied_path(output: str, app: App) -> str:
     """Return the nearest existing parent of a path that the app can't access."""
-    denied = _DENIED.search(said)
+    denied = _DENIED.search(output)
     if denied is None:
         return ""
     path = Path(denied[1])
     with _rights(app):
-        return str(next((one for one in (path, *path.parents) if os.path.exists(one)), ""))
+        return str(next((parent for parent in (path, *path.parents) if os.path.exists(parent)), ""))
 
 
-def _absent(said: str, app: App) -> str:
+def _missing_directory(output: str, app: App) -> str:
     """Return the missing directory of a file that an app wanted to write, relative to its own."""
-    wanted = _WRITES.search(said)
-    if wanted is None or wanted[1].endswith(CODE):
+    match = _WRITES.search(output)
+    if match is None or match[1].endswith(CODE):
         return ""
-    directory, own = os.path.dirname(wanted[1]), Path(app.cwd)
+    directory, cwd = os.path.dirname(match[1]), Path(app.cwd)
     with _rights(app):
         if os.path.lexists(directory):
             return ""
-    release = own.parents[len(Path(app.directory).parts) - 1] if app.directory else own
+    release = cwd.parents[len(Path(app.directory).parts) - 1] if app.directory else cwd
     inside = Path(directory).is_relative_to(release)
-    return os.path.relpath(directory, own) if inside else directory
+    return os.path.relpath(directory, cwd) if inside else directory
 
 
 def _windows_files(app: App, scripts: dict[str, object]) -> Iterator[str]:

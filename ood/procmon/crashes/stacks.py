@@ -21,10 +21,10 @@ from twisted.python.failure import Failure
 
 from ood.common.clock import Condition
 from ood.model.death import RequestInFlight
-from ood.procmon.core.devtools import DevtoolsError, Talk, listening
+from ood.procmon.core.devtools import DevtoolsError, InspectorSession, listening
 from ood.procmon.system import processes
 
-LOOK_SECONDS = 2.0
+TIMEOUT_SECONDS = 2.0
 """Timeout of each step, kept short because the worker's successor is waiting; 60 ms is typical."""
 POLL_SECONDS = 0.02
 """Interval between checks for the inspector to open."""
@@ -32,7 +32,7 @@ LOOPBACK = "127.0.0.1"
 
 
 @dataclass(frozen=True)
-class Look:
+class Snapshot:
     """:ivar stack: innermost call first.
     :ivar requests: the requests in flight.
     """
@@ -44,25 +44,25 @@ class Look:
 class _Connection(Protocol):
     transport: Any
 
-    def __init__(self, talk: Talk) -> None:
-        self._talk = talk
-        self.over: Deferred[None] = Deferred()
+    def __init__(self, session: InspectorSession) -> None:
+        self._session = session
+        self.finished: Deferred[None] = Deferred()
 
     def connectionMade(self) -> None:
-        self.transport.write(self._talk.begin())
+        self.transport.write(self._session.begin())
 
     def dataReceived(self, data: bytes) -> None:
         try:
-            self.transport.write(self._talk.feed(data))
+            self.transport.write(self._session.feed(data))
         except DevtoolsError:
             self.transport.loseConnection()
             return
-        if self._talk.over:
+        if self._session.finished:
             self.transport.loseConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002
-        if not self.over.called:
-            self.over.callback(None)
+        if not self.finished.called:
+            self.finished.callback(None)
 
 
 class Stacks:
@@ -74,44 +74,44 @@ class Stacks:
         self._reactor = reactor
         self._clock = clock
 
-    async def look(self, pid: int, err: Callable[[], Iterable[str]]) -> Look:
+    async def capture(self, pid: int, err: Callable[[], Iterable[str]]) -> Snapshot:
         """Return the stack of the Node process ``pid``; empty if it can't be determined.
 
         :param err: returns the last lines of its stderr, to which more will be added.
         """
         if processes.status_field(pid, "State") in ("T", "t"):
-            return Look(("(stopped by a signal such as SIGSTOP)",))
+            return Snapshot(("(stopped by a signal such as SIGSTOP)",))
         process = processes.read(pid)
         if process is None or not processes.catches(pid, signal.SIGUSR1):
-            return Look()
-        deadline = self._clock.seconds() + LOOK_SECONDS
+            return Snapshot()
+        deadline = self._clock.seconds() + TIMEOUT_SECONDS
         before = listening(err())
         processes.send_signal([process], signal.SIGUSR1)
         opened = Condition(self._clock)
         await opened.until(lambda: listening(err()) != before, deadline, POLL_SECONDS)
         address = listening(err())
         if address is None:
-            return Look()
-        talk = Talk(*address)
-        await self._talk(talk, address[0])
-        return Look(talk.stack, talk.requests)
+            return Snapshot()
+        session = InspectorSession(*address)
+        await self._query(session, address[0])
+        return Snapshot(session.stack, session.requests)
 
-    async def _talk(self, talk: Talk, port: int) -> None:
-        connection = _Connection(talk)
+    async def _query(self, session: InspectorSession, port: int) -> None:
+        connection = _Connection(session)
         from twisted.internet.endpoints import (  # noqa: PLC0415 - large, and rarely needed
             TCP4ClientEndpoint,
             connectProtocol,
         )
 
-        endpoint = TCP4ClientEndpoint(self._reactor, LOOPBACK, port, timeout=LOOK_SECONDS)
+        endpoint = TCP4ClientEndpoint(self._reactor, LOOPBACK, port, timeout=TIMEOUT_SECONDS)
         try:
             await connectProtocol(endpoint, connection)  # type: ignore[no-untyped-call]
         except (ConnectError, OSError) as error:
             self.log.info("the inspector can't be reached: {error}", error=error)
             return
-        timer = self._clock.callLater(LOOK_SECONDS, connection.transport.abortConnection)
+        timer = self._clock.callLater(TIMEOUT_SECONDS, connection.transport.abortConnection)
         try:
-            await connection.over
+            await connection.finished
         finally:
             if timer.active():
                 timer.cancel()

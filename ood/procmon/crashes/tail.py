@@ -8,7 +8,7 @@ from collections import deque
 TAIL_LINES = 20
 """Lines to keep of each worker."""
 TAIL_ERROR_LINES = 60
-"""Lines of stderr: V8 writes some forty when it runs out of memory."""
+"""Lines of stderr: V8 writes about forty when it runs out of memory."""
 TAIL_ERRORS_SHOWN = 10
 """Lines of stderr that are always included, however much was written to stdout since."""
 TAIL_LINE_LENGTH = 500

@@ -13,7 +13,7 @@ from ood.interfaces import Backend, BackendConnection
 from ood.net.handoff import REST_SECONDS, Entry, Handoffs
 from ood.procmon.endpoints.servers import ListeningServers
 
-REMARK_SECONDS = 60.0
+LOG_INTERVAL_SECONDS = 60.0
 """Interval between messages about a lack of file descriptors in the app's log."""
 
 
@@ -31,31 +31,31 @@ class EndpointOwner(Protocol):
     def refused(self, endpoint: HandoffEndpoint, entry: Entry) -> None:
         """The process refused a connection, without reading from it."""
 
-    def came_back(self, sock: socket.socket, heir: Backend | None) -> None:
-        """The process returned an idle connection, intended for ``heir``."""
+    def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
+        """The process returned an idle connection, intended for ``recipient``."""
 
     def ready(self) -> None:
         """The app reported that it is ready."""
 
-    def unfit(self, why: str) -> None:
+    def guard_failed(self, why: str) -> None:
         """The guard doesn't work in this Node."""
 
     def misbehaved(self, why: str) -> None:
         """The process broke the protocol."""
 
-    def remark(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Write a message from ood to the app's log."""
 
 
 class Endpoint(ABC):
     """An endpoint that accepts connections for an app.
 
-    :ivar worker: the process as the proxy sees it.
-    :ivar short: whether it has recently run out of file descriptors.
+    :ivar backend: the process as the proxy sees it.
+    :ivar out_of_descriptors: whether it has recently run out of file descriptors.
     """
 
-    worker: Backend
-    short = False
+    backend: Backend
+    out_of_descriptors = False
 
     @property
     @abstractmethod
@@ -99,20 +99,20 @@ class HandoffEndpoint(Endpoint):
 
     def __init__(
         self,
-        worker: Backend,
+        backend: Backend,
         owner: EndpointOwner,
         port: int,
         clock: IReactorTime,
         handoffs: Handoffs,
     ) -> None:
-        self.worker = worker
+        self.backend = backend
         self.owner = owner
         self.handoffs = handoffs
         self.servers = ListeningServers(port)
         self.dropped = 0
         self._clock = clock
-        self._remarks = Throttle(clock, REMARK_SECONDS)
-        self._rest: IDelayedCall | None = None
+        self._log_throttle = Throttle(clock, LOG_INTERVAL_SECONDS)
+        self._pause_timer: IDelayedCall | None = None
 
     @property
     def listening(self) -> bool:
@@ -133,32 +133,35 @@ class HandoffEndpoint(Endpoint):
     def refused(self, entry: Entry, *, full: bool) -> None:
         """Handle a connection that the process refused, so that another process gets it."""
         if full:
-            self.lacked_descriptor()
+            self.descriptor_dropped()
         self.owner.refused(self, entry)
 
-    def lacked_descriptor(self) -> None:
+    def descriptor_dropped(self) -> None:
         """Pause handoffs for a while, because the process could not receive a descriptor.
 
         The kernel then drops the descriptor but delivers the accompanying bytes. So the process can
         report the loss, and ood still has its own copy.
         """
         self.dropped += 1
-        if self.short:
+        if self.out_of_descriptors:
             return
-        self.short, self._rest = True, self._clock.callLater(REST_SECONDS, self._rested)
-        if self._remarks.allows():
-            self.owner.remark(
-                f"worker {self.worker.instance} has no file descriptors left, so other workers get "
-                "its connections; check what it doesn't close, or raise the limit on open "
+        self.out_of_descriptors, self._pause_timer = (
+            True,
+            self._clock.callLater(REST_SECONDS, self._resume_handoffs),
+        )
+        if self._log_throttle.allows():
+            self.owner.log(
+                f"worker {self.backend.instance} has no file descriptors left, so other workers "
+                "get its connections; check what it doesn't close, or raise the limit on open "
                 "files (ulimit -n)"
             )
         self.owner.endpoint_changed()
 
-    def _rested(self) -> None:
-        self.short = False
+    def _resume_handoffs(self) -> None:
+        self.out_of_descriptors = False
         self.owner.endpoint_changed()
 
     def close(self) -> None:
         self.servers.clear()
-        if self._rest is not None and self._rest.active():
-            self._rest.cancel()
+        if self._pause_timer is not None and self._pause_timer.active():
+            self._pause_timer.cancel()

@@ -54,12 +54,12 @@ class ExtraPorts:
         reactor: IReactorFDSet,
         clock: IReactorTime,
         give: Give,
-        remark: Callable[[str], None],
+        log: Callable[[str], None],
     ) -> None:
         self._reactor = reactor
         self._clock = clock
         self._give = give
-        self._remark = remark
+        self._log = log
         self._open: dict[int, Acceptor] = {}
         self._failed: set[int] = set()
         self._public: frozenset[int] = frozenset()
@@ -76,15 +76,15 @@ class ExtraPorts:
         :param public: ports that other machines may reach, as configured by the user.
         """
         changed = self._public ^ set(public)
-        for port in [one for one in self._open if one not in wanted or one in changed]:
+        for port in [port for port in self._open if port not in wanted or port in changed]:
             self._open.pop(port).close()
         self._failed = (self._failed & set(wanted)) - changed
         self._public = frozenset(public)
         for port in wanted:
             if port not in self._open and port not in self._failed:
-                self._try(port, privileged)
+                self._open_port(port, privileged)
 
-    def _try(self, port: int, privileged: bool) -> None:
+    def _open_port(self, port: int, privileged: bool) -> None:
         public = port in self._public
         try:
             if port < FIRST_UNPRIVILEGED_PORT and not privileged and not public:
@@ -98,7 +98,7 @@ class ExtraPorts:
             self._failed.add(port)
             reason = error.strerror or os.strerror(error.errno or 0)
             where = "" if public else f" on {LOOPBACK}"
-            self._remark(f"the app's port {port} is not available{where}: {reason}")
+            self._log(f"the app's port {port} is not available{where}: {reason}")
 
     def _accepted(self, port: int, sock: socket.socket) -> None:
         if not self._give(port, sock):

@@ -44,10 +44,10 @@ class HostsByApp:
         ]
         wildcards = {host[1:] for host, _ in self._hosts if host.startswith("*.")}
         self._below: dict[str, set[tuple[str, str]]] = defaultdict(set)
-        for one in self._hosts if wildcards else ():
-            for domain in _domains(one[0]):
+        for entry in self._hosts if wildcards else ():
+            for domain in _domains(entry[0]):
                 if domain in wildcards:
-                    self._below[domain].add(one)
+                    self._below[domain].add(entry)
 
     def of(self, name: str) -> Hosts:
         """Return the hosts for the processes of the app ``name``."""

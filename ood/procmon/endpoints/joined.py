@@ -18,16 +18,16 @@ from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
 from ood.procmon.endpoints.servers import is_local
-from ood.procmon.system.heritage import UNKNOWN, ListeningServer, SavedEndpoint
+from ood.procmon.system.inheritance import UNKNOWN, ListeningServer, SavedEndpoint
 from ood.traffic.traffic import AppTraffic
 
 RATE_STALE_SECONDS = 2.5
 """Requests per second count as 0 after this time without a report."""
 
-SETTLING = (b'{"ood":"ack"', b'{"ood":"nack"')
+ACK_PREFIXES = (b'{"ood":"ack"', b'{"ood":"nack"')
 """Prefixes of the guard's messages about connections that it was given."""
 
-TakeWay = Callable[[socket.socket], None]
+ChannelCallback = Callable[[socket.socket], None]
 
 
 class JoinedEndpoint(HandoffEndpoint):
@@ -36,16 +36,16 @@ class JoinedEndpoint(HandoffEndpoint):
     :param cost: limits the messages of all processes of its worker.
     :ivar pid: its process id, from the kernel.
     :ivar stats: its last statistics.
-    :ivar told: receives its request reports.
+    :ivar request_stats: receives its request reports.
     :ivar work: its answer to :meth:`ask_work`, if any.
-    :ivar staying: remaining connections that only clients end, reported when it drained.
+    :ivar long_lived: remaining connections that only clients end, reported when it drained.
     """
 
     handoffs: HandoffChannel
 
     def __init__(
         self,
-        worker: Backend,
+        backend: Backend,
         owner: EndpointOwner,
         port: int,
         *,
@@ -56,20 +56,20 @@ class JoinedEndpoint(HandoffEndpoint):
         cost: MessageCost | None = None,
     ) -> None:
         handoffs = HandoffChannel(channel, clock, self, cost)
-        super().__init__(worker, owner, port, clock, handoffs)
+        super().__init__(backend, owner, port, clock, handoffs)
         self._send = handoffs.send
         self.pid = pid
         self.stats = join.Stats()
-        self.told = ProcessRequestStats(worker, traffic)
+        self.request_stats = ProcessRequestStats(backend, traffic)
         self._rate = 0.0
         self._stats_at = clock.seconds()
         self._drained = self._left = False
-        self._heard = False
-        self.staying = 0
+        self._has_reported = False
+        self.long_lived = 0
         self.work: join.Work | None = None
-        self._ways: dict[int, TakeWay] = {}
-        self._heir: Backend | None = None
-        self._counting = self._torn = self._uncounted = False
+        self._requested_channels: dict[int, ChannelCallback] = {}
+        self._recipient: Backend | None = None
+        self._counting = self._maybe_truncated = self._uncounted = False
 
     # -- to the process
 
@@ -84,13 +84,13 @@ class JoinedEndpoint(HandoffEndpoint):
 
     def connect(self) -> BackendConnection | None:
         sock = None if self._counting else self.handoffs.connect()
-        return None if sock is None else BackendConnection(sock, self.worker, pipe=True)
+        return None if sock is None else BackendConnection(sock, self.backend, pipe=True)
 
-    def tell_hosts(self, hosts: join.Hosts) -> None:
+    def send_hosts(self, hosts: join.Hosts) -> None:
         """Send the process its hosts and paths."""
         self._send(join.encode_hosts(hosts))
 
-    def watch(self, *, on: bool) -> None:
+    def trace_requests(self, *, on: bool) -> None:
         """Turn the recording of requests before the app sees them on or off."""
         self._send(join.WATCH[on])
 
@@ -99,30 +99,30 @@ class JoinedEndpoint(HandoffEndpoint):
         self.work = None
         self._send(join.WORK)
 
-    def open_way(self, number: int, taken: TakeWay) -> None:
+    def request_channel(self, number: int, callback: ChannelCallback) -> None:
         """Ask the process for another socket, through which an edge can hand over connections.
 
         :param number: unique among all sockets into this app's processes.
-        :param taken: called with the socket, unless the process ends first.
+        :param callback: called with the socket, unless the process ends first.
         """
-        if self._send(join.open_way(number)):
-            self._ways[number] = taken
+        if self._send(join.request_channel(number)):
+            self._requested_channels[number] = callback
 
-    def opened_way(self, number: int, channel: FdChannel) -> bool:
+    def channel_opened(self, number: int, channel: FdChannel) -> bool:
         """Accept a socket that the process opened; return False if it wasn't requested."""
-        taken = self._ways.pop(number, None)
-        if taken is not None:
-            taken(channel.release())
-        return taken is not None
+        callback = self._requested_channels.pop(number, None)
+        if callback is not None:
+            callback(channel.release())
+        return callback is not None
 
     def drain(self) -> None:
         self._drained = False
-        self._heir = None
+        self._recipient = None
         self._send(join.DRAIN)
 
-    def relieve(self, share: float, heir: Backend) -> None:
-        """Ask for connections that account for ``share`` of the requests, to pass to ``heir``."""
-        self._heir = heir
+    def shed_load(self, share: float, recipient: Backend) -> None:
+        """Move connections that account for ``share`` of the requests to ``recipient``."""
+        self._recipient = recipient
         self._send(join.give_back(share))
 
     def leave(self) -> None:
@@ -132,8 +132,8 @@ class JoinedEndpoint(HandoffEndpoint):
     def close(self) -> None:
         self.handoffs.close()
         super().close()
-        self.told.end()
-        self._ways.clear()
+        self.request_stats.end()
+        self._requested_channels.clear()
 
     @property
     def drained(self) -> bool:
@@ -153,11 +153,11 @@ class JoinedEndpoint(HandoffEndpoint):
     @property
     def utilization(self) -> float:
         """The share of the last second in which its event loop was busy; 0 if unknown."""
-        return self.stats.busy if self._heard else 0.0
+        return self.stats.busy if self._has_reported else 0.0
 
     def silent_seconds(self) -> float:
         """Return the time since its last message; 0 if there was none."""
-        return self._clock.seconds() - self._stats_at if self._heard else 0.0
+        return self._clock.seconds() - self._stats_at if self._has_reported else 0.0
 
     # -- from one version of ood to the next
 
@@ -178,25 +178,25 @@ class JoinedEndpoint(HandoffEndpoint):
     def resume(self, saved: SavedEndpoint) -> None:
         """Restore the state that an earlier ood saved."""
         if saved.given == UNKNOWN:
-            self._count_anew()
+            self._request_count()
         else:
             self.handoffs.given = self.handoffs.settled = saved.given
             self.handoffs.lines.feed(saved.rest)
-        self.told.resume(saved.stats)
+        self.request_stats.resume(saved.stats)
         self.stats = saved.stats
-        for one in saved.servers:
-            self.servers.add(one)
+        for server in saved.servers:
+            self.servers.add(server)
         self._servers_changed()
 
-    def kept(self) -> SavedEndpoint:
+    def saved_for_crash(self) -> SavedEndpoint:
         """Return the record for the next ood in case this one is killed."""
         return SavedEndpoint(
             self.handoffs.fileno(), self.pid, b"", UNKNOWN, tuple(self.servers), join.Stats()
         )
 
-    def _count_anew(self) -> None:
+    def _request_count(self) -> None:
         """Ask the process for its connection count, and pause handoffs until it answers."""
-        self._counting = self._torn = self._uncounted = True
+        self._counting = self._maybe_truncated = self._uncounted = True
         self.handoffs.blocked_changed(True)
         self._send(join.COUNT)
 
@@ -213,19 +213,19 @@ class JoinedEndpoint(HandoffEndpoint):
 
         The first may be truncated, if the previous ood read part of it before being killed.
         """
-        if self._counting and line.startswith(SETTLING):
+        if self._counting and line.startswith(ACK_PREFIXES):
             return  # it is about a connection that the previous ood handed over
-        torn, self._torn = self._torn, False
+        maybe_truncated, self._maybe_truncated = self._maybe_truncated, False
         try:
             message = join.decode(line)
             if not self.handoffs.take(message):
-                self._take(message)
+                self._dispatch(message)
         except InvalidMessageError:
-            if not torn:
+            if not maybe_truncated:
                 raise
 
     def acknowledged(self) -> None:
-        if not self.worker.accepting:
+        if not self.backend.accepting:
             self.owner.endpoint_changed()  # a drain may wait for it
 
     def channel_lost(self) -> None:
@@ -235,22 +235,22 @@ class JoinedEndpoint(HandoffEndpoint):
     def misbehaved(self, why: str) -> None:
         self.owner.misbehaved(f"process {self.pid}: {why}")
 
-    def _take(self, message: msgspec.Struct | None) -> None:
+    def _dispatch(self, message: msgspec.Struct | None) -> None:
         match message:
             case join.Back():
-                self._back()
+                self._connection_returned()
             case join.Stats():
-                self._count(message)
+                self._stats_received(message)
             case join.Listening():
                 self._listening(message)
             case join.Access():
-                self.told.write(message, self._clock.seconds())
+                self.request_stats.write(message, self._clock.seconds())
             case join.Close(id=server):
                 self.servers.remove(server)
                 self._servers_changed()
             case join.Drained(left=left):
                 self._drained = True
-                self.staying = left
+                self.long_lived = left
                 self.owner.endpoint_changed()
             case join.Left():
                 self._left = True
@@ -262,11 +262,11 @@ class JoinedEndpoint(HandoffEndpoint):
             case join.Ready():
                 self.owner.ready()
             case join.Unfit(why=why):
-                self.owner.unfit(why)
+                self.owner.guard_failed(why)
             case _:
                 pass
 
-    def _back(self) -> None:
+    def _connection_returned(self) -> None:
         check(bool(self.handoffs.descriptors), "back without a descriptor")
         descriptor = self.handoffs.descriptors.pop(0)
         try:
@@ -274,7 +274,7 @@ class JoinedEndpoint(HandoffEndpoint):
         except OSError:
             close_held((descriptor,))
             raise InvalidMessageError("back with what is no socket") from None
-        self.owner.came_back(sock, self._heir)
+        self.owner.connection_returned(sock, self._recipient)
 
     def _listening(self, message: join.Listening) -> None:
         plain = message.http and not message.tls
@@ -295,20 +295,20 @@ class JoinedEndpoint(HandoffEndpoint):
     def _servers_changed(self) -> None:
         main = self.servers.main
         if main is not None:
-            self.worker.http2, self.worker.head_bytes = main.http2, main.head_bytes
+            self.backend.http2, self.backend.head_bytes = main.http2, main.head_bytes
         self.handoffs.aim(None if main is None else int(main.name))
         self.owner.endpoint_changed()
 
-    def _count(self, stats: join.Stats) -> None:
+    def _stats_received(self, stats: join.Stats) -> None:
         now = self._clock.seconds()
         if self._uncounted:  # the previous ood has counted earlier ones
             self._uncounted = False
-            self.told.resume(stats)
+            self.request_stats.resume(stats)
             self.stats = stats
         seconds = max(now - self._stats_at, 0.001)
         self._rate = max(stats.requests - self.stats.requests, 0) / seconds
         self._stats_at = now
-        self._heard = True
-        self.told.count(stats, now)
+        self._has_reported = True
+        self.request_stats.count(stats, now)
         self.stats = stats
         self.handoffs.count_open(min(stats.connections, UNACKNOWLEDGED - 1))

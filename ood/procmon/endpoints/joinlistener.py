@@ -103,14 +103,14 @@ class JoinHandler(Protocol):
     def misrouted_requests(self, sock: socket.socket, pid: int) -> bool:
         """Accept a stream of misrouted requests; return False if the sender isn't the app's."""
 
-    def remark(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Write a message from ood to the app's log."""
 
 
 class JoinListener:
     """The sockets of one app for one user.
 
-    :param kept: the sockets of the previous ood, if it was killed.
+    :param inherited: the sockets of the previous ood, if it was killed.
     :ivar join_path: socket where processes join.
     :ivar back_path: socket where they send misrouted requests.
     """
@@ -122,16 +122,16 @@ class JoinListener:
         *,
         directory: Path,
         account: SystemUser,
-        host: JoinHandler,
-        kept: tuple[int, int] | None = None,
+        handler: JoinHandler,
+        inherited: tuple[int, int] | None = None,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
-        self._kept = [socket.socket(fileno=one) for one in kept or ()]
+        self._inherited = [socket.socket(fileno=descriptor) for descriptor in inherited or ()]
         self._directory = directory
         self._account = account
-        self._host = host
-        self._waiting: set[_Joining] = set()
+        self._handler = handler
+        self._handshakes: set[_Handshake] = set()
         self._refusals = Throttle(clock, REFUSAL_SECONDS)
         self._listeners: list[Acceptor] = []
         self.join_path = directory / "join.sock"
@@ -148,7 +148,7 @@ class JoinListener:
                 f"use a shorter home directory: the path can have at most {PATH_BYTES_MAX} bytes",
             )
         try:
-            self._make()
+            self._create()
         except WorkerError:
             self.close()
             raise
@@ -158,7 +158,7 @@ class JoinListener:
             hint = remedy(error, "make the home directory writable")
             raise WorkerError(reason, hint) from None
 
-    def _make(self) -> None:
+    def _create(self) -> None:
         """Bind in a directory that only ood can enter, then give it to the app's user.
 
         Until then nobody else can put links there.
@@ -170,17 +170,20 @@ class JoinListener:
             if self._account.other:
                 os.fchown(handle, os.getuid(), os.getgid())
             os.fchmod(handle, 0o700)
-            for path, accepted in ((self.join_path, self._joining), (self.back_path, self._back)):
-                sock = self._kept.pop(0) if self._kept else None
+            for path, accepted in (
+                (self.join_path, self._join_accepted),
+                (self.back_path, self._back_accepted),
+            ):
+                sock = self._inherited.pop(0) if self._inherited else None
                 if sock is None or not _is_socket(path):
-                    sock = self._bound(path)
+                    sock = self._bind(path)
                 self._listeners.append(Acceptor(self._reactor, self._clock, sock, accepted))
         finally:
             if self._account.other:
                 os.fchown(handle, self._account.uid, self._account.gid)
             os.close(handle)
 
-    def _bound(self, path: Path) -> socket.socket:
+    def _bind(self, path: Path) -> socket.socket:
         _clear(path)
         sock = listen(path)
         path.chmod(0o600)
@@ -191,42 +194,47 @@ class JoinListener:
     @property
     def sockets(self) -> list[int]:
         """The descriptors of both sockets."""
-        return [one.fileno() for one in self._listeners]
+        return [listener.fileno() for listener in self._listeners]
 
     def close(self) -> None:
         for listener in self._listeners:
             listener.close()
         self._listeners.clear()
-        for one in list(self._waiting):
-            one.close()
+        for handshake in list(self._handshakes):
+            handshake.close()
         for path in (self.join_path, self.back_path):
             with suppress(OSError):
                 path.unlink()
         with suppress(OSError):
             self._directory.rmdir()
 
-    def _joining(self, sock: socket.socket) -> None:
+    def _join_accepted(self, sock: socket.socket) -> None:
         pid, uid = peer(sock)
-        if uid != self._account.uid or len(self._waiting) >= JOINING_MAX:
+        if uid != self._account.uid or len(self._handshakes) >= JOINING_MAX:
             held(sock).close()
             return
         channel = FdChannel(
             self._reactor, self._clock, sock, lambda _data, _fds: None, lambda: None
         )
-        one = _Joining(
-            self._clock, channel, pid, self._host, self._waiting.discard, refusals=self._refusals
+        handshake = _Handshake(
+            self._clock,
+            channel,
+            pid,
+            self._handler,
+            self._handshakes.discard,
+            refusals=self._refusals,
         )
-        self._waiting.add(one)
+        self._handshakes.add(handshake)
         channel.start()
 
-    def _back(self, sock: socket.socket) -> None:
+    def _back_accepted(self, sock: socket.socket) -> None:
         pid, uid = peer(sock)
         sock.setblocking(False)
-        if uid != self._account.uid or not self._host.misrouted_requests(sock, pid):
+        if uid != self._account.uid or not self._handler.misrouted_requests(sock, pid):
             held(sock).close()
 
 
-class _Joining:
+class _Handshake:
     """A connected process that hasn't sent its first message."""
 
     def __init__(
@@ -234,15 +242,15 @@ class _Joining:
         clock: IReactorTime,
         channel: FdChannel,
         pid: int,
-        host: JoinHandler,
-        over: Callable[[_Joining], None],
+        handler: JoinHandler,
+        on_done: Callable[[_Handshake], None],
         *,
         refusals: Throttle,
     ) -> None:
         self._channel = channel
         self._pid = pid
-        self._host = host
-        self._over = over
+        self._handler = handler
+        self._on_done = on_done
         self._refusals = refusals
         self._lines = Lines(MESSAGE_BYTES_MAX)
         self._timer = clock.callLater(HELLO_SECONDS, self.close)
@@ -264,28 +272,30 @@ class _Joining:
             self.close()
             return
         self._ended()
-        self._greet(message, rest, descriptors)
+        self._handle_hello(message, rest, descriptors)
 
-    def _greet(self, message: msgspec.Struct | None, rest: bytes, descriptors: list[int]) -> None:
+    def _handle_hello(
+        self, message: msgspec.Struct | None, rest: bytes, descriptors: list[int]
+    ) -> None:
         if not isinstance(message, join.Hello):
             close_held(descriptors)
             self._channel.close()
             return
-        refusal = self._host.admit(self._channel, message, self._pid)
+        refusal = self._handler.admit(self._channel, message, self._pid)
         if refusal:
             close_held(descriptors)
             self._channel.close()
             missed = self._refusals.missed
             if self._refusals.allows():
                 others = f" (and {missed} before it)" if missed else ""
-                self._host.remark(f"process {self._pid} was rejected: {refusal}{others}")
+                self._handler.log(f"process {self._pid} was rejected: {refusal}{others}")
         elif rest:
             self._channel.received(rest, descriptors)
 
     def _ended(self) -> None:
         if self._timer.active():
             self._timer.cancel()
-        self._over(self)
+        self._on_done(self)
 
     def close(self) -> None:
         self._ended()

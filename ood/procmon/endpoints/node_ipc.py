@@ -21,7 +21,7 @@ from ood.net.listen import FIRST_UNPRIVILEGED_PORT
 from ood.net.messagecost import MessageCost, metered
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
-from ood.procmon.system.heritage import ListeningServer
+from ood.procmon.system.inheritance import ListeningServer
 
 KEYS_MAX = 64
 """Servers of one app to remember: as many as one process may have."""
@@ -47,13 +47,13 @@ class IpcChannel(FdChannel):
         lost: Callable[[], None],
         misbehaved: Callable[[str], None],
     ) -> None:
-        taken = metered(self._take, MessageCost(), clock, misbehaved)
+        taken = metered(self._data_received, MessageCost(), clock, misbehaved)
         super().__init__(reactor, clock, socket.socket(fileno=descriptor), taken, lost)
         self._message = message
         self._lines = Lines(node_ipc.MESSAGE_BYTES_MAX)
         self.start()
 
-    def _take(self, data: bytes, descriptors: list[int]) -> None:
+    def _data_received(self, data: bytes, descriptors: list[int]) -> None:
         close_held(descriptors)  # none are expected
         for line in self._lines.feed_pieces(data):
             if not self.open:
@@ -142,7 +142,7 @@ class ClusterEndpoint(HandoffEndpoint):
 
     def __init__(
         self,
-        worker: Backend,
+        backend: Backend,
         owner: EndpointOwner,
         port: int,
         *,
@@ -150,12 +150,12 @@ class ClusterEndpoint(HandoffEndpoint):
         shared: SharedServers,
         clock: IReactorTime,
     ) -> None:
-        super().__init__(worker, owner, port, clock, Handoffs())
+        super().__init__(backend, owner, port, clock, Handoffs())
         self._send = send
         self._shared = shared
         self._seq = 0
-        self._on_the_way: deque[int | node_ipc.Query] = deque()
-        self._asked: dict[tuple[str | None, int | str, int], str] = {}
+        self._in_transit: deque[int | node_ipc.Query] = deque()
+        self._queried: dict[tuple[str | None, int | str, int], str] = {}
 
     def _next(self) -> int:
         self._seq += 1
@@ -175,7 +175,7 @@ class ClusterEndpoint(HandoffEndpoint):
         seq = self._next()
         if not self._send(node_ipc.new_connection(key, seq), sock.fileno()):
             return False
-        self._on_the_way.append(seq)
+        self._in_transit.append(seq)
         self.handoffs.add(seq, (sock, None, tries))
         return True
 
@@ -187,7 +187,7 @@ class ClusterEndpoint(HandoffEndpoint):
             theirs.close()
             return None
         ours.setblocking(False)
-        return BackendConnection(ours, self.worker, pipe=False)
+        return BackendConnection(ours, self.backend, pipe=False)
 
     def leave(self) -> None:
         """Ask the worker to close its servers, finish open requests and exit."""
@@ -221,13 +221,13 @@ class ClusterEndpoint(HandoffEndpoint):
                 self.handoffs.settle((seq,))
                 self.owner.endpoint_changed()
             case node_ipc.Ack(seq=seq):
-                self._not_taken(seq)
+                self._rejected(seq)
             case node_ipc.Received(arrived=arrived):
                 self._received_descriptor(arrived)
             case _:
                 pass
 
-    def _not_taken(self, seq: int, *, full: bool = False) -> None:
+    def _rejected(self, seq: int, *, full: bool = False) -> None:
         entry = self.handoffs.take_back(seq)
         if entry is not None:
             self.refused(entry, full=full)
@@ -235,9 +235,9 @@ class ClusterEndpoint(HandoffEndpoint):
     def _answer(self, query: node_ipc.Query) -> None:
         data = self._shared.data(query)
         if query.address_type in (4, 6) and query.port > 0:
-            if len(self._asked) < KEYS_MAX:
+            if len(self._queried) < KEYS_MAX:
                 # The ``listening`` that follows has these fields, but not the key.
-                self._asked[query.address, query.address_type, query.index] = query.key
+                self._queried[query.address, query.address_type, query.index] = query.key
             self._send(node_ipc.listen_reply(query, self._next(), data), -1)
             return
         try:
@@ -250,20 +250,20 @@ class ClusterEndpoint(HandoffEndpoint):
             self._send(node_ipc.error_reply(query, self._next(), number), -1)
             return
         if self._send(node_ipc.shared_reply(query, self._next(), data), sock.fileno()):
-            self._on_the_way.append(query)
+            self._in_transit.append(query)
 
     def _received_descriptor(self, arrived: bool) -> None:
         """Node acknowledges descriptors in order; one that it couldn't receive is lost."""
-        sent = self._on_the_way.popleft() if self._on_the_way else None
+        sent = self._in_transit.popleft() if self._in_transit else None
         if arrived or sent is None:
             return
         if isinstance(sent, int):
-            self._not_taken(sent, full=True)
+            self._rejected(sent, full=True)
         else:
             self._send(node_ipc.error_reply(sent, self._next(), errno.EMFILE), -1)
 
     def _listening(self, message: node_ipc.Query) -> None:
-        key = self._asked.get((message.address, message.address_type, message.index))
+        key = self._queried.get((message.address, message.address_type, message.index))
         if key is not None and self.servers.add(ListeningServer(key, message.port)):
             self.owner.endpoint_changed()
 

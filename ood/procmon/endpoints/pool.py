@@ -40,16 +40,16 @@ class EndpointPool:
     @property
     def accepting(self) -> list[Endpoint]:
         """Endpoints that get new connections."""
-        return [one for one in self.all if one.worker.accepting]
+        return [endpoint for endpoint in self.all if endpoint.backend.accepting]
 
     @property
     def sockets(self) -> list[HandoffEndpoint]:
         """The accepting endpoints that take sockets by handoff."""
-        return [one for one in self.accepting if isinstance(one, HandoffEndpoint)]
+        return [endpoint for endpoint in self.accepting if isinstance(endpoint, HandoffEndpoint)]
 
     def add(self, endpoint: Endpoint) -> None:
         """Add an endpoint, which doesn't accept connections yet."""
-        endpoint.worker.accepting = False
+        endpoint.backend.accepting = False
         self.all.append(endpoint)
         self.changed()
 
@@ -64,11 +64,11 @@ class EndpointPool:
                 sock.close()
 
     def accept(self, endpoint: Endpoint, accepting: bool) -> None:
-        endpoint.worker.accepting = accepting
+        endpoint.backend.accepting = accepting
         self.changed()
 
     @contextmanager
-    def patience(self, seconds: float) -> Iterator[None]:
+    def queue_timeout(self, seconds: float) -> Iterator[None]:
         """Let requests wait up to ``seconds`` within the block, while no worker is serving."""
         before, self.wait_seconds = self.wait_seconds, seconds
         self.changed()
@@ -83,21 +83,27 @@ class EndpointPool:
     def connect(self) -> BackendConnection | None:
         """Open a connection to a process; None if there is none."""
         opened = (endpoint.connect() for endpoint in self.accepting)
-        return next((one for one in opened if one is not None), None)
+        return next((connection for connection in opened if connection is not None), None)
 
     def reachable(self) -> list[HandoffEndpoint]:
         """Return endpoints that take connections, even if only on additional ports."""
-        processes = (one for one in self.all if isinstance(one, HandoffEndpoint))
-        return [one for one in processes if one.worker.accepting or one.servers.aside]
+        processes = (endpoint for endpoint in self.all if isinstance(endpoint, HandoffEndpoint))
+        return [
+            endpoint
+            for endpoint in processes
+            if endpoint.backend.accepting or endpoint.servers.secondary
+        ]
 
     def on_port(self, port: int, sock: socket.socket) -> bool:
         """Hand ``sock`` to a server on an additional port."""
-        having = [one for one in self.reachable() if one.servers.on(port) is not None]
+        having = [
+            endpoint for endpoint in self.reachable() if endpoint.servers.on(port) is not None
+        ]
         return any(endpoint.give_to(port, sock) for endpoint in sorted(having, key=_load))
 
     def refused(self, endpoint: HandoffEndpoint, entry: Entry) -> None:
         """Hand a connection that ``endpoint`` refused to another process."""
         sock, _, tries = entry
-        others = sorted((one for one in self.sockets if one is not endpoint), key=_load)
-        if tries >= TRIES_MAX or not any(one.give(sock, tries + 1) for one in others):
+        others = sorted((other for other in self.sockets if other is not endpoint), key=_load)
+        if tries >= TRIES_MAX or not any(other.give(sock, tries + 1) for other in others):
             sock.close()

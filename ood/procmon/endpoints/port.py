@@ -18,13 +18,13 @@ FREE_PORT_TRIES = 200
 """Ports to try before giving up."""
 
 
-def free_port(taken: frozenset[int], chance: random.Random) -> int:
+def free_port(taken: frozenset[int], rng: random.Random) -> int:
     """Return a free port.
 
     :raises WorkerError: there is none.
     """
     for _ in range(FREE_PORT_TRIES):
-        port = chance.randint(FREE_PORT_FIRST, FREE_PORT_LAST)
+        port = rng.randint(FREE_PORT_FIRST, FREE_PORT_LAST)
         if port in taken:
             continue
         with socket.socket() as sock:
@@ -49,19 +49,19 @@ class PortEndpoint(Endpoint):
 
     listening = False
 
-    def __init__(self, worker: Backend, port: int, owner: int | None = None) -> None:
-        self.worker = worker
+    def __init__(self, backend: Backend, port: int, owner: int | None = None) -> None:
+        self.backend = backend
         self.port = port
         self.owner = owner
 
     @property
     def drained(self) -> bool:
         """Whether the proxy's last connection to it is closed."""
-        return self.worker.pipes == 0
+        return self.backend.pipes == 0
 
     def connect(self) -> BackendConnection | None:
         sock = connect_local(self.port, self.owner)
-        return None if sock is None else BackendConnection(sock, self.worker, pipe=False)
+        return None if sock is None else BackendConnection(sock, self.backend, pipe=False)
 
     def close(self) -> None:
         self.listening = False

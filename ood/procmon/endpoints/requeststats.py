@@ -23,8 +23,8 @@ class ProcessRequestStats:
     :ivar tally: all requests that it has answered.
     """
 
-    def __init__(self, worker: Backend, traffic: AppTraffic) -> None:
-        self._worker = worker
+    def __init__(self, backend: Backend, traffic: AppTraffic) -> None:
+        self._backend = backend
         self._traffic = traffic
         self._last = join.Stats()
         self._second = 0.0
@@ -76,22 +76,22 @@ class ProcessRequestStats:
             referer=line.referer,
             agent=line.agent,
             host=line.host,
-            app=self._worker.app,
+            app=self._backend.app,
             via=HANDED,
-            worker=self._worker.instance,
+            worker=self._backend.instance,
             request_id=line.request_id,
         )
 
 
 def _add(tally: RequestCounts, new: join.Meter, old: join.Meter, now: float) -> None:
     """Add the difference between ``new`` and ``old`` to ``tally``; the values may be invalid."""
-    buckets = _more(new.buckets, old.buckets)
-    classes = _more(new.status, old.status)
+    buckets = _increases(new.buckets, old.buckets)
+    classes = _increases(new.status, old.status)
     if any(classes):
         seconds, size = max(new.ms - old.ms, 0) / 1000, max(new.bytes - old.bytes, 0)
         tally.add(now, (0, *classes), buckets, seconds=seconds, size=size)
 
 
-def _more(new: Sequence[int], old: Sequence[int]) -> list[int]:
+def _increases(new: Sequence[int], old: Sequence[int]) -> list[int]:
     pairs = zip(new, old, strict=True)
     return [min(max(count - before, 0), COUNTS_MAX) for count, before in pairs]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ood.procmon.system.heritage import ListeningServer
+from ood.procmon.system.inheritance import ListeningServer
 
 SERVERS_MAX = 64
 """Maximum number of servers of one process: the protocol's ids end there."""
@@ -19,15 +19,15 @@ class ListeningServers:
     """The listening servers of one process.
 
     :ivar main: the server that gets the app's connections.
-    :ivar aside: whether another process of the worker has the app's port, so that all these servers
-        are on additional ports.
+    :ivar secondary: whether another process of the worker has the app's port, so that all these
+        servers are on additional ports.
     """
 
     def __init__(self, port: int) -> None:
         self._port = port
         self._servers: dict[int | str, ListeningServer] = {}
         self.main: ListeningServer | None = None
-        self.aside = False
+        self.secondary = False
 
     def __len__(self) -> int:
         return len(self._servers)
@@ -60,17 +60,17 @@ class ListeningServers:
         self.main = next(on_port, None) or next(plain, None) or next(iter(every), None)
 
     def on(self, port: int) -> ListeningServer | None:
-        return next((one for one in self._servers.values() if one.port == port), None)
+        return next((server for server in self._servers.values() if server.port == port), None)
 
     @property
     def serves(self) -> bool:
         """Whether the main server can answer visitors; other servers usually start before it."""
         return self.main is not None and (self.main.http or self.main.port == self._port)
 
-    def further(self) -> Iterator[ListeningServer]:
+    def additional(self) -> Iterator[ListeningServer]:
         """Yield the servers on additional ports, which visitors can't reach otherwise."""
         for server in self._servers.values():
-            unused = self.aside or server is not self.main or not server.http
+            unused = self.secondary or server is not self.main or not server.http
             if server.port != self._port and unused:
                 yield server
 

@@ -30,7 +30,7 @@ from ood.common.descriptors import content_of, file_with
 from ood.procmon.core.outputlines import Overflow
 from ood.procmon.fdstore import messages as m
 from ood.procmon.system import processes
-from ood.procmon.system.heritage import SavedWorker
+from ood.procmon.system.inheritance import SavedWorker
 from ood.procmon.system.processtree import ProcessTree
 
 PATIENCE_SECONDS = 60.0
@@ -235,7 +235,7 @@ async def _end_worker(clock: IReactorTime, worker: SavedWorker) -> None:
     group = worker_group(worker.name, worker.token)
     tree = ProcessTree(clock, worker.pid, worker.began, token=worker.token, group=group)
     if worker.state == "stopping":
-        tree.note_signalled()
+        tree.mark_signalled()
 
     def exited() -> bool:
         process = processes.read(worker.pid)

@@ -51,7 +51,7 @@ class JobApp(BaseApp, WorkerOwner):
         super().__init__(context, name, settings, hosts, when_gone)
         self._launcher = Launcher(self)
         self._run: Worker | None = None
-        self._left_out = ""
+        self._skipped = ""
         self._record = RecordFile(self._file("jobs"), JobRecord)
         self._timetable = Timetable(context.clock, self._record, self._due, wall)
         self._wall = wall
@@ -66,7 +66,7 @@ class JobApp(BaseApp, WorkerOwner):
         return not self.settings.running and not self._launcher.workers
 
     @property
-    def answers(self) -> bool:
+    def is_online(self) -> bool:
         """Always true: apps that depend on a job don't wait for it."""
         return True
 
@@ -84,11 +84,11 @@ class JobApp(BaseApp, WorkerOwner):
         self.crashes.forget()
         self._record.forget()
 
-    def _become(self, settings: App, hosts: Hosts) -> None:
+    def _reconfigure(self, settings: App, hosts: Hosts) -> None:
         """Leave the current run alone, unless the job is stopped."""
         self._apply(settings, hosts)
-        self._run = self._run or self._launcher.inherited(0, self)
-        self._launcher.end_inherited(self.context.heritage.take_rest(self.name))
+        self._run = self._run or self._launcher.adopt_inherited(0, self)
+        self._launcher.end_inherited(self.context.inherited_workers.take_rest(self.name))
         self._timetable.converge(settings)
         if not settings.running:
             self._stop()
@@ -96,7 +96,7 @@ class JobApp(BaseApp, WorkerOwner):
     def _stop(self) -> None:
         run, self._run = self._run, None
         if run is not None:
-            self._keep("stopped", self.context.clock.seconds() - run.started)
+            self._record_run("stopped", self.context.clock.seconds() - run.started)
             run.stop(drain=False)
         self.changed()
 
@@ -121,7 +121,7 @@ class JobApp(BaseApp, WorkerOwner):
     def restart(self, candidate: App | None = None) -> Deferred[None]:
         """Use ``candidate`` for future runs; the current one continues."""
         if candidate is not None:
-            self._become(candidate, self.hosts)
+            self._reconfigure(candidate, self.hosts)
         return succeed(None)
 
     # -- runs
@@ -130,38 +130,38 @@ class JobApp(BaseApp, WorkerOwner):
         if self._run is None:
             self.run_now()
             return
-        self._left_out = "a run was skipped: the previous one has not finished yet"
-        self.remark(self._left_out)
+        self._skipped = "a run was skipped: the previous one has not finished yet"
+        self.log(self._skipped)
 
     def run_now(self) -> None:
         """Start a run, unless one is in progress."""
         if self._run is not None:
             return
-        self._left_out, self.failure = "", None
+        self._skipped, self.failure = "", None
         try:
             self._run = self._launcher.launch(0, self.settings, self)
         except OodError as error:
-            self._failed(self.not_started(0, error))
+            self._failed(self.start_failure(0, error))
 
     def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002 - there is just one
         """Handle the end of a run, which succeeded if its exit status is 0."""
         self._run = None
         if death.code is None and death.signal is None:
-            self._keep("ended", death.uptime_seconds)
-            self.remark(f"the run {death.reason}: ood was killed and started again meanwhile")
+            self._record_run("ended", death.uptime_seconds)
+            self.log(f"the run {death.reason}: ood was killed and started again meanwhile")
         elif death.code == 0:
-            self._keep("succeeded", death.uptime_seconds)
-            self.remark(f"the run succeeded after {describe_seconds(death.uptime_seconds)}")
+            self._record_run("succeeded", death.uptime_seconds)
+            self.log(f"the run succeeded after {describe_seconds(death.uptime_seconds)}")
         else:
             self._failed(death)
 
     def _failed(self, death: Death) -> None:
-        self.note(death)
-        self.failure = error = self.error(death, was_online=True)
-        self.remark(error.message)
-        self._keep("failed", death.uptime_seconds, death.reason)
+        self.record_death(death)
+        self.failure = error = self.error_for(death, was_online=True)
+        self.log(error.message)
+        self._record_run("failed", death.uptime_seconds, death.reason)
 
-    def _keep(self, outcome: str, seconds: float, reason: str = "") -> None:
+    def _record_run(self, outcome: str, seconds: float, reason: str = "") -> None:
         """Record the result of a run."""
         began = stamp(self._wall() - timedelta(seconds=seconds))
         duration_ms = round(seconds * 1000)
@@ -185,7 +185,7 @@ class JobApp(BaseApp, WorkerOwner):
         next_run = self._timetable.next_run
         return msgspec.structs.replace(
             basic_status(self, self._state(), 0),
-            trouble=(self._left_out,) if self._left_out else (),
+            trouble=(self._skipped,) if self._skipped else (),
             workers=tuple(map(worker_status, self.workers)),
             job=JobStatus(
                 schedule=self.settings.schedule or "",

@@ -16,7 +16,7 @@ from ood.common.recordfile import RecordFile
 from ood.model.document import App
 from ood.model.status import JobRun
 
-LOOK_SECONDS_MAX = 30.0
+CHECK_SECONDS_MAX = 30.0
 """Longest interval between checks: clocks are adjusted, and machines are suspended."""
 LOCAL_FILE = "/etc/localtime"
 """File with the machine's time zone."""
@@ -88,7 +88,7 @@ class Timetable:
         times = f"{app.schedule} {app.timezone or ''}".rstrip()
         if self._record.record.schedule != times:
             self._record.change(schedule=times, since=self._now())
-        self._look()
+        self._check()
 
     def stop(self) -> None:
         """Start no more runs; one that becomes due meanwhile is started when the schedule is
@@ -98,7 +98,7 @@ class Timetable:
             self._timer.cancel()
         self._timer = None
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now, since, schedule = self._now(), self._record.record.since, self._app.schedule
         if schedule is None:
             return
@@ -108,7 +108,7 @@ class Timetable:
             self._record.change(since=now)
             self._run()
         seconds = (next_time(schedule, now) - now).total_seconds()
-        self._timer = self._clock.callLater(min(max(seconds, 0), LOOK_SECONDS_MAX), self._look)
+        self._timer = self._clock.callLater(min(max(seconds, 0), CHECK_SECONDS_MAX), self._check)
 
 
 def find_zone(name: str | None) -> tzinfo:

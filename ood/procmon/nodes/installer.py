@@ -36,8 +36,8 @@ SYNC_SECONDS_MAX = 120.0
 PARTIAL = ".partial"
 """Suffix of a directory that is being unpacked."""
 
-Told = Callable[[str], None]
-"""``told(text)``: called with the current step, if it is slow."""
+Progress = Callable[[str], None]
+"""``progress(text)``: called with the current step, if it is slow."""
 
 _LIBRARY = re.compile(r"loading shared libraries: (lib[\w+]+)\.so\.(\d+)")
 """The dynamic linker's message; Node 25 and later need libatomic, which small systems lack."""
@@ -71,7 +71,7 @@ class NodeInstaller:
         self._index = PipIndex(self._runner, inherited)
         self._lock = DeferredLock()
 
-    def present(self) -> list[Version]:
+    def installed(self) -> list[Version]:
         found = (parse_version(name) for name in self._names() if not name.endswith(PARTIAL))
         return sorted(version for version in found if version is not None)
 
@@ -87,15 +87,15 @@ class NodeInstaller:
 
     async def _check(self, node: str, version: Version) -> None:
         """:raises UnusableNodeError: the program doesn't run, or is another version."""
-        said = await self._last_line(node)
-        if parse_version(said) == version:
+        output = await self._last_line(node)
+        if parse_version(output) == version:
             return
         reason = f"Node {spelled(version)} doesn't run on this machine"
-        if library := _LIBRARY.search(said):
+        if library := _LIBRARY.search(output):
             name, number = library.groups()
             hint = f"install it: apt install {quote(name + number)}"
             raise UnusableNodeError(f"{reason}: it needs the library {name}.so.{number}", hint)
-        why = said.replace(f"{node}: ", "")
+        why = output.replace(f"{node}: ", "")
         hint = "choose an older one, or install it yourself and set node to system"
         raise UnusableNodeError(f"{reason}: {why}" if why else reason, hint)
 
@@ -114,42 +114,42 @@ class NodeInstaller:
         """
         await self._lock.acquire()
         try:
-            with self._place() as place:
+            with self._scratch_directory() as scratch:
                 try:
-                    return await self.releases.versions(place)
+                    return await self.releases.versions(scratch)
                 except UnavailableError as error:
                     self.log.info("asking pip for versions of Node: {error}", error=error)
-            with self._place() as place:
-                return dict.fromkeys(await self._index.versions(place), False)
+            with self._scratch_directory() as scratch:
+                return dict.fromkeys(await self._index.versions(scratch), False)
         finally:
             self._lock.release()
 
     @contextmanager
-    def _place(self) -> Iterator[Path]:
-        """Return a temporary directory for a download.
+    def _scratch_directory(self) -> Iterator[Path]:
+        """Yield a temporary directory for a download.
 
         :raises UnavailableError: it can't be created.
         """
         try:
             self._directory.mkdir(mode=0o755, parents=True, exist_ok=True)
             self._directory.chmod(0o755)  # apps' users run programs in it
-            place = Path(tempfile.mkdtemp(prefix=".fetch-", dir=self._directory))
+            scratch = Path(tempfile.mkdtemp(prefix=".fetch-", dir=self._directory))
         except OSError as error:
             raise UnavailableError(f"can't use {self._directory}: {error.strerror}") from None
         try:
-            yield place
+            yield scratch
         finally:
-            shutil.rmtree(place, ignore_errors=True)
+            shutil.rmtree(scratch, ignore_errors=True)
 
-    async def fetch(self, version: Version, told: Told) -> None:
+    async def fetch(self, version: Version, progress: Progress) -> None:
         """Install ``version``; concurrent calls share one download.
 
         :raises UnavailableError: that failed.
         """
         await self._lock.acquire()
         try:
-            if version not in self.present():
-                told(f"fetching Node {spelled(version)}")
+            if version not in self.installed():
+                progress(f"fetching Node {spelled(version)}")
                 await self._install(version)
         finally:
             self._lock.release()
@@ -157,10 +157,10 @@ class NodeInstaller:
     async def _install(self, version: Version) -> None:
         target = self._directory / spelled(version)
         partial = target.with_name(target.name + PARTIAL)
-        with self._place() as place, self._place() as other:
+        with self._scratch_directory() as scratch, self._scratch_directory() as pip_scratch:
             await self._remove(partial)
             try:
-                await self._get(version, partial, place, other)
+                await self._get(version, partial, scratch, pip_scratch)
                 await self._check(str(partial / "bin/node"), version)
                 await self._run("sync", "-f", str(partial))
                 partial.rename(target)
@@ -170,20 +170,20 @@ class NodeInstaller:
             finally:
                 await to_the_end(self._remove(partial))
 
-    async def _get(self, version: Version, target: Path, place: Path, other: Path) -> None:
+    async def _get(self, version: Version, target: Path, scratch: Path, pip_scratch: Path) -> None:
         """Download a version to ``target``.
 
-        :param place: a directory for downloads, as is ``other``.
+        :param scratch: a directory for downloads, as is ``pip_scratch``.
         """
         try:
-            made = await self.releases.download(version, place)
+            downloaded = await self.releases.download(version, scratch)
         except UnavailableError as error:
             self.log.info("asking pip for Node: {error}", error=error)
-            wheel = await self._index.download(version, other)
+            wheel = await self._index.download(version, pip_scratch)
             await to_the_end(self._blocking(unpack, wheel, target))
         else:
-            await to_the_end(self._blocking(take_over, made))
-            made.rename(target)
+            await to_the_end(self._blocking(take_over, downloaded))
+            downloaded.rename(target)
 
     async def _blocking(self, work: Callable[..., None], *arguments: Path) -> None:
         await self._in_thread(work, *arguments)
@@ -194,9 +194,11 @@ class NodeInstaller:
         try:
             running = _programs()
             for name in self._names():
-                place = self._directory / name
-                if name not in used and not any(one.startswith(f"{place}/") for one in running):
-                    await self._remove(place)
+                path = self._directory / name
+                if name not in used and not any(
+                    program.startswith(f"{path}/") for program in running
+                ):
+                    await self._remove(path)
         finally:
             self._lock.release()
 

@@ -58,39 +58,39 @@ class NodeReleases:
         self._inherited = inherited
         self.mirror = ""
 
-    async def versions(self, place: Path) -> dict[Version, bool]:
+    async def versions(self, scratch: Path) -> dict[Version, bool]:
         """Return the versions for this platform, and whether each fixes vulnerabilities.
 
-        :param place: a directory for downloads.
+        :param scratch: a directory for downloads.
         :raises UnavailableError: no server answers.
         """
         found: dict[Version, bool] = {}
-        for line in await self._run(place, LIST_SECONDS_MAX):
+        for line in await self._run(scratch, LIST_SECONDS_MAX):
             version = parse_version(line)
             if version is not None:
                 found[version] = line.endswith(SAFER)
         return found
 
-    async def download(self, version: Version, place: Path) -> Path:
-        """Download a version into ``place``; return its directory.
+    async def download(self, version: Version, scratch: Path) -> Path:
+        """Download a version into ``scratch``; return its directory.
 
         :raises UnavailableError: that failed.
         """
-        await self._run(place, DOWNLOAD_SECONDS_MAX, spelled(version))
-        return place / "node"
+        await self._run(scratch, DOWNLOAD_SECONDS_MAX, spelled(version))
+        return scratch / "node"
 
-    async def _run(self, place: Path, seconds: float, version: str = "") -> list[str]:
+    async def _run(self, scratch: Path, seconds: float, version: str = "") -> list[str]:
         machine = _MACHINES.get(platform.machine())
         if machine is None or platform.libc_ver()[0] != "glibc":
             raise UnavailableError("nodejs.org has no Node for this platform")
-        target = place / "node"
+        target = scratch / "node"
         target.mkdir()
-        account = nobody(place, target)
-        wanted = {
+        account = nobody(scratch, target)
+        request = {
             "mirror": self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG,
             "registry": npm_registry(self._inherited),
             "kind": f"linux-{machine}",
-            "scratch": str(place),
+            "scratch": str(scratch),
             "target": str(target),
             "version": version,
         }
@@ -100,7 +100,7 @@ class NodeReleases:
             downloader_environment(self._inherited),
             seconds=seconds,
             said=lines.append,
-            stdin=json.dumps(wanted).encode(),
+            stdin=json.dumps(request).encode(),
         )
         if done.fault:
             why = lines[-1] if lines else done.fault

@@ -57,21 +57,21 @@ class Releases:
         self._scratch = scratch
 
     def versions(self) -> Iterator[tuple[Version, bool]]:
-        for one in _json(f"{self._url}/index.json", self._scratch):
-            version = parse_version(str(one["version"]))
-            if version is not None and self._kind in one["files"]:
-                yield version, bool(one.get("security"))
+        for release in _json(f"{self._url}/index.json", self._scratch):
+            version = parse_version(str(release["version"]))
+            if version is not None and self._kind in release["files"]:
+                yield version, bool(release.get("security"))
 
     def get(self, version: Version, target: str) -> None:
-        place = f"{self._url}/v{spelled(version)}"
-        with download(f"{place}/SHASUMS256.txt", self._scratch) as file:
+        base_url = f"{self._url}/v{spelled(version)}"
+        with download(f"{base_url}/SHASUMS256.txt", self._scratch) as file:
             lines = file.read(INDEX_BYTES_MAX).decode("utf-8", "replace").splitlines()
         digests = {name: digest for digest, name in map(str.split, filter(None, lines))}
         name = f"node-v{spelled(version)}-{self._kind}.tar"
         found = next((name + end for end in (".xz", ".gz") if name + end in digests), None)
         if found is None:
-            raise ArchiveError(f"{place} has no {name}.xz")
-        with download(f"{place}/{found}", self._scratch) as archive:
+            raise ArchiveError(f"{base_url} has no {name}.xz")
+        with download(f"{base_url}/{found}", self._scratch) as archive:
             _check(archive, "sha256", digests[found], found)
             fill(archive, target)
 
@@ -106,19 +106,19 @@ class Registry:
         """Return the newest npm that runs on a version of Node, up to the major of its line."""
         major = next(npm for first, npm in reversed(NPM_MAJORS) if node[0] >= first)
         found = {}
-        for text, about in self._package("npm").items():
+        for text, metadata in self._package("npm").items():
             version = parse_version(text)
             if version is not None and spelled(version) == text and version[0] <= major:
-                wanted = about.get("engines", {}).get("node", "*")
-                if node in parse_range(wanted if isinstance(wanted, str) else "*", FUTURE):
-                    found[version] = about
+                engines = metadata.get("engines", {}).get("node", "*")
+                if node in parse_range(engines if isinstance(engines, str) else "*", FUTURE):
+                    found[version] = metadata
         if not found:
             raise ArchiveError(f"the registry has no npm for Node {spelled(node)}")
         newest: Mapping[str, Any] = found[max(found)]
         return newest
 
-    def _archive(self, about: Mapping[str, Any]) -> IO[bytes]:
-        dist = about["dist"]
+    def _archive(self, metadata: Mapping[str, Any]) -> IO[bytes]:
+        dist = metadata["dist"]
         url = str(dist["tarball"])
         archive = download(url, self._scratch)
         if "integrity" in dist:
@@ -150,18 +150,18 @@ def main(user: str) -> int:
     A request with ``version`` downloads it into ``target``, another one lists the versions. After a
     failure the last line of output has the reason.
     """
-    wanted = json.load(sys.stdin)  # noqa: TID251 - ood's own
+    request = json.load(sys.stdin)  # noqa: TID251 - ood's own
     if user:
         become(user)
-    places = (Releases, wanted["mirror"]), (Registry, wanted["registry"])
+    sources = (Releases, request["mirror"]), (Registry, request["registry"])
     problems = []
-    for kind, url in places:
-        source: Source = kind(url, wanted["kind"], wanted["scratch"])
+    for kind, url in sources:
+        source: Source = kind(url, request["kind"], request["scratch"])
         try:
-            if wanted["version"]:
-                version = parse_version(wanted["version"])
+            if request["version"]:
+                version = parse_version(request["version"])
                 assert version is not None
-                source.get(version, wanted["target"])
+                source.get(version, request["target"])
             else:
                 _list(source)
         except (ArchiveError, OSError, ValueError, KeyError, TypeError) as error:

@@ -39,8 +39,8 @@ from ood.model.nodeversions import (
     spelled,
     supported_lts,
 )
-from ood.procmon.nodes.installer import NodeInstaller, Told, UnusableNodeError
-from ood.procmon.nodes.wanted import NODE_PROGRAMS, Wanted, today, wanted_by
+from ood.procmon.nodes.installer import NodeInstaller, Progress, UnusableNodeError
+from ood.procmon.nodes.requirements import NODE_PROGRAMS, RequiredVersion, required_by, today
 from ood.procmon.system.accounts import runner_of
 from ood.procmon.system.command import NodeRuntime, ResolvedCommand
 from ood.procmon.system.runner import Runner
@@ -49,7 +49,7 @@ RETRY_PAUSES_SECONDS = (5.0, 15.0, 60.0, 300.0, 900.0)
 """Pauses between attempts to get the Node of an app: the network may be down at boot."""
 FAILURES_MAX = 3
 """Failed downloads for one choice: a mirror may lack a version or two, but not all."""
-LOOK_SECONDS = 86_400.0
+CHECK_SECONDS = 86_400.0
 """Interval between checks for vulnerable versions; new ones are announced every few weeks."""
 ANSWER_SECONDS_MAX = 20.0
 """Timeout for Node's list of accepted options."""
@@ -82,18 +82,18 @@ class _Offer:
         if self.failures >= FAILURES_MAX:
             self.versions = ()
         elif isinstance(error, UnusableNodeError):
-            self.versions = [one for one in self.versions if one[0] < version[0]]
+            self.versions = [other for other in self.versions if other[0] < version[0]]
         else:
-            self.versions = [one for one in self.versions if one != version]
+            self.versions = [other for other in self.versions if other != version]
 
-    def refusal(self, wanted: Wanted) -> OodError:
+    def refusal(self, required: RequiredVersion) -> OodError:
         """Return an error that names the unavailable version and the available ones."""
         if self.fault is not None:
             return self.fault
         newest = {version[0]: spelled(version) for version in sorted(self.versions)}
         own = [f"{spelled(self.machine)} (the machine's)"] if self.machine else []
         allowed = ", ".join([*own, *newest.values()])
-        return InvalidError([Fault("node", f"{wanted.text} is not available", allowed)])
+        return InvalidError([Fault("node", f"{required.text} is not available", allowed)])
 
 
 def _has_choice(app: App) -> bool:
@@ -128,17 +128,19 @@ class NodeVersions(TaskService):
         self._restored = restored
         self._settle = settle
         self._clock = clock
-        self._getting: set[str] = set()
+        self._downloading: set[str] = set()
         self._document = Document()
         self._background = Background()
         environment = os.environ if inherited is None else inherited
         self._runner = Runner(reactor, clock)
         self._installer = NodeInstaller(reactor, clock, in_thread, runtime.versions, environment)
         self._runtime = runtime
-        self._asked: object = None
+        self._probed: object = None
         self._offered: Mapping[Version, bool] = {}
-        self._looks = Periodic(
-            clock, LOOK_SECONDS, lambda: self._background.run("asking for Node", self._look())
+        self._timer = Periodic(
+            clock,
+            CHECK_SECONDS,
+            lambda: self._background.run("asking for Node", self._check_vulnerabilities()),
         )
 
     def shortcoming(self, version: str) -> str:
@@ -146,23 +148,23 @@ class NodeVersions(TaskService):
         parsed = self._runtime.machine if version == SYSTEM else parse_version(version)
         if parsed is None:
             return ""
-        newer = [one for one in self._offered if one[0] == parsed[0] and one > parsed]
-        closes = any(self._offered[one] for one in newer)
+        newer = [other for other in self._offered if other[0] == parsed[0] and other > parsed]
+        closes = any(self._offered[other] for other in newer)
         return shortcoming(parsed, max(newer) if closes else None, today())
 
-    async def _look(self) -> None:
+    async def _check_vulnerabilities(self) -> None:
         """Check which versions are vulnerable, if any app uses a version installed by ood."""
         if self.present():
             with suppress(UnavailableError):
-                await self.tracked(self._ask)
+                await self.tracked(self._refresh_offered)
 
-    async def _ask(self) -> Mapping[Version, bool]:
+    async def _refresh_offered(self) -> Mapping[Version, bool]:
         self._offered = await self._installer.offered()
         return self._offered
 
     def present(self) -> list[str]:
         """Return the installed versions, except the machine's own."""
-        return [spelled(version) for version in self._installer.present()]
+        return [spelled(version) for version in self._installer.installed()]
 
     def machine(self) -> Deferred[Version | None]:
         """Fire with the version of the machine's own Node; None if there is none."""
@@ -175,12 +177,12 @@ class NodeVersions(TaskService):
     def startService(self) -> None:
         """Download missing versions, as after a move to another machine."""
         super().startService()  # type: ignore[no-untyped-call]
-        self._looks.start()
+        self._timer.start()
         self.converge(self._document)
 
     def stopService(self) -> Deferred[None]:
         """Cancel all downloads; fire when they have ended."""
-        self._looks.stop()
+        self._timer.stop()
         return super().stopService()
 
     def converge(self, document: Document) -> None:
@@ -189,19 +191,19 @@ class NodeVersions(TaskService):
         self._installer.releases.mirror = document.settings.node_mirror or ""
         if not self.running:
             return
-        for name in self._lacking() - self._getting:
-            self._getting.add(name)
+        for name in self._apps_without_node() - self._downloading:
+            self._downloading.add(name)
             self._background.run(f"getting Node for {name}", self._get(name))
 
-    def _lacking(self) -> set[str]:
+    def _apps_without_node(self) -> set[str]:
         """Return the apps that should run, but whose Node isn't installed."""
-        here = {*self.present(), *([SYSTEM] if self._has_own() else [])}
+        installed = {*self.present(), *([SYSTEM] if self._has_own() else [])}
         return {
             name
             for name, app in self._document.apps.items()
             if app.running
             and app.is_program
-            and app.node_version() not in here
+            and app.node_version() not in installed
             and _has_choice(app)
         }
 
@@ -217,12 +219,12 @@ class NodeVersions(TaskService):
         try:
             await self.tracked(lambda: self._try(name))
         finally:
-            self._getting.discard(name)
+            self._downloading.discard(name)
 
     async def _try(self, name: str) -> None:
         """Install the Node of an app, with several attempts."""
         for pause in (*RETRY_PAUSES_SECONDS, None):
-            if name not in self._lacking():
+            if name not in self._apps_without_node():
                 return
             try:
                 await self._get_once(name, self._document.apps[name])
@@ -257,13 +259,13 @@ class NodeVersions(TaskService):
         except (OodError, OSError):
             return None
         stamp = (path, status.st_ino, status.st_mtime_ns)
-        if self._asked != stamp:
+        if self._probed != stamp:
             self._runtime.machine = await self._installer.version_of(path)
-            self._asked = stamp
+            self._probed = stamp
         return self._runtime.machine
 
     def choose(
-        self, app: App, told: Told = lambda _: None, *, installs: bool = False
+        self, app: App, progress: Progress = lambda _: None, *, installs: bool = False
     ) -> Deferred[NodeChoice | None]:
         """Choose and install the Node for ``app``; fire with the choice, None for the machine's
         own.
@@ -273,41 +275,41 @@ class NodeVersions(TaskService):
         :param app: the app, with its real working directory.
         :param installs: whether npm is needed, too.
         """
-        return self.tracked(lambda: self._checked(app, told, installs=installs))
+        return self.tracked(lambda: self._checked(app, progress, installs=installs))
 
-    async def _checked(self, app: App, told: Told, *, installs: bool) -> NodeChoice | None:
-        choice = await self._choose(app, told, installs=installs)
+    async def _checked(self, app: App, progress: Progress, *, installs: bool) -> NodeChoice | None:
+        choice = await self._choose(app, progress, installs=installs)
         if app.node_args and app.interpreter != "node":
             runtime = self._runtime.for_app(structs.replace(app, node_choice=choice))
             await _check_options(self._runner, runtime.node(), app)
         return choice
 
-    async def _choose(self, app: App, told: Told, *, installs: bool) -> NodeChoice | None:
+    async def _choose(self, app: App, progress: Progress, *, installs: bool) -> NodeChoice | None:
         if app.node == SYSTEM:
             return None
         machine = await self._machine()
-        wanted = wanted_by(app, machine, installs=installs)
+        required = required_by(app, machine, installs=installs)
         if machine is not None and (installs or app.interpreter == "npm") and not self._has_npm():
             why = "this machine has no npm"
-            wanted = wanted or Wanted(of_major(machine[0]), "npm", why, guessed=True)
+            required = required or RequiredVersion(of_major(machine[0]), "npm", why, guessed=True)
             machine = None
-        if wanted is None:
+        if required is None:
             kept = app.release is not None and app.node_version() in self.present()
             # A release runs on the Node that it was built with.
             return app.node_choice if kept else None
-        here = self._here(wanted.range, app, machine, newest=wanted.by_user)
-        if here is not None:
-            return NodeChoice(version=here, because=wanted.because)
-        told("asking which versions of Node there are")
+        installed = self._installed_match(required.range, app, machine, newest=required.by_user)
+        if installed is not None:
+            return NodeChoice(version=installed, because=required.because)
+        progress("asking which versions of Node there are")
         offer = await self._offer(machine)
-        fetched = await self._fetch(wanted.range, offer, told, newest=wanted.by_user)
+        fetched = await self._fetch(required.range, offer, progress, newest=required.by_user)
         if fetched is not None:
-            return NodeChoice(version=fetched, because=wanted.because)
-        if wanted.by_user:
-            raise offer.refusal(wanted)
-        return await self._instead(wanted, app, offer, told)
+            return NodeChoice(version=fetched, because=required.because)
+        if required.by_user:
+            raise offer.refusal(required)
+        return await self._fallback(required, app, offer, progress)
 
-    def _here(
+    def _installed_match(
         self, allowed: Range, app: App, machine: Version | None, *, newest: bool = False
     ) -> str | None:
         """Return a version that needs no download.
@@ -317,75 +319,81 @@ class NodeVersions(TaskService):
 
         :param newest: any line will do, the newer the better.
         """
-        present = self._installer.present()
+        installed = self._installer.installed()
         before = parse_version(app.node_version())
         if before is not None:
-            if before in present and before in allowed:
+            if before in installed and before in allowed:
                 return spelled(before)
-            akin = best(allowed & of_major(before[0]), present, today())
-            if akin is not None:
-                return spelled(akin)
+            same_major = best(allowed & of_major(before[0]), installed, today())
+            if same_major is not None:
+                return spelled(same_major)
         if machine is not None and machine in allowed:
             return SYSTEM
         lines = [] if newest else proven(allowed, today())
-        version = best(allowed & of_major(lines[0]) if lines else allowed, present, today())
+        version = best(allowed & of_major(lines[0]) if lines else allowed, installed, today())
         return None if version is None else spelled(version)
 
     async def _offer(self, machine: Version | None) -> _Offer:
         try:
-            return _Offer(machine, await self._ask())
+            return _Offer(machine, await self._refresh_offered())
         except UnavailableError as error:
             return _Offer(machine, [], error)
 
     async def _fetch(
-        self, allowed: Range, offer: _Offer, told: Told, *, newest: bool = False
+        self, allowed: Range, offer: _Offer, progress: Progress, *, newest: bool = False
     ) -> str | None:
         """Return the best allowed version that is installed or can be; None if there is none."""
         lines = [] if newest else proven(allowed, today())
-        for one in (*(allowed & of_major(line) for line in lines), allowed):
-            while version := best(one, (*offer.versions, *self._installer.present()), today()):
+        for line_range in (*(allowed & of_major(line) for line in lines), allowed):
+            while version := best(
+                line_range, (*offer.versions, *self._installer.installed()), today()
+            ):
                 try:
-                    await self._installer.fetch(version, told)
+                    await self._installer.fetch(version, progress)
                 except UnavailableError as error:
                     offer.give_up(version, error)
                 else:
                     return spelled(version)
         return None
 
-    async def _instead(self, wanted: Wanted, app: App, offer: _Offer, told: Told) -> NodeChoice:
+    async def _fallback(
+        self, required: RequiredVersion, app: App, offer: _Offer, progress: Progress
+    ) -> NodeChoice:
         """Return the closest available version to the one that the site's files require."""
-        near, major = wanted.range.widened(), wanted.range.majors()
-        found = self._here(near, app, offer.machine) or await self._fetch(near, offer, told)
-        found = found or await self._fetch(major, offer, told)
-        found = found or self._here(major, app, offer.machine)
+        near, major = required.range.widened(), required.range.majors()
+        found = self._installed_match(near, app, offer.machine) or await self._fetch(
+            near, offer, progress
+        )
+        found = found or await self._fetch(major, offer, progress)
+        found = found or self._installed_match(major, app, offer.machine)
         if found is not None:
             return NodeChoice(
-                version=found, because=f"{wanted.because}, or the closest available version"
+                version=found, because=f"{required.because}, or the closest available version"
             )
-        if not wanted.guessed:
-            found = await self._closest(wanted.range, offer, told)
+        if not required.guessed:
+            found = await self._closest(required.range, offer, progress)
         if found is None and offer.machine is not None:
             found = SYSTEM
         elif found is None:
             found = await self._fetch(
-                supported_lts(today()), offer, told, newest=not wanted.guessed
+                supported_lts(today()), offer, progress, newest=not required.guessed
             )
         if found is None:
-            raise offer.refusal(wanted)
-        if wanted.guessed:
-            return NodeChoice(version=found, because=wanted.because)
+            raise offer.refusal(required)
+        if required.guessed:
+            return NodeChoice(version=found, because=required.because)
         why = f": {offer.fault.message}" if offer.fault else ""
-        lacking = f"{wanted.because} is not available{why}"
-        return NodeChoice(version=found, because=wanted.because, lacking=lacking)
+        lacking = f"{required.because} is not available{why}"
+        return NodeChoice(version=found, because=required.because, lacking=lacking)
 
-    async def _closest(self, allowed: Range, offer: _Offer, told: Told) -> str | None:
+    async def _closest(self, allowed: Range, offer: _Offer, progress: Progress) -> str | None:
         """Return a version of the closest major; None if the machine's own is as close."""
-        known = [*self._installer.present(), *offer.versions]
+        known = [*self._installer.installed(), *offer.versions]
         distance = min(map(allowed.distance, known), default=None)
         if distance is None or (offer.machine and allowed.distance(offer.machine) <= distance):
             return None
-        closest = [one for one in known if allowed.distance(one) == distance]
-        return await self._fetch(of_major(*(one[0] for one in closest)), offer, told)
+        closest = [other for other in known if allowed.distance(other) == distance]
+        return await self._fetch(of_major(*(other[0] for other in closest)), offer, progress)
 
     def newest(self, app: App) -> Deferred[NodeChoice | None]:
         """Install the newest version of the major that ``app`` runs on; fire with the choice."""
@@ -396,11 +404,11 @@ class NodeVersions(TaskService):
         if app.node_choice is None or before is None:
             return app.node_choice
         allowed = of_major(before[0])
-        wanted = wanted_by(app, before)
-        if wanted is not None:
-            allowed = allowed & wanted.range
-        offered = await self._ask()
-        version = max((one for one in offered if one in allowed), default=before)
+        required = required_by(app, before)
+        if required is not None:
+            allowed = allowed & required.range
+        offered = await self._refresh_offered()
+        version = max((other for other in offered if other in allowed), default=before)
         await self._installer.fetch(max(version, before), lambda _: None)
         return NodeChoice(version=spelled(max(version, before)), because=app.node_choice.because)
 

@@ -40,8 +40,8 @@ def unpack(wheel: Path, target: Path) -> None:
 
 
 def _unpack(archive: zipfile.ZipFile, target: Path) -> None:
-    members = [one for one in archive.infolist() if one.filename.startswith(PREFIX)]
-    if sum(one.file_size for one in members) > UNPACKED_BYTES_MAX:
+    members = [member for member in archive.infolist() if member.filename.startswith(PREFIX)]
+    if sum(member.file_size for member in members) > UNPACKED_BYTES_MAX:
         raise ValueError("it is far too large")
     digests = _digests(archive)
     for member in members:
@@ -50,9 +50,9 @@ def _unpack(archive: zipfile.ZipFile, target: Path) -> None:
             continue
         if path.is_absolute() or ".." in path.parts:
             raise ValueError(f"it holds {member.filename}")
-        place = target / path
-        place.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        if _write(archive, member, place) != digests[member.filename]:
+        destination = target / path
+        destination.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        if _write(archive, member, destination) != digests[member.filename]:
             raise ValueError(f"{member.filename} doesn't match its checksum")
     if not (target / "bin/node").is_file():
         raise ValueError("it doesn't contain Node")
@@ -63,7 +63,7 @@ def _unpack(archive: zipfile.ZipFile, target: Path) -> None:
 
 def _digests(archive: zipfile.ZipFile) -> dict[str, bytes]:
     """Return the SHA-256 of each file, from the wheel's record."""
-    (name,) = (one for one in archive.namelist() if one.endswith(".dist-info/RECORD"))
+    (name,) = (entry for entry in archive.namelist() if entry.endswith(".dist-info/RECORD"))
     found = {}
     with io.TextIOWrapper(archive.open(name), encoding="utf-8", newline="") as file:
         for path, digest, _ in csv.reader(file):
@@ -73,10 +73,10 @@ def _digests(archive: zipfile.ZipFile) -> dict[str, bytes]:
     return found
 
 
-def _write(archive: zipfile.ZipFile, member: zipfile.ZipInfo, place: Path) -> bytes:
+def _write(archive: zipfile.ZipFile, member: zipfile.ZipInfo, destination: Path) -> bytes:
     executable = bool(member.external_attr >> 16 & 0o100)
     digest = hashlib.sha256()
-    with archive.open(member) as source, place.open("xb") as file:
+    with archive.open(member) as source, destination.open("xb") as file:
         while piece := source.read(PIECE_BYTES):
             digest.update(piece)
             file.write(piece)

@@ -82,10 +82,10 @@ def digest_of(directory: Path) -> str:
     Installed packages and git's own files are ignored. Blocks on the disk.
     """
     whole = hashlib.sha256()
-    for place, inner, names, handle in os.fwalk(directory):
+    for parent, inner, names, handle in os.fwalk(directory):
         inner[:] = sorted(name for name in inner if name not in UNWATCHED)
         for name in sorted((*names, *inner)):
-            path = os.path.relpath(os.path.join(place, name), directory)
+            path = os.path.relpath(os.path.join(parent, name), directory)
             whole.update(os.fsencode(path) + b"\0" + _digest_entry(name, handle))
     return whole.hexdigest()
 
@@ -145,8 +145,8 @@ async def pack(
     try:
         with part.open("w+b") as file:
             _lend(file.fileno(), account)
-            what = (f"--file={part}", f"--directory={directory}", ".")
-            command = ResolvedCommand((*_PACK, *what), "/", account)
+            arguments = (f"--file={part}", f"--directory={directory}", ".")
+            command = ResolvedCommand((*_PACK, *arguments), "/", account)
             await _run(runner, command, None, f"packing {directory.name}", allowed=_CHANGED)
             os.fchown(file.fileno(), os.geteuid(), os.getegid())
             os.fsync(file.fileno())

@@ -71,7 +71,7 @@ def _is_bare_repository(path: str) -> bool:
     return all(parts) and userfiles.is_file(f"{path}/HEAD")
 
 
-def _wall(account: SystemUser, path: Path) -> Path | None:
+def _blocker(account: SystemUser, path: Path) -> Path | None:
     """Return the path that keeps ``account`` from reading a directory; None if it can read it.
 
     :raises ReleaseError: nobody can read it.
@@ -87,15 +87,15 @@ def _reader(account: SystemUser, path: Path) -> SystemUser:
 
     :raises ReleaseError: the app's user can't read it, and no other may do so.
     """
-    wall = _wall(account, path)
-    if wall is None:
+    blocker = _blocker(account, path)
+    if blocker is None:
         return account
     if os.geteuid() == 0:
         with suppress(OSError):  # that user can't access it either
             reader = find(str(userfiles.owner_of(path)), None)
-            if reader.uid != account.uid and _wall(reader, path) is None:
+            if reader.uid != account.uid and _blocker(reader, path) is None:
                 return reader
-    reason = f"user {account.name} can't read {wall} ({describe(wall)})"
+    reason = f"user {account.name} can't read {blocker} ({describe(blocker)})"
     hint = f"give {account.name} permission, or deploy an archive, which ood opens itself"
     raise ReleaseError(reason, hint)
 
@@ -103,7 +103,7 @@ def _reader(account: SystemUser, path: Path) -> SystemUser:
 def _locked_repository(account: SystemUser, url: str) -> Path | None:
     """Return the directory of a local repository that an app's user can't read."""
     path = Path(url.removeprefix("file://"))
-    if not path.is_absolute() or not userfiles.exists(path) or _wall(account, path) is None:
+    if not path.is_absolute() or not userfiles.exists(path) or _blocker(account, path) is None:
         return None
     own = path / ".git"
     return own if userfiles.is_directory(own) else path
@@ -187,8 +187,8 @@ class SourceFetch:
         await self._steps.run(("mkdir", "-p", copy), FETCH_SECONDS_MAX)
         try:
             await self._hand_over(str(path), reader, copy)
-            there = core.GitSource(f"file://{copy}", source.ref)
-            await self._fetch_git(there, core.git_environment(there.url))
+            local = core.GitSource(f"file://{copy}", source.ref)
+            await self._fetch_git(local, core.git_environment(local.url))
         finally:
             await self._steps.run(("rm", "-rf", copy), FETCH_SECONDS_MAX)
 

@@ -66,7 +66,7 @@ SECRET_BYTES = 32
 """Size of a generated secret, matching the keys that are derived from it."""
 
 
-async def provide_own(
+async def provide_variables(
     app: App,
     before: Mapping[str, str],
     project: Project,
@@ -83,15 +83,15 @@ async def provide_own(
     site, kept, is_new = SiteDatabases(project), {**before, **app.env}, app.release is None
     usual = site.usual_values()
     wanted = {**usual, **dict.fromkeys(addresses_in(project), URL)}
-    places = site.data_paths() if app.source is not None else {}
-    wanted |= {name: DATA + path for name, path in places.items()}
+    data_paths = site.data_paths() if app.source is not None else {}
+    wanted |= {name: DATA + path for name, path in data_paths.items()}
     file = site.variable_of_file() if app.source is not None else ""
     wanted |= {file: FILE} if file else {}
     random = {*site.secrets(), *appjson.generated_secrets(project)}
     wanted |= {name: secrets.token_hex(SECRET_BYTES) for name in sorted(random)}
     env = {name: kept.get(name, text) for name, text in wanted.items() if is_new or name in kept}
-    new = [name for name in env if name not in kept and name != file and name not in places]
-    moved = {name: env[name] for name in places if name in env and name not in kept}
+    new = [name for name in env if name not in kept and name != file and name not in data_paths]
+    moved = {name: env[name] for name in data_paths if name in env and name not in kept}
     taken = [f"{name}={env[name]}" for name in new if env[name] == usual.get(name)]
     own = [name for name in new if env[name] != usual.get(name)]
     notes = [f"has values of its own for {', '.join(own)}"] if own else []
@@ -101,7 +101,7 @@ async def provide_own(
         directories = map(_directory_of, filled(moved).values())
         await steps.run(("mkdir", "-p", "--", *directories), MKDIR_SECONDS_MAX)
     if is_new:
-        notes += _lacking(project, {*env, *app.env, *site.own_variables}, steps)
+        notes += _missing_variables(project, {*env, *app.env, *site.own_variables}, steps)
     steps.context = steps.context.with_variables(filled(env))
     return Provided(env, tuple(notes), migrates=env.get(file) == FILE)
 
@@ -111,13 +111,13 @@ def _directory_of(path: str) -> str:
     return posixpath.dirname(path) if posixpath.splitext(path)[1] else path
 
 
-def _lacking(project: Project, known: Collection[str], steps: Steps) -> Iterator[str]:
+def _missing_variables(project: Project, known: Collection[str], steps: Steps) -> Iterator[str]:
     """Yield instructions for setting the variables that only the user can supply."""
-    for name, about in appjson.needed_variables(project):
+    for name, description in appjson.needed_variables(project):
         if name not in known:
             app = steps.context.env["OOD_APP"]
             setting = f"ood config -a {quote(app)} -s {quote(f'env.{name}')} VALUE"
-            yield f"it needs {name} ({about[:ABOUT_LENGTH_MAX]}): {setting}"
+            yield f"it needs {name} ({description[:ABOUT_LENGTH_MAX]}): {setting}"
 
 
 FILE = f"file:{DATA}/site.db"
@@ -133,18 +133,18 @@ async def provide(
     """
     site, wanted = SiteDatabases(project), order.answers.get(DATABASE, "")
     present = databases.engines(name)
-    new = [one for one in wanted.split(",") if one not in {"", ASK, NONE, *present}]
+    new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *present}]
     notes: list[str] = []
     missing: tuple[str, ...] = ()
     if wanted in {"", ASK} and app.release is None:
         needs = site.needs(app.env)
-        missing = tuple(one for one in needs.engines if one not in present)
+        missing = tuple(engine for engine in needs.engines if engine not in present)
         if missing and wanted == ASK:
             asked = question(missing)
             raise QuestionError(asked.text, asked.option, asked.choices)
-        notes += [advice(name, one) for one in missing]
+        notes += [advice(name, engine) for engine in missing]
         notes += [USUAL_REDIS] if needs.usual_redis else []
-        if needs.mongodb and not any(one.startswith(MONGODB) for one in app.env.values()):
+        if needs.mongodb and not any(value.startswith(MONGODB) for value in app.env.values()):
             notes.append(no_mongodb(name, site.variable_of_mongodb()))
     for engine in new:
         title = databases.engine(engine).title

@@ -58,7 +58,7 @@ class DeployKey:
         if self._path.exists():
             with Tree(lent.parent, context.account) as tree:
                 tree.write(LENT, self._path.read_bytes(), mode=0o600)
-            options += [f"-i{one}" for one in (str(lent), *OWN_KEYS)]
+            options += [f"-i{key}" for key in (str(lent), *OWN_KEYS)]
         ssh = context.env.get("GIT_SSH_COMMAND", "ssh")
         try:
             yield {"GIT_SSH_COMMAND": f"{ssh} {shlex.join(options)}"}
@@ -67,9 +67,9 @@ class DeployKey:
 
     async def explained(self, error: ReleaseError) -> ReleaseError:
         """Return the error that says why the repository can't be read, and what to do."""
-        said = "\n".join(error.log)
+        output = "\n".join(error.log)
         shown = without_logins(self._url)
-        if is_ssh(self._url) and any(one in said for one in REFUSALS):
+        if is_ssh(self._url) and any(phrase in output for phrase in REFUSALS):
             key = await self._public()
             hint = (
                 "add the key above to the repository's deploy keys (read access is enough), "
@@ -77,7 +77,7 @@ class DeployKey:
             )
             return ReleaseError(f"{shown} is private, and ood has no access yet", hint, (key,))
         address = ssh_address(self._url)
-        if address and any(one in said for one in ASKS_NAME):
+        if address and any(phrase in output for phrase in ASKS_NAME):
             hint = f"use {address} instead: ood then creates a key for it"
             return ReleaseError(f"{shown} is private or doesn't exist", hint)
         return error
@@ -96,5 +96,5 @@ class DeployKey:
 
 
 def _remove(lent: Path) -> None:
-    with suppress(FileNotFoundError), userfiles.entry(lent, follow=False) as (above, name):
-        os.unlink(name, dir_fd=above)
+    with suppress(FileNotFoundError), userfiles.entry(lent, follow=False) as (parent, name):
+        os.unlink(name, dir_fd=parent)

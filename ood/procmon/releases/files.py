@@ -114,14 +114,14 @@ class ReleaseFiles:
         target = self.directory(name, release)
         try:
             self.make_passages(name)
-            give(target, RELEASE_MODE, account)
+            make_owned_directory(target, RELEASE_MODE, account)
         except OSError as error:
             reason = f"can't create {error.filename or target}: {error.strerror}"
             raise ReleaseError(reason, remedy(error, "is the disk read-only?")) from None
-        wall = obstacle(account, target, os.X_OK)
-        if wall is not None:
+        blocker = obstacle(account, target, os.X_OK)
+        if blocker is not None:
             target.rmdir()
-            reason = f"user {account.name} can't access {wall} ({describe(wall)})"
+            reason = f"user {account.name} can't access {blocker} ({describe(blocker)})"
             raise ReleaseError(
                 reason, "use a home directory that it can access, such as /var/lib/ood"
             )
@@ -156,7 +156,7 @@ async def remove_tree(runner: Runner, path: Path) -> None:
         raise ReleaseError(f"{path} is not removed: rm {outcome.fault}", "", outcome.lines)
 
 
-def give(directory: Path, mode: int, account: SystemUser) -> None:
+def make_owned_directory(directory: Path, mode: int, account: SystemUser) -> None:
     """Create a directory that belongs to ``account``."""
     directory.mkdir(exist_ok=True, mode=0o700)
     if account.other:

@@ -147,8 +147,8 @@ class Installation:
         if brought and not resumed and name == "npm" and "ci" not in command:
             self._steps.begin("building native modules for this Node")
             await self._steps.run((*manager, "rebuild"), directory=plan.base)
-        for one in build:
-            await self._build(one, plan, manager, {**self._build_env(name), **plan.env})
+        for build_step in build:
+            await self._build(build_step, plan, manager, {**self._build_env(name), **plan.env})
         if whole and prune:
             self._prune_command = (*manager, *prune)
         return plan
@@ -188,12 +188,12 @@ class Installation:
     ) -> None:
         """Run a build command; type errors alone don't fail it."""
         assert plan.manager is not None
-        place = build.directory
-        where = f" in {place or 'its root'}" if place != plan.directory else ""
+        directory = build.directory
+        where = f" in {directory or 'its root'}" if directory != plan.directory else ""
         self._steps.begin(f"building ({plan.manager.name} {' '.join(build.arguments)}{where})")
         command = (*manager, *build.arguments)
         try:
-            await self._steps.run(command, directory=place, env=env)
+            await self._steps.run(command, directory=directory, env=env)
         except ReleaseError as error:
             options = self._steps.context.env.get("NODE_OPTIONS", "")
             if lacks_old_openssl(error) and OLD_OPENSSL not in options:
@@ -208,15 +208,15 @@ class Installation:
                 self.type_errors = error  # the compiler may have written all files nevertheless
                 return
             command = (*manager, *build.unchecked)
-            await self._steps.run(command, directory=place, env=env)
+            await self._steps.run(command, directory=directory, env=env)
 
     def _warn(self, text: str) -> None:
         self.warnings = (*self.warnings, text)
         self._steps.begin(text)
 
     def _build_env(self, manager: str) -> Mapping[str, str]:
-        places = self.files.names("")
-        yarn = manager == "yarn" or any(self.files.has(f"{one}/yarn.lock") for one in places)
+        directories = self.files.names("")
+        yarn = manager == "yarn" or any(self.files.has(f"{name}/yarn.lock") for name in directories)
         return {**BUILD_ENV, **YARN_BUILD_ENV} if yarn else BUILD_ENV
 
     def _use_node(self) -> None:

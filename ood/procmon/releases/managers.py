@@ -53,9 +53,9 @@ async def command_of(
         steps.context = steps.context.with_variables(dict.fromkeys(names, store))
     if manager.file:
         return (runtime.node(), os.path.join(steps.context.target, base, manager.file))
-    own = shutil.which(manager.name, path=steps.context.env.get("PATH", SYSTEM_PATH))
-    if own is not None and await _fits(own, manager, steps):
-        return (own,)
+    installed = shutil.which(manager.name, path=steps.context.env.get("PATH", SYSTEM_PATH))
+    if installed is not None and await _fits(installed, manager, steps):
+        return (installed,)
     return (await _fetched(manager, steps, runtime),)
 
 
@@ -78,8 +78,8 @@ def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[
 
 def _npm_major(runtime: NodeRuntime) -> int:
     """Return npm's major version; if it is unknown, one without special requirements."""
-    about = package(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
-    major = str(about.get("version")).partition(".")[0]
+    manifest = package(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
+    major = str(manifest.get("version")).partition(".")[0]
     return int(major) if major.isdigit() else NPM_KNOWS_INCLUDE
 
 
@@ -90,8 +90,8 @@ async def _fits(program: str, manager: PackageManager, steps: Steps) -> bool:
     steps.begin(f"looking for {manager.name} {manager.version}")
     # Outside of the project, whose settings could select another version.
     env = {"COREPACK_ENABLE_STRICT": "0", "COREPACK_ENABLE_PROJECT_SPEC": "0"}
-    said = await steps.run((program, "--version"), VERSION_SECONDS_MAX, directory="/", env=env)
-    major = (said[-1] if said else "").partition(".")[0]
+    lines = await steps.run((program, "--version"), VERSION_SECONDS_MAX, directory="/", env=env)
+    major = (lines[-1] if lines else "").partition(".")[0]
     return major == manager.version.partition(".")[0]
 
 
@@ -109,14 +109,14 @@ async def compile_with_python_3(steps: Steps, runtime: NodeRuntime) -> None:
 
 async def _fetched(manager: PackageManager, steps: Steps, runtime: NodeRuntime) -> str:
     """Return the program of a package manager, which npm downloads unless it is cached."""
-    wanted = f"{manager.name}@{manager.version or 'latest'}"
-    place = Path(steps.context.cache, "managers", wanted)
-    program = place / "node_modules" / ".bin" / manager.name
+    spec = f"{manager.name}@{manager.version or 'latest'}"
+    prefix = Path(steps.context.cache, "managers", spec)
+    program = prefix / "node_modules" / ".bin" / manager.name
     if not userfiles.exists(program):
-        steps.begin(f"fetching {wanted}")
+        steps.begin(f"fetching {spec}")
         modern = manager.name == "yarn" and not manager.version.startswith("1")
-        package = f"{MODERN_YARN}@{manager.version}" if modern else wanted
-        arguments = ("install", "--no-audit", "--no-fund", "--prefix", str(place), package)
+        package = f"{MODERN_YARN}@{manager.version}" if modern else spec
+        arguments = ("install", "--no-audit", "--no-fund", "--prefix", str(prefix), package)
         # In the cache, where the project's own settings don't apply.
         await steps.run(
             (*runtime.npm(), *arguments), FETCH_SECONDS_MAX, directory=steps.context.cache

@@ -31,27 +31,25 @@ async def unpack_project(source: NpmSource, steps: Steps, runtime: NodeRuntime) 
 
     :raises ReleaseError: the registry doesn't have it.
     """
-    wanted = f"{source.name}@{source.version or 'latest'}"
-    steps.begin(f"looking for {wanted}")
+    spec = f"{source.name}@{source.version or 'latest'}"
+    steps.begin(f"looking for {spec}")
     npm, cache = runtime.npm(), steps.context.cache
-    if await steps.run((*npm, "view", QUIET, wanted, "bin"), ASK_SECONDS_MAX, directory=cache):
+    if await steps.run((*npm, "view", QUIET, spec, "bin"), ASK_SECONDS_MAX, directory=cache):
         return False
-    steps.begin(f"fetching {wanted}")
-    fetched = await steps.run((*npm, "pack", QUIET, wanted), FETCH_SECONDS_MAX, directory=cache)
+    steps.begin(f"fetching {spec}")
+    fetched = await steps.run((*npm, "pack", QUIET, spec), FETCH_SECONDS_MAX, directory=cache)
     archive = os.path.join(cache, os.path.basename(fetched[-1]))
     context = steps.context
     await steps.run(("rm", "--", "package.json"), ASK_SECONDS_MAX)
-    await unpack(
-        steps.runner, Archive(archive, wanted), context.target, context.account, context.env
-    )
+    await unpack(steps.runner, Archive(archive, spec), context.target, context.account, context.env)
     await steps.run(("rm", "--", archive), ASK_SECONDS_MAX)
     return True
 
 
 def is_open(directory: Path) -> bool:
     """Whether the versions to install are not pinned by a lock file."""
-    about = package(str(directory))
-    if not (about.get("dependencies") or about.get("devDependencies")):
+    manifest = package(str(directory))
+    if not (manifest.get("dependencies") or manifest.get("devDependencies")):
         return False
     return not any(userfiles.is_file(directory / name) for name in LOCK_FILES)
 

@@ -63,7 +63,7 @@ COPY_SECONDS_MAX = 300.0
 
 
 @dataclass(frozen=True)
-class Found:
+class Detected:
     """The detected type of a release.
 
     :ivar settings: settings that make the app serve it.
@@ -108,35 +108,35 @@ class ProjectBuild:
         self._api = ApiAddress.read(self._answers[API]) if API in self._answers else None
         self._installation = Installation(steps, runtime, files, self._plan, self._builds)
 
-    async def make_ready(self) -> Found:
+    async def make_ready(self) -> Detected:
         """Install and build the project; return the settings that serve it.
 
         :raises QuestionError: the user has to decide something.
         :raises ReleaseError: a command failed, or nothing in it can serve.
         """
         plan = self._plan()
-        front = await self._make_frontend(plan.frontend) if plan.frontend else Found()
+        front = await self._make_frontend(plan.frontend) if plan.frontend else Detected()
         found = await self._make_ready_with_api(plan) if self._api else await self._make_ready(plan)
         if not self._settled and found.settings.get("type") != STATIC:
             front = await self._hand_to_server(front, plan, found.settings.get("script", ""))
-            found = Found({**found.settings, **front.settings}, (*front.notes, *found.notes))
-        found = Found(found.settings, (*self._installation.warnings, *found.notes))
+            found = Detected({**found.settings, **front.settings}, (*front.notes, *found.notes))
+        found = Detected(found.settings, (*self._installation.warnings, *found.notes))
         if self._settled:
             return found
         project = Project(self._files, plan.directory)
         name, source = self._steps.context.env["OOD_APP"], self._order.source or self._app.cwd
         hints = [*other_programs(project, name, source), *appjson.left_out(project, name, source)]
         hints += settings_to_copy(project, name) if self._app.release is None else ()
-        found = Found(found.settings, (*found.notes, *hints))
+        found = Detected(found.settings, (*found.notes, *hints))
         path = appjson.health_path(project)
         if not path or found.settings.get("type") in (STATIC, WORKER):
             return found
-        return Found({**found.settings, "healthPath": path}, found.notes)
+        return Detected({**found.settings, "healthPath": path}, found.notes)
 
-    async def _make_frontend(self, directory: str) -> Found:
+    async def _make_frontend(self, directory: str) -> Detected:
         """Prepare a server's front end, which is installed and built separately."""
         if self._settled:
-            return Found()
+            return Detected()
         self._for_visitors = True
         app = structs.replace(self._app, type=STATIC, script=None, directory="", origins={})
         order = structs.replace(
@@ -154,27 +154,27 @@ class ProjectBuild:
         found = await site._make_ready(site._plan())
         self._steps.context = outside
         path = os.path.join(directory, found.settings.get("root", "")).rstrip("/")
-        return await self._with_pages(Found(notes=site._installation.warnings), path)
+        return await self._with_pages(Detected(notes=site._installation.warnings), path)
 
-    async def _hand_to_server(self, front: Found, plan: Plan, script: str) -> Found:
+    async def _hand_to_server(self, front: Detected, plan: Plan, script: str) -> Detected:
         """Copy a built front end to the directory that the server serves it from."""
         server = Project(self._files, plan.directory)
         pages = front.settings.get("frontend") or built_beside(Project(self._files), server)
-        place, sends_all = (
+        destination, sends_all = (
             missing_static_directory(server, Server(script)) if pages else ("", False)
         )
-        if place:
-            await self._copy("", Copy(pages, place))
-        return Found(notes=front.notes) if sends_all else front
+        if destination:
+            await self._copy("", Copy(pages, destination))
+        return Detected(notes=front.notes) if sends_all else front
 
-    async def _with_pages(self, found: Found, path: str) -> Found:
+    async def _with_pages(self, found: Detected, path: str) -> Detected:
         """Add built pages that ood serves in front of a server."""
         self._steps.begin("having the front end call the API of this site")
         await self._steps.run(("sh", "-c", TO_OWN_API, "sh", path), COPY_SECONDS_MAX)
         notes = (*found.notes, f"front end: the files in {path}")
-        return Found({**found.settings, "frontend": path}, notes)
+        return Detected({**found.settings, "frontend": path}, notes)
 
-    async def _make_ready_with_api(self, plan: Plan) -> Found:
+    async def _make_ready_with_api(self, plan: Plan) -> Detected:
         """Prepare a server-rendered front end that calls its own site's API."""
         assert self._api is not None
         project, known = Project(self._files, plan.directory), self._steps.context.env
@@ -187,11 +187,11 @@ class ProjectBuild:
         found = await self._make_ready(plan)
         if found.settings.get("type") == STATIC:
             return found
-        return Found(
+        return Detected(
             {**found.settings, "env": {**env, **found.settings.get("env", {})}}, found.notes
         )
 
-    def _with_settings(self, found: Found, directory: str, script: str) -> Found:
+    def _with_settings(self, found: Detected, directory: str, script: str) -> Detected:
         """Copy example settings without which the program can't start."""
         project, app = Project(self._files, directory), self._steps.context.env["OOD_APP"]
         for example, real in [*required_settings(project, script)]:
@@ -205,10 +205,10 @@ class ProjectBuild:
                 f"directory (see ood status {shlex.quote(app)}), and run ood restart"
             )
             notes = found.notes if is_known else (*found.notes, note)
-            found = Found({**found.settings, "shared": shared}, notes)
+            found = Detected({**found.settings, "shared": shared}, notes)
         return found
 
-    async def _with_old_hashes(self, found: Found, project: Project) -> Found:
+    async def _with_old_hashes(self, found: Detected, project: Project) -> Detected:
         if not hashes_with_md4(project):
             return found
         try:  # Node 16 and older still have these hashes, and reject the option
@@ -216,7 +216,7 @@ class ProjectBuild:
         except ReleaseError:
             return found
         options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
-        return Found({**found.settings, "nodeArgs": options}, found.notes)
+        return Detected({**found.settings, "nodeArgs": options}, found.notes)
 
     async def _run_release_command(self, plan: Plan) -> None:
         """Run the release command of a Procfile or app.json, or apply the migrations of a database
@@ -260,7 +260,7 @@ class ProjectBuild:
         for name in absent_files(Project(self._files, plan.directory)):
             self._steps.write(name, "")
 
-    async def _make_ready(self, plan: Plan) -> Found:
+    async def _make_ready(self, plan: Plan) -> Detected:
         await self._write_files(plan)
         if plan.manager is not None:
             plan = await self._installation.run(plan)
@@ -274,14 +274,14 @@ class ProjectBuild:
             await self._run_release_command(plan)
             if self._prunable_settled(plan):
                 await self._installation.prune(plan)
-            return Found()
+            return Detected()
         result = self._migrating(self._result(plan))
         for copy in result.copies:
             await self._copy(result.directory, copy)
         if isinstance(result.serving, Server) and result.serving.command_line:
             text = f"#!/bin/sh\n{result.serving.command_line}\n"
             self._steps.write(os.path.join(result.directory, result.serving.script), text)
-        found = Found(result.settings(), (self._described(result),))
+        found = Detected(result.settings(), (self._described(result),))
         if isinstance(result.serving, Server):
             found = self._with_settings(found, result.directory, result.serving.script)
             found = await self._with_old_hashes(found, Project(self._files, result.directory))
@@ -343,12 +343,12 @@ class ProjectBuild:
         settings = result.settings()
         return not self._for_visitors and is_worker(self._files, settings, result.directory)
 
-    def _as_worker(self, found: Found) -> Found:
+    def _as_worker(self, found: Detected) -> Detected:
         command = f"ood config -a {shlex.quote(self._steps.context.env['OOD_APP'])} -s type node"
         note = f"it opens no port, so it is a worker; if it does: {command}"
-        return Found({**found.settings, "type": WORKER}, (*found.notes, note))
+        return Detected({**found.settings, "type": WORKER}, (*found.notes, note))
 
-    def _alone(self, found: Found, result: Result) -> Found:
+    def _alone(self, found: Detected, result: Result) -> Detected:
         """Disable overlapping workers for an app that writes its data when it ends."""
         saved = saving(self._files, found.settings, result.directory)
         if saved is None:
@@ -356,13 +356,13 @@ class ProjectBuild:
         settings = {**found.settings, "overlap": False}
         if saved.files:
             settings["shared"] = [*found.settings.get("shared", ()), *saved.files]
-        return Found(settings, (*found.notes, NO_OVERLAP_NOTE))
+        return Detected(settings, (*found.notes, NO_OVERLAP_NOTE))
 
     def _add_anew(self) -> str:
         """Return the command that runs the sources instead of serving them as static files."""
         name = self._steps.context.env["OOD_APP"]
-        typed = shlex.quote(self._order.source or self._app.cwd)
-        return f"to run it: ood delete {shlex.quote(name)} && ood init {shlex.quote(name)} {typed}"
+        quoted = shlex.quote(self._order.source or self._app.cwd)
+        return f"to run it: ood delete {shlex.quote(name)} && ood init {shlex.quote(name)} {quoted}"
 
     # -- building
 
@@ -396,27 +396,29 @@ class ProjectBuild:
         if not userfiles.exists(here / copy.source):
             return
         self._steps.begin(f"copying {copy.source} to the server")
-        above = os.path.dirname(copy.target) or "."
-        await self._steps.run(("mkdir", "-p", "--", above), COPY_SECONDS_MAX, directory=directory)
+        parent = os.path.dirname(copy.target) or "."
+        await self._steps.run(("mkdir", "-p", "--", parent), COPY_SECONDS_MAX, directory=directory)
         command = ("cp", "-aT", "--", copy.source, copy.target)
         await self._steps.run(command, COPY_SECONDS_MAX, directory=directory)
 
     async def _remove_sources(self, plan: Plan, site: Site) -> None:
         """Remove files that a static site doesn't need, including those that aren't public."""
-        places = {os.path.join(one, "node_modules") for one in (plan.base, plan.directory)}
+        paths = {
+            os.path.join(directory, "node_modules") for directory in (plan.base, plan.directory)
+        }
         if not site.directory:
-            places |= {os.path.join(plan.directory, name) for name in (PACKAGE, *LOCK_FILES)}
-        await self._steps.run(("rm", "-rf", "--", *sorted(places)), COPY_SECONDS_MAX)
+            paths |= {os.path.join(plan.directory, name) for name in (PACKAGE, *LOCK_FILES)}
+        await self._steps.run(("rm", "-rf", "--", *sorted(paths)), COPY_SECONDS_MAX)
 
 
-def place_package(files: Directory, steps: Steps) -> None:
+def copy_package_file(files: Directory, steps: Steps) -> None:
     """Copy a package.json into place, as the app's own setup command would."""
     if package := package_elsewhere(files):
         steps.begin(f"using {package}")
         steps.write(PACKAGE, files.text(package) or "")
 
 
-def places(files: Directory, app: App, order: Order) -> tuple[str, str]:
+def site_directories(files: Directory, app: App, order: Order) -> tuple[str, str]:
     """Return the directory where the site is installed, and the site's own, as far as the sources
     tell.
 

@@ -29,8 +29,8 @@ COMPILERS = {"make": "build-essential", "g++": "build-essential", "python3": "py
 PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
 """The only system packages that a release can cause to be installed, whatever it runs or prints."""
 
-Told = Callable[[str, str], None]
-"""``told(step, line)``: called with the current step, and with a line of output, if any."""
+Progress = Callable[[str, str], None]
+"""``progress(step, line)``: called with the current step, and with a line of output, if any."""
 
 BeforeMigration = Callable[[], Awaitable[None]]
 """Called before a command that may change the app's data."""
@@ -55,7 +55,7 @@ class BuildContext:
     def with_program_directories(self, *directories: str) -> BuildContext:
         """Return a copy with more directories at the beginning of PATH."""
         path = self.env.get("PATH", SYSTEM_PATH)
-        new = [one for one in directories if one not in path.split(":")]
+        new = [directory for directory in directories if directory not in path.split(":")]
         return self.with_variables({"PATH": ":".join((*new, path))})
 
     def with_variables(self, env: Mapping[str, str]) -> BuildContext:
@@ -65,7 +65,7 @@ class BuildContext:
 class Steps:
     """Runs the commands that build a release.
 
-    :ivar told: called with the progress.
+    :ivar progress: called with the progress.
     :ivar runner: runs commands that aren't a step of their own.
     :ivar context: may be replaced between steps.
     :ivar before_migration: None if there is no data yet.
@@ -77,20 +77,20 @@ class Steps:
         self,
         runner: Runner,
         context: BuildContext,
-        told: Told,
+        progress: Progress,
         before_migration: BeforeMigration | None = None,
     ) -> None:
         self.before_migration = before_migration
         self.runner = runner
         self.context = context
-        self.told = told
+        self.progress = progress
         self.installed = Installed()
         self.resumed: Mapping[str, str] = {}
         self._step = ""
 
     def begin(self, step: str) -> None:
         self._step = step
-        self.told(step, "")
+        self.progress(step, "")
 
     def found(self, program: str, *, env: Mapping[str, str] | None = None) -> str:
         """Return the path of a program.
@@ -140,13 +140,13 @@ class Steps:
         :param account: a different user to run it as, without the app's environment.
         :raises ReleaseError: it failed.
         """
-        context, heard = self.context, CommandErrors()
+        context, errors = self.context, CommandErrors()
         base = context.env if account is None else SYSTEM_ENVIRONMENT
         program = self.found(argv[0], env=base)
 
-        def said(line: str) -> None:
-            heard.take(line)
-            self.told(self._step, line)
+        def on_line(line: str) -> None:
+            errors.take(line)
+            self.progress(self._step, line)
 
         outcome = await self.runner.run(
             ResolvedCommand(
@@ -156,12 +156,12 @@ class Steps:
             ),
             {**base, **(env or {})},
             seconds=seconds or context.build_seconds,
-            said=said,
+            said=on_line,
             stdin=stdin,
             memory_bytes=int(total_bytes() * MEMORY_SHARE_MAX),
         )
         if outcome.fault:
-            reason, hint = heard.explain()
+            reason, hint = errors.explain()
             if not reason and shutil.disk_usage(context.target).free < FULL_BYTES:
                 reason, hint = DISK_FULL
             if seconds is None and outcome.fault.startswith(TOO_SLOW):
@@ -172,6 +172,6 @@ class Steps:
             message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
             for name, package in COMPILERS.items() if reason == NO_COMPILER else ():
                 if shutil.which(name, path=path) is None:
-                    raise MissingProgramError(message, package, heard.lines)
-            raise ReleaseError(message, hint, heard.lines)
+                    raise MissingProgramError(message, package, errors.lines)
+            raise ReleaseError(message, hint, errors.lines)
         return outcome.lines

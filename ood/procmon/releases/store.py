@@ -38,11 +38,11 @@ from ood.procmon.core import environment, releases
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.archive import digest_of
 from ood.procmon.releases.build import SourceFetch, source_of
-from ood.procmon.releases.databases import Provided, provide, provide_own
-from ood.procmon.releases.files import ReleaseFiles, give, remove_tree
+from ood.procmon.releases.databases import Provided, provide, provide_variables
+from ood.procmon.releases.files import ReleaseFiles, make_owned_directory, remove_tree
 from ood.procmon.releases.npm import LOCK, is_open, lock, unpack_project
-from ood.procmon.releases.project import ProjectBuild, place_package, places
-from ood.procmon.releases.steps import BeforeMigration, BuildContext, Steps, Told
+from ood.procmon.releases.project import ProjectBuild, copy_package_file, site_directories
+from ood.procmon.releases.steps import BeforeMigration, BuildContext, Progress, Steps
 from ood.procmon.releases.unfinished import Installed, UnfinishedBuilds
 from ood.procmon.system.accounts import SystemUser, find
 from ood.procmon.system.command import NodeRuntime
@@ -65,7 +65,7 @@ class OtherCopies(Protocol):
     def listed(self, name: str) -> Iterable[Release]:
         """Return the releases of an app that exist on any machine."""
 
-    async def publish(self, name: str, app: App, release: Release, told: Told) -> None:
+    async def publish(self, name: str, app: App, release: Release, progress: Progress) -> None:
         """Copy a complete release to other machines."""
 
     async def withdraw(self, name: str, release: str | None) -> None:
@@ -99,7 +99,7 @@ class ReleaseStore(TaskService):
         runtime: NodeRuntime | None = None,
         nodes: NodeVersions | None = None,
         inherited: Mapping[str, str] | None = None,
-        chance: random.Random | None = None,
+        rng: random.Random | None = None,
         in_thread: InThread = maybeDeferred,
         run: str = "",
         databases: IDatabases | None = None,
@@ -116,17 +116,17 @@ class ReleaseStore(TaskService):
         self._inherited = os.environ if inherited is None else inherited
         self._in_thread = in_thread
         self._run = run
-        self._chance = chance or random.Random()  # noqa: S311 - tells names apart
+        self._rng = rng or random.Random()  # noqa: S311 - tells names apart
         self._unfinished = UnfinishedBuilds(apps, self._runner, in_thread)
-        self._made: dict[str, tuple[str, Installed]] = {}  # the last one of each app
-        self._hours = Periodic(clock, TIDY_SECONDS, self._tidy)
+        self._latest: dict[str, tuple[str, Installed]] = {}  # the last one of each app
+        self._timer = Periodic(clock, TIDY_SECONDS, self._tidy)
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._hours.start()
+        self._timer.start()
 
     def stopService(self) -> Deferred[None]:
-        self._hours.stop()
+        self._timer.stop()
         return super().stopService()
 
     def _tidy(self) -> None:
@@ -143,7 +143,7 @@ class ReleaseStore(TaskService):
         name: str,
         app: App,
         order: Order,
-        told: Told,
+        progress: Progress,
         before_migration: BeforeMigration | None = None,
         *,
         migrate: bool = True,
@@ -151,27 +151,33 @@ class ReleaseStore(TaskService):
         """Build a release; fire with its name."""
 
         def work() -> Coroutine[Any, Any, str]:
-            return self._build(name, app, order, told, before_migration, migrate=migrate)
+            return self._build(name, app, order, progress, before_migration, migrate=migrate)
 
         return self.tracked(work)
 
     def listed(self, name: str, current: str | None) -> list[Release]:
         """Return the complete releases of an app, newest first."""
-        found = {} if self.others is None else {one.name: one for one in self.others.listed(name)}
-        here = (self._files.read(name, one) for one in self._here(name))
-        found.update({one.name: one for one in here if one is not None})
+        found = (
+            {}
+            if self.others is None
+            else {record.name: record for record in self.others.listed(name)}
+        )
+        local = (self._files.read(name, release) for release in self._local(name))
+        found.update({record.name: record for record in local if record is not None})
         return [
-            msgspec.structs.replace(found[one], current=one == current)
-            for one in releases.newest_first(found)
+            msgspec.structs.replace(found[release], current=release == current)
+            for release in releases.newest_first(found)
         ]
 
-    def _here(self, name: str) -> list[str]:
+    def _local(self, name: str) -> list[str]:
         """Return all releases with any file on this machine, newest first."""
         return releases.newest_first(self._files.entries(name))
 
     def remove(self, name: str, release: str) -> Deferred[None]:
         """Remove a release; anything that can't be removed now is removed with the next one."""
-        return self.tracked(lambda: self._give_up(name, release, self._installed(name, release)))
+        return self.tracked(
+            lambda: self._discard_failed(name, release, self._installed(name, release))
+        )
 
     def prune(self, name: str, current: str | None) -> Deferred[None]:
         """Remove the oldest releases, and remains of incomplete ones."""
@@ -191,33 +197,33 @@ class ReleaseStore(TaskService):
         name: str,
         app: App,
         order: Order,
-        told: Told,
+        progress: Progress,
         before_migration: BeforeMigration | None,
         *,
         migrate: bool,
     ) -> str:
         account = find(app.user, app.group)
         source = source_of(order.source or app.cwd, order.ref, account)
-        chance = self._chance.getrandbits(16)
-        names = {*self._here(name), *(one.name for one in self.listed(name, None))}
-        release = releases.release_id(wall_time(), chance, names)
-        place = await self._place(name, app, account, release)
-        steps = Steps(self._runner, place, told, before_migration)
+        nonce = self._rng.getrandbits(16)
+        names = {*self._local(name), *(record.name for record in self.listed(name, None))}
+        release = releases.release_id(wall_time(), nonce, names)
+        context = await self._build_context(name, app, account, release)
+        steps = Steps(self._runner, context, progress, before_migration)
         try:
             record = await self._make(name, app, order, source, steps, migrate=migrate)
             record = msgspec.structs.replace(record, name=release)
             self._files.write(name, record)
             if self.others is not None:
-                await self.others.publish(name, app, record, told)
+                await self.others.publish(name, app, record, progress)
         except BaseException as error:
             with suppress(OodError):  # the rest is incomplete, and removed with the next one
-                await to_the_end(self._give_up(name, release, steps.installed))
+                await to_the_end(self._discard_failed(name, release, steps.installed))
             if isinstance(error, _NothingNewError):
                 return str(app.release)
             if isinstance(error, ReleaseError) and steps.installed.managers:
                 error.hint = "; ".join(filter(None, (RESUMED, error.hint)))
             raise
-        self._made[name] = release, steps.installed
+        self._latest[name] = release, steps.installed
         _ = self.tracked(lambda: self._unfinished.discard(name))
         return release
 
@@ -246,15 +252,15 @@ class ReleaseStore(TaskService):
             site = read_site_file(name, Directory(target, confined=True).text)
         digest = await self._digest(name, app, order, target)
         app, order = _with_site_file(app, order, site)
-        place_package(Directory(target, confined=True), steps)
-        base, directory = places(Directory(target, confined=True), app, order)
+        copy_package_file(Directory(target, confined=True), steps)
+        base, directory = site_directories(Directory(target, confined=True), app, order)
         if self._nodes is not None and app.node is None and is_open(target / base):
             own_lock = True
             with suppress(ReleaseError):  # installing reports the error
                 await lock(steps, await self._first_runtime(app, steps, directory), base)
         node = await self._choose_node(app, steps, directory)
         if node is not None:
-            steps.told(f"using {node}", "")
+            steps.progress(f"using {node}", "")
         runtime = self._runtime.for_app(structs.replace(app, node_choice=node))
         hidden = {os.path.join(base, LOCK)} if own_lock else ()
         files = Directory(target, confined=True, hidden=hidden)
@@ -263,7 +269,7 @@ class ReleaseStore(TaskService):
             name, steps.installed.key, target, steps.context.account
         )
         provided = await self._provide(name, app, order, Project(files, directory), steps)
-        paths = self._found(name, app).get("shared", ())
+        paths = self._detected(name, app).get("shared", ())
         found = await ProjectBuild(
             steps,
             runtime,
@@ -288,9 +294,11 @@ class ReleaseStore(TaskService):
             commit=commit,
         )
 
-    def _found(self, name: str, app: App) -> Mapping[str, Any]:
+    def _detected(self, name: str, app: App) -> Mapping[str, Any]:
         """Return the settings detected for the current release; ``app`` has only the user's."""
-        return next((one.found for one in self.listed(name, app.release) if one.current), {})
+        return next(
+            (record.found for record in self.listed(name, app.release) if record.current), {}
+        )
 
     async def _provide(
         self, name: str, app: App, order: Order, project: Project, steps: Steps
@@ -302,8 +310,8 @@ class ReleaseStore(TaskService):
             known = self.placed(name, structs.replace(app, env=env)).env
             return {key: known[key] for key in env}
 
-        before = self._found(name, app)
-        own = await provide_own(app, before.get("env", {}), project, steps, filled)
+        before = self._detected(name, app)
+        own = await provide_variables(app, before.get("env", {}), project, steps, filled)
         found = Provided()
         if self._databases is not None:
             found = await provide(name, app, order, project, steps, databases=self._databases)
@@ -340,22 +348,24 @@ class ReleaseStore(TaskService):
 
         :param directory: the site's directory in the release.
         """
-        place = Path(steps.context.target, directory)
-        if self._nodes is None or not userfiles.is_file(place / "package.json"):
+        path = Path(steps.context.target, directory)
+        if self._nodes is None or not userfiles.is_file(path / "package.json"):
             return None
-        app = structs.replace(app, cwd=str(place))
+        app = structs.replace(app, cwd=str(path))
         choice: NodeChoice | None = await self._nodes.choose(
-            app, lambda step: steps.told(step, ""), installs=True
+            app, lambda step: steps.progress(step, ""), installs=True
         )
         return choice
 
-    async def _place(self, name: str, app: App, account: SystemUser, release: str) -> BuildContext:
+    async def _build_context(
+        self, name: str, app: App, account: SystemUser, release: str
+    ) -> BuildContext:
         """Create the directory of a new release."""
         target = self._files.make(name, release, account)
         cache = self._apps / name / f"cache-{account.uid}"
         await self._unfinished.return_downloads(name, cache, account)
         try:
-            give(cache, 0o700, account)
+            make_owned_directory(cache, 0o700, account)
         except OSError as error:
             reason = f"can't create {cache}: {error.strerror}"
             raise ReleaseError(reason, "is the disk full or read-only?") from None
@@ -383,10 +393,10 @@ class ReleaseStore(TaskService):
 
     def _installed(self, name: str, release: str) -> Installed:
         """Return the packages installed for ``release``; known only for an app's latest release."""
-        made, installed = self._made.get(name, ("", Installed()))
+        made, installed = self._latest.get(name, ("", Installed()))
         return installed if made == release else Installed()
 
-    async def _give_up(self, name: str, release: str, installed: Installed) -> None:
+    async def _discard_failed(self, name: str, release: str, installed: Installed) -> None:
         """Remove a failed release, keeping its installed packages for the next attempt."""
         if installed.managers:
             with suppress(ReleaseError):
@@ -394,14 +404,14 @@ class ReleaseStore(TaskService):
         await self._remove(name, release)
 
     async def _abandon(self, name: str) -> None:
-        release, installed = self._made.pop(name, ("", Installed()))
+        release, installed = self._latest.pop(name, ("", Installed()))
         if release:
-            await self._give_up(name, release, installed)
+            await self._discard_failed(name, release, installed)
         await self._unfinished.keep_downloads(name)
         await self._remove_all(name)
 
     async def _purge(self, name: str) -> None:
-        self._made.pop(name, None)
+        self._latest.pop(name, None)
         await self._unfinished.discard(name)
         await self._remove_all(name)
 
@@ -411,8 +421,8 @@ class ReleaseStore(TaskService):
         await remove_tree(self._runner, self._apps / name)
 
     async def _prune(self, name: str, current: str | None) -> None:
-        complete = [one.name for one in self.listed(name, current)]
-        unfinished = {*self._here(name)} - {*complete, current}
+        complete = [record.name for record in self.listed(name, current)]
+        unfinished = {*self._local(name)} - {*complete, current}
         for release in (*releases.superfluous(complete, current), *sorted(unfinished)):
             await self._remove(name, release)
 

@@ -24,7 +24,7 @@ from ood.common.atomic import room_bytes
 from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.errors import ReleaseError
-from ood.procmon.appdata.tree import Tree, own
+from ood.procmon.appdata.tree import Tree, change_owner
 from ood.procmon.releases.files import remove_tree
 from ood.procmon.system.accounts import SystemUser
 from ood.procmon.system.runner import Runner
@@ -56,7 +56,7 @@ class UnfinishedBuilds:
 
     def __init__(self, apps: Path, runner: Runner, in_thread: InThread) -> None:
         self._apps = apps
-        self._place = apps / DIRECTORY
+        self._directory = apps / DIRECTORY
         self._runner = runner
         self._in_thread = in_thread
 
@@ -67,11 +67,11 @@ class UnfinishedBuilds:
 
         :raises ReleaseError: that failed.
         """
-        await remove_tree(self._runner, self._place / name / "release")
+        await remove_tree(self._runner, self._directory / name / "release")
         try:
-            place = self._make(name)
-            release.rename(place / "release")
-            (place / "installed.json").write_bytes(msgspec.json.encode(installed))
+            directory = self._make(name)
+            release.rename(directory / "release")
+            (directory / "installed.json").write_bytes(msgspec.json.encode(installed))
         except OSError as error:
             raise ReleaseError(f"{name}: nothing is kept: {error.strerror}") from None
         await self.tidy()
@@ -79,23 +79,23 @@ class UnfinishedBuilds:
     async def keep_downloads(self, name: str) -> None:
         """Keep the downloads of an app that is about to be removed."""
         for cache in (self._apps / name).glob("cache-*"):
-            await remove_tree(self._runner, self._place / name / "cache")
+            await remove_tree(self._runner, self._directory / name / "cache")
             with suppress(OSError):  # they only save time
                 cache.rename(self._make(name) / "cache")
         await self.tidy()
 
     def _make(self, name: str) -> Path:
-        place = self._place / name
-        for one in (self._place, place):
-            one.mkdir(exist_ok=True, mode=0o700)
-        os.utime(place)
-        return place
+        directory = self._directory / name
+        for path in (self._directory, directory):
+            path.mkdir(exist_ok=True, mode=0o700)
+        os.utime(directory)
+        return directory
 
     # -- using
 
     async def return_downloads(self, name: str, cache: Path, account: SystemUser) -> None:
         """Put an app's downloads back, for ``account``."""
-        kept = self._place / name / "cache"
+        kept = self._directory / name / "cache"
         if kept.exists() and not cache.exists():
             with suppress(OSError):
                 _ = await self._in_thread(_give, kept, account)
@@ -108,16 +108,17 @@ class UnfinishedBuilds:
 
         :return: the package managers, by directory.
         """
-        place = self._place / name
+        directory = self._directory / name
         try:
-            installed = msgspec.json.decode((place / "installed.json").read_bytes(), type=Installed)  # noqa: TID251 - ood's own record
+            content = (directory / "installed.json").read_bytes()
+            installed = msgspec.json.decode(content, type=Installed)  # noqa: TID251 - ood's own record
         except (OSError, msgspec.DecodeError):
             return {}
         if installed.key != key:
             return {}
         try:
-            _ = await self._in_thread(_give, place / "release", account)
-            return _moved(installed.managers, place / "release", target, account)
+            _ = await self._in_thread(_give, directory / "release", account)
+            return _moved(installed.managers, directory / "release", target, account)
         except OSError:
             return {}
 
@@ -125,27 +126,27 @@ class UnfinishedBuilds:
 
     async def discard(self, name: str) -> None:
         """Remove the files kept for an app."""
-        await self._remove(self._place / name)
+        await self._remove(self._directory / name)
 
     async def tidy(self) -> None:
         """Remove expired and excess entries, or all of them if disk space is short."""
         try:
-            kept = sorted(self._place.iterdir(), key=_changed, reverse=True)
-            has_room = room_bytes(os.statvfs(self._place)) > 0
+            kept = sorted(self._directory.iterdir(), key=_changed, reverse=True)
+            has_room = room_bytes(os.statvfs(self._directory)) > 0
         except OSError:
             return
         oldest = wall_time().timestamp() - KEPT_SECONDS_MAX
-        for number, one in enumerate(kept):
-            if number >= KEPT_MAX or _changed(one) < oldest or not has_room:
-                await self._remove(one)
+        for number, path in enumerate(kept):
+            if number >= KEPT_MAX or _changed(path) < oldest or not has_room:
+                await self._remove(path)
 
-    async def _remove(self, place: Path) -> None:
+    async def _remove(self, directory: Path) -> None:
         """Remove a directory, first hiding it from any build that starts meanwhile."""
         with suppress(OSError):
-            if not place.name.startswith("."):
-                place = place.rename(place.with_name(f".{place.name}"))
+            if not directory.name.startswith("."):
+                directory = directory.rename(directory.with_name(f".{directory.name}"))
         with suppress(ReleaseError):  # the next cleanup removes the rest
-            await remove_tree(self._runner, place)
+            await remove_tree(self._runner, directory)
 
 
 def _changed(path: Path) -> float:
@@ -157,7 +158,7 @@ def _changed(path: Path) -> float:
 
 def _give(directory: Path, account: SystemUser) -> None:
     if os.geteuid() == 0:
-        _ = own(directory, account.uid, account.gid)
+        _ = change_owner(directory, account.uid, account.gid)
 
 
 def _moved(

@@ -15,28 +15,28 @@ from twisted.python.failure import Failure
 
 from ood.errors import OodError, WorkerError
 from ood.model.document import App
-from ood.procmon.baseapp import needs_new_workers, with_limits
+from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.crashes.record import Death
-from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from ood.procmon.system.machine import ONE_MORE, Headroom, headroom
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
-SETTLE_SECONDS_MAX = 10.0
+PROBATION_SECONDS_MAX = 10.0
 """Longest time that a new worker is watched, whatever minUptime is."""
-OLD_GONE_SECONDS = 5.0
-"""How long a draining worker counts towards the limits of new ones. Its last requests may take
-until ``killTimeout``, but need few resources.
+DRAIN_RESERVE_SECONDS = 5.0
+"""How long a draining worker still takes up headroom. Its last requests may last until
+``killTimeout``, but need few resources.
 """
-LOOK_AGAIN_SECONDS = 0.25
-"""Interval between checks whether that time has passed."""
+POLL_SECONDS = 0.25
+"""Polling interval while waiting for headroom, which also frees up as time passes."""
 START_SLACK_SECONDS = 5.0
 """Additional time to wait for a start after listenTimeout, because the worker itself gives up
 first.
 """
-SHUT_OUT = ("address-in-use", "locked")
+CONFLICT_CAUSES = ("address-in-use", "locked")
 """Causes of deaths that may be due to the old worker, which holds an exclusive resource."""
 
 
@@ -50,7 +50,7 @@ class Restart:
 
     :param slots: the app's slots, which may change during the restart.
     :param trusted: whether workers have served well with ``target``, and needn't be watched.
-    :ivar coming: new workers that don't serve yet.
+    :ivar pending: new workers that don't serve yet.
     """
 
     def __init__(
@@ -62,15 +62,15 @@ class Restart:
         self._slots = slots
         self._target = target
         self._trusted = trusted
-        self._last_old = launcher.serial
+        self._last_old_serial = launcher.serial
         # If old workers kept dying as well, the new settings aren't to blame for a later death.
-        dying = any(slot.history.young or slot.history.short for slot in slots.values())
-        self._soon_seconds = self._app.settings.min_uptime / 1000 if dying else LOOP_SECONDS
+        dying = any(slot.history.early_deaths or slot.history.short_runs for slot in slots.values())
+        self._early_death_seconds = self._app.settings.min_uptime / 1000 if dying else LOOP_SECONDS
         self._done: dict[Slot, tuple[Worker | None, App]] = {}  # with the previous settings
         self._draining: dict[Worker, float] = {}
         self._stopped: WorkerError | None = None
         self._phase = ""
-        self.coming: list[Replacement] = []
+        self.pending: list[Replacement] = []
 
     async def run(self) -> list[App]:
         """Replace all workers; return all settings that have proven good, ``target`` last.
@@ -81,170 +81,172 @@ class Restart:
         try:
             await self._replace_all()
         except OodError:
-            await self._put_back()
+            await self._roll_back()
             raise
         return [*(before for _, before in self._done.values()), self._target]
 
     async def run_one(self, slot: Slot) -> None:
         """Replace one worker, without events."""
         await self._replace(slot, self._target, 0)
-        await self._until(lambda: not self._going())
+        await self._until(lambda: not self._count_draining())
 
     def stop(self, why: str) -> None:
         """Stop new workers that don't serve yet, and start no others."""
         self._stopped = WorkerError(f"{self._app.name}: {why}")
-        for new in list(self.coming):
+        for new in list(self.pending):
             new.drop(why)
 
-    # -- the order
+    # -- all workers
 
     async def _replace_all(self) -> None:
-        left = self._left()
-        if left and self._settle_seconds(SETTLE_FIRST_SECONDS):
-            await self._replace_next(left[0], SETTLE_FIRST_SECONDS)
-            left = self._left()
-        before = {slot: self._runs(slot) for slot in left}
-        doing = f"replacing {len(left)} workers"
+        remaining = self._remaining()
+        if remaining and self._probation_seconds(FIRST_PROBATION_SECONDS):
+            await self._replace_next(remaining[0], FIRST_PROBATION_SECONDS)
+            remaining = self._remaining()
+        before = {slot: self._settings_of(slot) for slot in remaining}
+        activity = f"replacing {len(remaining)} workers"
 
-        def served(slot: Slot) -> None:
+        def on_replaced(slot: Slot) -> None:
             self._done[slot] = slot.worker, before[slot]
-            if self._left():
-                self._tell(doing)
+            if self._remaining():
+                self._report_progress(activity)
 
-        targets = dict.fromkeys(left, self._target)
-        await self._together(targets, self._settle_seconds(), doing, served)
+        targets = dict.fromkeys(remaining, self._target)
+        await self._replace_in_parallel(targets, self._probation_seconds(), activity, on_replaced)
         # Workers that can't overlap or failed beside others, and those started meanwhile.
-        while left := self._left():
-            self._check()
-            await self._replace_next(left[0])
-        self._tell("waiting for old workers to finish" if self._going() else "")
-        await self._until(lambda: not self._going())
-        if (error := self._lost()) is not None:
+        while remaining := self._remaining():
+            self._raise_if_aborted()
+            await self._replace_next(remaining[0])
+        self._report_progress("waiting for old workers to finish" if self._count_draining() else "")
+        await self._until(lambda: not self._count_draining())
+        if (error := self._early_death()) is not None:
             raise error
 
-    async def _replace_next(self, slot: Slot, least_seconds: float = 0) -> None:
-        before = self._runs(slot)
-        await self._replace(slot, self._target, self._settle_seconds(least_seconds))
+    async def _replace_next(self, slot: Slot, min_seconds: float = 0) -> None:
+        before = self._settings_of(slot)
+        await self._replace(slot, self._target, self._probation_seconds(min_seconds))
         self._done[slot] = slot.worker, before
 
-    async def _together(
+    async def _replace_in_parallel(
         self,
         targets: Mapping[Slot, App],
-        seconds: float,
-        doing: str,
-        served: Callable[[Slot], None],
+        probation: float,
+        activity: str,
+        on_replaced: Callable[[Slot], None],
     ) -> None:
         """Replace several workers at once, if there are resources; skip those that fail."""
         if len(targets) < 2 or not all(map(self._app.overlaps, targets.values())):
             return
-        room = self._headroom()
-        if room.extra < 2:
+        limits = self._headroom()
+        if limits.extra < 2:
             return
-        self._tell(doing)
+        self._report_progress(activity)
         failed: list[OodError] = []  # then no others start: the cause may be their number
 
-        def over() -> bool:
-            return bool(failed) or self._obstacle() is not None
+        def aborted() -> bool:
+            return bool(failed) or self._abort_reason() is not None
 
         async def replace(slot: Slot, target: App) -> None:
-            await self._until(lambda: over() or self._has_room(room))
-            if over():
+            await self._until(lambda: aborted() or self._has_headroom(limits))
+            if aborted():
                 return
             try:
-                if self._has(slot):
+                if self._has_slot(slot):
                     new = Replacement(self._launcher, slot.instance, target)
-                    await self._beside(slot, new, seconds, quiet=True)
+                    await self._start_first(slot, new, probation, quiet=True)
             except OodError as error:
                 failed.append(error)
             else:
-                served(slot)
+                on_replaced(slot)
 
         work: list[Deferred[Any]] = [
-            Deferred.fromCoroutine(replace(*one)) for one in targets.items()
+            Deferred.fromCoroutine(replace(*item)) for item in targets.items()
         ]
         for _, result in await DeferredList(work, consumeErrors=True):
             if isinstance(result, Failure):  # it was cancelled
                 result.raiseException()
-        self._check()
+        self._raise_if_aborted()
         if failed:
-            self._app.remark("going on with one worker at a time")
+            self._app.log("going on with one worker at a time")
 
-    async def _put_back(self) -> None:
+    async def _roll_back(self) -> None:
         """Restore the previous settings of replaced workers."""
 
         def differs(slot: Slot, old: App) -> bool:
             new = slot.worker
-            return self._has(slot) and (new is None or needs_new_workers(new.settings, old))
+            return self._has_slot(slot) and (new is None or needs_new_workers(new.settings, old))
 
         done, self._done = self._done, {}
-        back = {
-            slot: with_limits(before, self._app.settings)
+        previous = {
+            slot: with_runtime_settings(before, self._app.settings)
             for slot, (_, before) in done.items()
             if differs(slot, before)
         }
-        await self._together(back, 0, f"putting {len(back)} workers back", lambda _: None)
-        for slot, old in back.items():
+        await self._replace_in_parallel(
+            previous, 0, f"putting {len(previous)} workers back", lambda _: None
+        )
+        for slot, old in previous.items():
             try:
                 if differs(slot, old):
                     await self._replace(slot, old, 0)
             except OodError as error:
                 slot.proven = old
-                self._app.remark(f"worker {slot.instance} could not be restored: {error.message}")
+                self._app.log(f"worker {slot.instance} could not be restored: {error.message}")
 
     # -- one worker
 
-    async def _replace(self, slot: Slot, target: App, seconds: float) -> None:
+    async def _replace(self, slot: Slot, target: App, probation: float) -> None:
         """Put a new worker into ``slot``, once there are resources for one.
 
         If it dies because the old worker holds an exclusive resource, the old one is stopped first.
 
-        :param seconds: how long the worker has to stay up, if possible before it gets requests.
+        :param probation: how long the worker has to stay up, if possible before it gets requests.
         :raises OodError: that failed; the old worker serves, or another one with its settings.
         """
         app = self._app
-        await self._until(lambda: self._has_room(ONE_MORE))
+        await self._until(lambda: self._has_headroom(ONE_MORE))
         if not app.overlaps(target):
-            await self._in_turn(slot, target, seconds)
+            await self._stop_first(slot, target, probation)
             return
         new = Replacement(self._launcher, slot.instance, target)
         try:
-            await self._beside(slot, new, seconds)
+            await self._start_first(slot, new, probation)
             return
         except OodError:
-            if target.overlap is not None or not (new.shut_out and slot.is_online):
+            if target.overlap is not None or not (new.conflicted and slot.is_online):
                 raise
-        app.remark(
+        app.log(
             "the new worker needs something that the old one has locked; stopping the old "
             "one first, while requests wait"
         )
         app.exclusive = True
         try:
-            await self._in_turn(slot, target, seconds)
+            await self._stop_first(slot, target, probation)
         except OodError:
             app.exclusive = False
             raise
-        app.remark("this worked, so future restarts will do the same (overlap false)")
+        app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
 
-    async def _beside(
-        self, slot: Slot, new: Replacement, seconds: float, *, quiet: bool = False
+    async def _start_first(
+        self, slot: Slot, new: Replacement, probation: float, *, quiet: bool = False
     ) -> None:
         """Drain the old worker once the new one has stayed up."""
-        fresh = await self._start(new, seconds, quiet=quiet)
+        fresh = await self._start(new, probation, quiet=quiet)
         old = slot.worker
         if old is not None:  # before others notice that the new one serves, and check for resources
-            self._draining[old] = self._clock.seconds() + OLD_GONE_SECONDS
+            self._draining[old] = self._clock.seconds() + DRAIN_RESERVE_SECONDS
         if self._put(slot, fresh) and old is not None:
             old.stop(drain=True)
 
-    async def _in_turn(self, slot: Slot, target: App, seconds: float) -> None:
+    async def _stop_first(self, slot: Slot, target: App, probation: float) -> None:
         """Stop the old worker before starting the new one; requests wait meanwhile.
 
-        If the new one dies within ``seconds``, the previous settings are restored.
+        If the new one dies within ``probation``, the previous settings are restored.
         """
         app, before = self._app, slot.proven or target
-        with app.pool.patience(self._stop_seconds() + start_seconds(target)):
-            self._tell(f"stopping the old worker {slot.instance}")
+        with app.pool.queue_timeout(self._stop_seconds() + start_seconds(target)):
+            self._report_progress(f"stopping the old worker {slot.instance}")
             await self._empty(slot, drain=True)
             try:
                 fresh = await self._start(Replacement(self._launcher, slot.instance, target), 0)
@@ -253,9 +255,9 @@ class Restart:
                 raise
         if not self._put(slot, fresh):
             return
-        if seconds:
-            self._tell(f"watching worker {slot.instance} for {seconds:g} s")
-        if await self._until(lambda: slot.worker is not fresh, seconds) and self._has(slot):
+        if probation:
+            self._report_progress(f"watching worker {slot.instance} for {probation:g} s")
+        if await self._until(lambda: slot.worker is not fresh, probation) and self._has_slot(slot):
             error = self._died_soon(fresh, math.inf)
             if needs_new_workers(before, target):
                 await self._empty(slot, drain=False)
@@ -264,38 +266,38 @@ class Restart:
             if error is not None:
                 raise error
 
-    async def _start(self, new: Replacement, seconds: float, *, quiet: bool = False) -> Worker:
-        """Start a new worker; return it when it has responded for ``seconds``.
+    async def _start(self, new: Replacement, probation: float, *, quiet: bool = False) -> Worker:
+        """Start a new worker; return it when it has responded for ``probation``.
 
         :raises OodError: it failed, and is stopped.
         """
 
         def failed() -> bool:
-            return new.worker is None or self._obstacle() is not None
+            return new.worker is None or self._abort_reason() is not None
 
-        self._check()
-        self.coming.append(new)
+        self._raise_if_aborted()
+        self.pending.append(new)
         try:
             new.start()
             if not quiet:
-                self._tell(f"starting worker {new.instance}")
+                self._report_progress(f"starting worker {new.instance}")
             # The worker's own limits end a start before this does.
             await self._until(lambda: new.is_online or failed(), start_seconds(new.settings))
-            if seconds and new.is_online:
+            if probation and new.is_online:
                 if not quiet:
-                    self._tell(f"watching worker {new.instance} for {seconds:g} s")
-                await self._until(failed, seconds)
-            self._check()
+                    self._report_progress(f"watching worker {new.instance} for {probation:g} s")
+                await self._until(failed, probation)
+            self._raise_if_aborted()
             return new.take()
         except BaseException:
             new.drop("the restart was interrupted")
             raise
         finally:
-            self.coming.remove(new)
+            self.pending.remove(new)
 
     def _put(self, slot: Slot, fresh: Worker) -> bool:
         """Put the new worker into its slot; return False if the slot no longer exists."""
-        if self._has(slot):
+        if self._has_slot(slot):
             slot.put(fresh)
             return True
         fresh.stop(drain=True)
@@ -314,55 +316,56 @@ class Restart:
         seconds = start_seconds(slot.settings())
         await self._until(lambda: slot.is_online or slot.worker is None, seconds)
 
-    async def _until(self, true: Callable[[], bool], seconds: float = math.inf) -> bool:
-        """Wait for a condition; one without a timeout may also depend on time."""
-        pause = LOOK_AGAIN_SECONDS if seconds == math.inf else None
-        return await self._app.changes.until(true, self._clock.seconds() + seconds, pause)
+    async def _until(self, condition: Callable[[], bool], seconds: float = math.inf) -> bool:
+        """Wait for a condition. Without a timeout it is also polled, so it may depend on time."""
+        pause = POLL_SECONDS if seconds == math.inf else None
+        return await self._app.changes.until(condition, self._clock.seconds() + seconds, pause)
 
     # -- progress
 
-    def _tell(self, doing: str) -> None:
+    def _report_progress(self, activity: str) -> None:
         if self._phase:
-            done, workers = sum(map(self._has, self._done)), len(self._slots)
-            how_far = "" if self._phase == "begun" else f": {done} of {workers} done"
-            text = f"{self._app.name} is being restarted{how_far}{f', {doing}' if doing else ''}"
-            data = {"done": done, "workers": workers, "reason": "", "doing": doing}
+            done, workers = sum(map(self._has_slot, self._done)), len(self._slots)
+            progress = "" if self._phase == "begun" else f": {done} of {workers} done"
+            detail = f", {activity}" if activity else ""
+            text = f"{self._app.name} is being restarted{progress}{detail}"
+            data = {"done": done, "workers": workers, "reason": "", "doing": activity}
             self._app.publish("restart", text, phase=self._phase, **data)
             self._phase = "progress"
 
-    def _has(self, slot: Slot) -> bool:
+    def _has_slot(self, slot: Slot) -> bool:
         """Whether the app still has this slot: it may be stopped or scaled meanwhile."""
         return self._slots.get(slot.instance) is slot
 
-    def _runs(self, slot: Slot) -> App:
+    def _settings_of(self, slot: Slot) -> App:
         return slot.proven or self._app.settings
 
-    def _left(self) -> list[Slot]:
+    def _remaining(self) -> list[Slot]:
         """Return the slots that still need a new worker."""
         slots = (slot for _, slot in sorted(self._slots.items()) if slot not in self._done)
         return [slot for slot in slots if self._is_old(slot)]
 
     def _is_old(self, slot: Slot) -> bool:
         worker = slot.worker if slot.is_online else None
-        if worker is None or worker.serial <= self._last_old:
+        if worker is None or worker.serial <= self._last_old_serial:
             return True
         return needs_new_workers(worker.settings, self._target)  # it replaced one that died
 
     # -- failures
 
-    def _obstacle(self) -> WorkerError | None:
-        """Return the error if no other worker may start."""
-        return self._stopped or self._lost()
+    def _abort_reason(self) -> WorkerError | None:
+        """Return the error that aborts the restart, if any."""
+        return self._stopped or self._early_death()
 
-    def _check(self) -> None:
-        if (error := self._obstacle()) is not None:
+    def _raise_if_aborted(self) -> None:
+        if (error := self._abort_reason()) is not None:
             raise error
 
-    def _lost(self) -> WorkerError | None:
+    def _early_death(self) -> WorkerError | None:
         """Return the error if a new worker that served has died."""
         for slot, (new, _) in self._done.items():
-            if self._has(slot) and new is not None and slot.worker is not new:
-                error = self._died_soon(new, self._soon_seconds)
+            if self._has_slot(slot) and new is not None and slot.worker is not new:
+                error = self._died_soon(new, self._early_death_seconds)
                 if error is not None:
                     return error
         return None
@@ -370,7 +373,7 @@ class Restart:
     def _died_soon(self, worker: Worker, seconds: float) -> WorkerError | None:
         """Return the error if a new worker died within ``seconds`` of its start."""
         name, deaths = self._app.name, self._app.crashes.listed().deaths
-        death = next((one for one in deaths if one.pid == worker.pid), None)
+        death = next((death for death in deaths if death.pid == worker.pid), None)
         if death is None or death.uptime_ms > seconds * 1000:
             return None
         message = f"{name}: the new worker {death.instance} {death.reason} soon after it started"
@@ -378,37 +381,39 @@ class Restart:
 
     # -- timing and resources
 
-    def _settle_seconds(self, least: float = 0) -> float:
+    def _probation_seconds(self, min_seconds: float = 0) -> float:
         """Return how long to watch a new worker; nothing is at risk if no old one is serving."""
         if self._trusted or not any(slot.is_online for slot in self._slots.values()):
             return 0
-        return min(max(self._app.settings.min_uptime / 1000, least), SETTLE_SECONDS_MAX)
+        return min(max(self._app.settings.min_uptime / 1000, min_seconds), PROBATION_SECONDS_MAX)
 
     def _stop_seconds(self) -> float:
         """Return how long draining and stopping a worker may take."""
-        return 2 * self._app.settings.kill_timeout / 1000 + OLD_GONE_SECONDS
+        return 2 * self._app.settings.kill_timeout / 1000 + DRAIN_RESERVE_SECONDS
 
     def _headroom(self) -> Headroom:
         context = self._app.context
         workers = [slot.worker for slot in self._slots.values() if slot.is_online]
-        used = (context.resources.usage(one.pid).memory_bytes for one in workers if one)
+        used = (context.resources.usage(worker.pid).memory_bytes for worker in workers if worker)
         return headroom(context.machine(), max(used, default=0))
 
-    def _has_room(self, room: Headroom) -> bool:
-        starting = sum(not new.is_online for new in self.coming)
-        return starting < room.starting and len(self.coming) + self._going() < room.extra
+    def _has_headroom(self, limits: Headroom) -> bool:
+        starting = sum(not new.is_online for new in self.pending)
+        return (
+            starting < limits.starting and len(self.pending) + self._count_draining() < limits.extra
+        )
 
-    def _going(self) -> int:
-        """Return the number of old workers that still count towards the limits of new ones."""
+    def _count_draining(self) -> int:
+        """Return the number of old workers that still take up headroom."""
         now, workers = self._clock.seconds(), self._launcher.workers
-        return sum(one in workers and now < until for one, until in self._draining.items())
+        return sum(worker in workers and now < until for worker, until in self._draining.items())
 
 
 class Replacement(WorkerOwner):
     """Owns a new worker, which gets no requests until it takes an old one's place.
 
     :ivar worker: None after its end, or once it was taken.
-    :ivar shut_out: whether it died because the old worker holds an exclusive resource.
+    :ivar conflicted: whether it died because the old worker holds an exclusive resource.
     """
 
     def __init__(self, launcher: Launcher, instance: int, settings: App) -> None:
@@ -418,7 +423,7 @@ class Replacement(WorkerOwner):
         self.instance = instance
         self.settings = settings
         self.worker: Worker | None = None
-        self.shut_out = False
+        self.conflicted = False
 
     @property
     def is_online(self) -> bool:
@@ -447,11 +452,11 @@ class Replacement(WorkerOwner):
 
     def failed(self, worker: Worker, death: Death) -> None:
         self.worker = None
-        self.shut_out = self._app.note(death).cause in SHUT_OUT
-        self._failure = self._app.error(death, was_online=worker.was_online)
-        self._app.remark(self._failure.message)
+        self.conflicted = self._app.record_death(death).cause in CONFLICT_CAUSES
+        self._failure = self._app.error_for(death, was_online=worker.was_online)
+        self._app.log(self._failure.message)
 
-    def unfit(self) -> None:
+    def retry_without_guard(self) -> None:
         self.worker = None
         try:
             self.start()

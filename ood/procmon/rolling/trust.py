@@ -16,7 +16,7 @@ from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core.watching import DEFAULTS
 from ood.procmon.workers.slot import Slot
 
-SETTLE_FIRST_SECONDS = 3.0
+FIRST_PROBATION_SECONDS = 3.0
 """How long the first new worker has to stay up before an old one drains. A refused connection or a
 missing file kills a worker within a few seconds.
 """
@@ -24,12 +24,12 @@ PROVEN_MAX = 8
 """Number of proven settings to remember: more than there are releases."""
 
 ENTRIES_MAX = 5_000
-"""Maximum number of files to check, which takes some 10 ms; larger apps count as changed."""
+"""Maximum number of files to check, which takes about 10 ms; larger apps count as changed."""
 SECONDS_MAX = 0.1
 """Time limit for that check, which blocks the service, on slow file systems."""
 PACKAGES = "node_modules"
 """Only the direct entries of this directory are checked: installing a package replaces one."""
-_NO_CODE = Globs((*(one for one in DEFAULTS if one != PACKAGES), ".git", "cache", ".cache"))
+_NOT_CODE = Globs((*(glob for glob in DEFAULTS if glob != PACKAGES), ".git", "cache", ".cache"))
 
 
 class Trust:
@@ -40,16 +40,16 @@ class Trust:
         self._slots = slots
         self._proven: list[App] = []
 
-    def note(self, proven: Iterable[App]) -> None:
+    def remember(self, proven: Iterable[App]) -> None:
         """Remember proven settings, the current ones last."""
         for app in proven:
-            others = [one for one in self._proven if needs_new_workers(one, app)]
+            others = [settings for settings in self._proven if needs_new_workers(settings, app)]
             self._proven = [*others, app][-PROVEN_MAX:]
 
     def covers(self, target: App) -> bool:
         """Whether workers have served well with ``target``."""
         running = [slot.proven for slot in self._slots.values() if slot.proven is not None]
-        same = [not needs_new_workers(one, target) for one in running]
+        same = [not needs_new_workers(settings, target) for settings in running]
         if running and all(same):
             return all(map(self._serves_well, self._slots.values())) and not self._changed(target)
         # Files of the current release may have changed, but not those of another one after a
@@ -57,20 +57,27 @@ class Trust:
         return not any(same) and self._knows(target)
 
     def _knows(self, target: App) -> bool:
-        return any(not needs_new_workers(one, target) for one in self._proven)
+        return any(not needs_new_workers(settings, target) for settings in self._proven)
 
     def _serves_well(self, slot: Slot) -> bool:
         worker = slot.worker
-        if worker is None or not slot.is_online or slot.history.young or slot.history.short:
+        if (
+            worker is None
+            or not slot.is_online
+            or slot.history.early_deaths
+            or slot.history.short_runs
+        ):
             return False
         uptime = self._app.context.clock.seconds() - worker.started
-        return uptime >= SETTLE_FIRST_SECONDS or self._knows(worker.settings)
+        return uptime >= FIRST_PROBATION_SECONDS or self._knows(worker.settings)
 
     def _changed(self, target: App) -> bool:
         """Whether the app's files may have changed since the first of its workers started."""
-        began = min(slot.worker.started for slot in self._slots.values() if slot.worker is not None)
+        first_start = min(
+            slot.worker.started for slot in self._slots.values() if slot.worker is not None
+        )
         clock = self._app.context.clock
-        age = clock.seconds() - began
+        age = clock.seconds() - first_start
         return changed_since(target.cwd, wall_time().timestamp() - age, clock)
 
 
@@ -83,7 +90,7 @@ def changed_since(directory: str, moment: float, clock: IReactorTime) -> bool:
     try:
         # with the owner's rights, because the owner could have placed a link there
         with as_user_of(directory):
-            for count, changed in enumerate(_changes(os.path.realpath(directory))):
+            for count, changed in enumerate(_ctimes(os.path.realpath(directory))):
                 if changed > moment or count > ENTRIES_MAX or clock.seconds() > deadline:
                     return True
     except OSError:
@@ -91,17 +98,17 @@ def changed_since(directory: str, moment: float, clock: IReactorTime) -> bool:
     return False
 
 
-def _changes(top: str) -> Iterator[float]:
+def _ctimes(top: str) -> Iterator[float]:
     """Yield the times when files and directories were changed."""
     yield os.lstat(top).st_ctime
-    waiting = deque([top])
-    while waiting:
-        here = waiting.popleft()
-        packages = os.path.basename(here) == PACKAGES
-        with os.scandir(here) as entries:
+    queue = deque([top])
+    while queue:
+        directory = queue.popleft()
+        packages = os.path.basename(directory) == PACKAGES
+        with os.scandir(directory) as entries:
             for entry in entries:
-                if _NO_CODE.cover(entry.name):
+                if _NOT_CODE.cover(entry.name):
                     continue
                 yield entry.stat(follow_symlinks=False).st_ctime
                 if entry.is_dir(follow_symlinks=False) and not packages:
-                    waiting.append(entry.path)
+                    queue.append(entry.path)

@@ -98,7 +98,7 @@ def nobody(*directories: str | os.PathLike[str]) -> SystemUser:
     if os.geteuid() != 0:
         return find(None, None)
     taken = {entry.pw_uid for entry in pwd.getpwall()}
-    uid = random.choice([one for one in FREE_USERS if one not in taken])  # noqa: S311 - no secret
+    uid = random.choice([uid for uid in FREE_USERS if uid not in taken])  # noqa: S311 - no secret
     for directory in directories:
         os.chown(directory, uid, uid)
     return SystemUser("nobody", str(directories[0]), uid, uid, frozenset({uid}), other=True)
@@ -147,16 +147,16 @@ def obstacle(account: SystemUser, path: Path, bit: int) -> Path | None:
 
     :raises OSError: the path doesn't exist.
     """
-    return or_as(account, lambda: _obstacle(account, path, bit))
+    return retry_as(account, lambda: _obstacle(account, path, bit))
 
 
-def or_as(account: SystemUser, look: Callable[[], T]) -> T:
-    """Call ``look``, or do so as ``account`` if ood has no access: root has no rights on NFS."""
+def retry_as(account: SystemUser, access: Callable[[], T]) -> T:
+    """Call ``access``, or do so as ``account`` if ood has no access: root has no rights on NFS."""
     try:
-        return look()
+        return access()
     except PermissionError:
         with acting_as(account.identity):
-            return look()
+            return access()
 
 
 def _obstacle(account: SystemUser, path: Path, bit: int) -> Path | None:

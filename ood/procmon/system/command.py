@@ -15,7 +15,7 @@ from ood.common.system import SYSTEM_PATH
 from ood.errors import WorkerError
 from ood.model.document import App
 from ood.model.nodeversions import SYSTEM, Version, parse_version
-from ood.procmon.system.accounts import SystemUser, describe, find, obstacle, or_as
+from ood.procmon.system.accounts import SystemUser, describe, find, obstacle, retry_as
 from ood.text.jsontext import parse_as_node
 
 NPM_BESIDE_NODE = "../lib/node_modules/npm/bin/npm-cli.js"
@@ -44,9 +44,9 @@ class NodeRuntime:
         self.machine: Version | None = None
 
     def has(self, version: str) -> bool:
-        return os.access(self._kept(version), os.X_OK)
+        return os.access(self._installed(version), os.X_OK)
 
-    def _kept(self, version: str) -> Path:
+    def _installed(self, version: str) -> Path:
         return self.versions / version / "bin" / "node"
 
     def for_app(self, app: App) -> NodeRuntime:
@@ -61,7 +61,7 @@ class NodeRuntime:
             raise WorkerError(
                 f"Node {version} is not installed", "download it again: ood start APP"
             )
-        return NodeRuntime(str(self._kept(version)), self._search, self.versions)
+        return NodeRuntime(str(self._installed(version)), self._search, self.versions)
 
     def version(self, app: App) -> Version | None:
         """Return the version that an app runs on; None if it is unknown."""
@@ -74,7 +74,7 @@ class NodeRuntime:
         """
         found = self._node or shutil.which("node", path=self._search) or self._from_wheel()
         if found is None and self.has(SYSTEM):
-            return str(self._kept(SYSTEM))
+            return str(self._installed(SYSTEM))
         if found is None:
             hint = "install it (apt install nodejs), or have ood download one: ood start APP"
             raise WorkerError(f"there is no node in {self._search}", hint)
@@ -98,7 +98,7 @@ class NodeRuntime:
     def _from_wheel() -> str | None:
         packages = Path(sysconfig.get_path("purelib"))
         candidates = (packages / name / "bin" / "node" for name in WHEEL_DIRECTORIES)
-        return next((str(one) for one in candidates if os.access(one, os.X_OK)), None)
+        return next((str(path) for path in candidates if os.access(path, os.X_OK)), None)
 
 
 OWN_PROGRAMS = "node_modules/.bin"
@@ -136,31 +136,31 @@ def _reach(account: SystemUser, path: Path, bit: int, key: str, hint: str = "") 
     :param hint: advice to give instead of the default if access is denied.
     """
     try:
-        real = or_as(account, lambda: path.resolve(strict=True))
-        wall = obstacle(account, real, bit)
+        real = retry_as(account, lambda: path.resolve(strict=True))
+        blocker = obstacle(account, real, bit)
     except (OSError, RuntimeError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         correct = f"correct it with: ood config -a APP -s {quote(key)} PATH"
         raise WorkerError(f"{key}: {path}: {reason}", correct) from None
-    if wall is not None:
-        verb = "enter" if wall.is_dir() else {os.R_OK: "read", os.X_OK: "run"}[bit]
+    if blocker is not None:
+        verb = "enter" if blocker.is_dir() else {os.R_OK: "read", os.X_OK: "run"}[bit]
         raise WorkerError(
-            f"{key}: user {account.name} can't {verb} {wall} ({describe(wall)})",
+            f"{key}: user {account.name} can't {verb} {blocker} ({describe(blocker)})",
             hint or f"give {account.name} permission, or set another user",
         )
     return str(real)
 
 
-def runnable(account: SystemUser, program: str, what: str) -> str:
+def runnable(account: SystemUser, program: str, name: str) -> str:
     """Return ``program`` unchanged if ``account`` may run it.
 
     Other users can't access the Node of a virtual environment in somebody's home.
 
-    :param what: its name in an error.
+    :param name: its name in an error.
     :raises WorkerError: the account may not run it.
     """
-    hint = f"install {what} where every user can run it, or give {account.name} permission"
-    _reach(account, Path(program), os.X_OK, what, hint)
+    hint = f"install {name} where every user can run it, or give {account.name} permission"
+    _reach(account, Path(program), os.X_OK, name, hint)
     return program
 
 
@@ -175,8 +175,10 @@ def _npm_script(app: App, cwd: str) -> str:
     scripts = package(cwd).get("scripts")
     scripts = scripts if isinstance(scripts, dict) else {}
     if name not in scripts:
-        there = ", ".join(sorted(map(str, scripts))) or "none"
-        raise WorkerError(f"script: {cwd}/package.json has no script {name}", f"there are: {there}")
+        available = ", ".join(sorted(map(str, scripts))) or "none"
+        raise WorkerError(
+            f"script: {cwd}/package.json has no script {name}", f"there are: {available}"
+        )
     return name
 
 

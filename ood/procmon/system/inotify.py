@@ -39,7 +39,7 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(frozen=True)
-class Happening:
+class InotifyEvent:
     """An event for ``name`` in the directory of ``watch``, which is -1 if events were lost."""
 
     watch: int
@@ -51,13 +51,13 @@ class Happening:
 class Inotify:
     """An instance of inotify on the reactor.
 
-    :param happened: called with each event.
+    :param on_event: called with each event.
     :raises OSError: there are too many instances (EMFILE) or descriptors.
     """
 
-    def __init__(self, reactor: IReactorFDSet, happened: Callable[[Happening], None]) -> None:
+    def __init__(self, reactor: IReactorFDSet, on_event: Callable[[InotifyEvent], None]) -> None:
         self._reactor = reactor
-        self._happened = happened
+        self._on_event = on_event
         self._fd = _checked(_LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         reactor.addReader(self)
 
@@ -88,16 +88,16 @@ class Inotify:
                 data = os.read(self._fd, READ_BYTES)
             except OSError:
                 return
-            self._tell(data)
+            self._dispatch(data)
 
-    def _tell(self, data: bytes) -> None:
-        at = 0
-        while at < len(data) and self._fd >= 0:
-            watch, mask, _, length = _HEADER.unpack_from(data, at)
-            at += _HEADER.size
-            name = os.fsdecode(data[at : at + length].rstrip(b"\0"))
-            at += length
-            self._happened(Happening(watch, mask, name))
+    def _dispatch(self, data: bytes) -> None:
+        offset = 0
+        while offset < len(data) and self._fd >= 0:
+            watch, mask, _, length = _HEADER.unpack_from(data, offset)
+            offset += _HEADER.size
+            name = os.fsdecode(data[offset : offset + length].rstrip(b"\0"))
+            offset += length
+            self._on_event(InotifyEvent(watch, mask, name))
 
     def connectionLost(self, reason: Failure) -> None:  # noqa: ARG002 - the reactor's signature
         self.close()

@@ -27,7 +27,7 @@ MEMORY_SHARE = 0.5
 that needs more than the previous one.
 """
 WORKER_BYTES_MIN = 64 << 20
-"""Minimum memory of a worker: Node alone, with the guard, has some 50 MB."""
+"""Minimum memory of a worker: Node alone, with the guard, uses about 50 MB."""
 
 _OOM_KILLS = re.compile(r"^oom_kill (\d+)$", re.MULTILINE)
 
@@ -57,7 +57,7 @@ ONE_MORE = Headroom(starting=1, extra=1)
 def headroom(machine: Machine, worker_bytes: int) -> Headroom:
     """Return how many additional workers the machine can take.
 
-    :param worker_bytes: present memory of the app's largest worker.
+    :param worker_bytes: current memory use of the app's largest worker.
     """
     each = max(worker_bytes, WORKER_BYTES_MIN)
     return Headroom(
@@ -122,7 +122,7 @@ def _groups() -> list[Path]:
             if line.startswith("0::/"):
                 own = CGROUPS / line[4:]
                 own = own.parent if own == cgroups.UNIT / cgroups.SERVICE else own
-                return [one for one in (own, *own.parents) if one.is_relative_to(CGROUPS)]
+                return [group for group in (own, *own.parents) if group.is_relative_to(CGROUPS)]
     return []
 
 
@@ -143,14 +143,14 @@ class OomKills:
 
     def __init__(self, file: Path | None = None) -> None:
         events = [group / "memory.events" for group in _groups()[:1]]
-        counting = (one for one in events if _oom_kills(one) is not None)
+        counting = (path for path in events if _oom_kills(path) is not None)
         self._file = file or next(counting, VMSTAT)
         self._seen = self._before = self._count()
 
     def _count(self) -> int:
         return _oom_kills(self._file) or 0
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Read the count; called regularly."""
         self._before, self._seen = self._seen, self._count()
 

@@ -25,7 +25,7 @@ from ood.procmon.core.environment import IPC_FD
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import SystemUser
 from ood.procmon.system.command import ResolvedCommand
-from ood.procmon.system.processtree import KILLED_SECONDS, LOOK_AGAIN_SECONDS
+from ood.procmon.system.processtree import KILLED_SECONDS, POLL_SECONDS
 
 Output = Callable[[str, bytes], None]
 """``output(stream, data)`` with stream ``out`` or ``err``."""
@@ -104,7 +104,7 @@ class RootProcess(ProcessProtocol):
 
 @contextmanager
 def silent_input(account: SystemUser) -> Iterator[int]:
-    """Return a descriptor for an input that never yields data or end of file.
+    """Yield a descriptor for an input that never yields data or end of file.
 
     Servers with a console, and development servers, exit at the end of their input, as with
     /dev/null. The descriptor is both ends of a pipe, which therefore stays open as long as it is
@@ -197,12 +197,12 @@ def wait_for(reactor: Any, pid: int) -> RootProcess:
 async def kill_rest(clock: IReactorTime, children: Iterable[RootProcess]) -> None:
     """Kill any ``children`` that are still running, and all their descendants."""
     roots = [child.pid for child in children if child.pid is not None and not child.exited]
-    left = processes.family(processes.table(), roots)
-    processes.send_signal(left, signal.SIGKILL)
+    remaining = processes.family(processes.table(), roots)
+    processes.send_signal(remaining, signal.SIGKILL)
     await Condition(clock).until(
-        lambda: not any(map(processes.lives, left)),
+        lambda: not any(map(processes.is_alive, remaining)),
         clock.seconds() + KILLED_SECONDS,
-        LOOK_AGAIN_SECONDS,
+        POLL_SECONDS,
     )
 
 

@@ -59,27 +59,31 @@ def read(pid: int) -> Process | None:
     )
 
 
-def lives(process: Process) -> bool:
+def is_alive(process: Process) -> bool:
     """Whether a process still exists and its id hasn't been reused."""
     now = read(process.pid)
     return now is not None and now.started == process.started and not now.zombie
 
 
-def listening_ports(some: Iterable[Process]) -> list[int]:
+def listening_ports(processes: Iterable[Process]) -> list[int]:
     """Return the TCP ports on which processes listen, as far as ood may see them."""
-    pids = {process.pid for process in some}
+    pids = {process.pid for process in processes}
     try:
         found = psutil.net_connections("tcp")
     except (psutil.Error, OSError):
         return []
-    listening = (one for one in found if one.status == psutil.CONN_LISTEN and one.pid in pids)
-    return sorted({one.laddr.port for one in listening if one.laddr})
+    listening = (
+        connection
+        for connection in found
+        if connection.status == psutil.CONN_LISTEN and connection.pid in pids
+    )
+    return sorted({connection.laddr.port for connection in listening if connection.laddr})
 
 
-def catches(pid: int, number: signal.Signals) -> bool:
+def catches(pid: int, signum: signal.Signals) -> bool:
     """Whether a process has a handler for a signal; without one the signal would end it."""
     caught = status_field(pid, "SigCgt")
-    return bool(caught) and bool(int(caught, 16) >> (number - 1) & 1)
+    return bool(caught) and bool(int(caught, 16) >> (signum - 1) & 1)
 
 
 def status_field(pid: int, field: str) -> str:
@@ -99,7 +103,7 @@ def environment(pid: int) -> dict[str, str]:
             text = os.fsdecode(file.read())
     except OSError:
         return {}
-    return dict(one.split("=", 1) for one in text.split("\0") if "=" in one)
+    return dict(entry.split("=", 1) for entry in text.split("\0") if "=" in entry)
 
 
 def table() -> dict[int, Process]:
@@ -121,7 +125,7 @@ def belongs(pid: int, root: int) -> bool:
     return False
 
 
-class Kinship:
+class ProcessGraph:
     """Parent and session relations in a process table."""
 
     def __init__(self, processes: Mapping[int, Process]) -> None:
@@ -150,13 +154,13 @@ class Kinship:
 
 def family(processes: Mapping[int, Process], roots: Collection[int]) -> list[Process]:
     """Like :meth:`Kinship.family`, for a table that is used only once."""
-    return Kinship(processes).family(roots)
+    return ProcessGraph(processes).family(roots)
 
 
-def send_signal(processes: Iterable[Process], number: signal.Signals) -> None:
+def send_signal(processes: Iterable[Process], signum: signal.Signals) -> None:
     """Signal the ``processes`` whose ids haven't been reused."""
     for process in processes:
         now = read(process.pid)
         if now is not None and now.started == process.started:
             with suppress(ProcessLookupError, PermissionError):
-                os.kill(process.pid, number)
+                os.kill(process.pid, signum)

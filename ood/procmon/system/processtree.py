@@ -13,7 +13,7 @@ from ood.common.clock import Condition
 from ood.procmon.system import processes
 from ood.procmon.system.processes import Process
 
-LOOK_AGAIN_SECONDS = 0.025
+POLL_SECONDS = 0.025
 """Interval between checks for exited processes: a grandchild's exit isn't reported."""
 LAUNCHER_SECONDS = 2.0
 """Time for a launcher to exit by itself once its app has exited."""
@@ -67,13 +67,13 @@ class ProcessTree:
             began = process.started
         self.began = began
 
-    def note(self, pid: int) -> None:
+    def track(self, pid: int) -> None:
         """Remember a process that joined, which may have left the session."""
         process = processes.read(pid)
         if process is not None:
             self._known[pid] = process
 
-    def note_signalled(self) -> None:
+    def mark_signalled(self) -> None:
         self._signalled = {process.pid for process in self.alive()}
 
     def alive(self) -> list[Process]:
@@ -101,25 +101,29 @@ class ProcessTree:
             while pid in alive and pid not in known:
                 known.add(pid)
                 pid = alive[pid].parent
-        return [one.name for one in alive.values() if one.pid not in known and not one.zombie]
+        return [
+            member.name
+            for member in alive.values()
+            if member.pid not in known and not member.zombie
+        ]
 
-    def notify(self, number: signal.Signals) -> bool:
+    def notify(self, signum: signal.Signals) -> bool:
         """Send a signal to the app's own process; return False if that has no handler.
 
         A process that starts others, such as the primary of Node's cluster, gets it for them.
         """
         alive = self.alive()
-        program = addressees(alive, self._root)[-1:]
-        others = [one for one in alive if one.name.split(" ")[0] not in LAUNCHERS]
-        for some in (program, others):
-            handling = [one for one in some if processes.catches(one.pid, number)]
+        program = signal_targets(alive, self._root)[-1:]
+        others = [member for member in alive if member.name.split(" ")[0] not in LAUNCHERS]
+        for candidates in (program, others):
+            handling = [member for member in candidates if processes.catches(member.pid, signum)]
             if handling:
-                processes.send_signal(handling, number)
+                processes.send_signal(handling, signum)
                 return True
         return False
 
     async def end(
-        self, number: signal.Signals, deadline: float, exited: Callable[[], bool]
+        self, signum: signal.Signals, deadline: float, exited: Callable[[], bool]
     ) -> list[Process]:
         """Signal the app, later the others, and kill them at ``deadline``; return the survivors.
 
@@ -128,16 +132,18 @@ class ProcessTree:
         """
         if self._token:
             self._find_detached()
-        first = addressees(self.alive(), self._root)
-        self._signal_once(first, number)
+        first = signal_targets(self.alive(), self._root)
+        self._signal_once(first, signum)
         clock, changes = self._clock, self._changes
-        rest = deadline - (deadline - clock.seconds()) * REST_SHARE
-        await changes.until(lambda: not any(map(processes.lives, first)), rest, LOOK_AGAIN_SECONDS)
-        spread = min(clock.seconds() + LAUNCHER_SECONDS, rest)
-        await changes.until(exited, spread, LOOK_AGAIN_SECONDS)
-        if not await changes.until(lambda: self._end_rest(number), deadline, LOOK_AGAIN_SECONDS):
+        rest_deadline = deadline - (deadline - clock.seconds()) * REST_SHARE
+        await changes.until(
+            lambda: not any(map(processes.is_alive, first)), rest_deadline, POLL_SECONDS
+        )
+        launcher_deadline = min(clock.seconds() + LAUNCHER_SECONDS, rest_deadline)
+        await changes.until(exited, launcher_deadline, POLL_SECONDS)
+        if not await changes.until(lambda: self._end_rest(signum), deadline, POLL_SECONDS):
             killed = clock.seconds() + KILLED_SECONDS
-            await changes.until(self._kill, killed, LOOK_AGAIN_SECONDS)
+            await changes.until(self._kill, killed, POLL_SECONDS)
         survivors = self.alive()
         if self._group is not None and not survivors:
             self._group.remove()
@@ -148,30 +154,30 @@ class ProcessTree:
 
         After its parent's exit, such a process is a child of one of ood's ancestors, usually init.
         """
-        table, heirs, pid = processes.table(), {1}, os.getpid()
-        while pid in table and pid not in heirs:
+        table, reapers, pid = processes.table(), {1}, os.getpid()
+        while pid in table and pid not in reapers:
             pid = table[pid].parent
-            heirs.add(pid)
-        orphans = (one for one in table.values() if one.parent in heirs)
+            reapers.add(pid)
+        orphans = (member for member in table.values() if member.parent in reapers)
         for process in orphans:
             since = process.started >= self.began
             if since and processes.environment(process.pid).get("OOD_TOKEN") == self._token:
                 self._known[process.pid] = process
 
-    def _signal_once(self, to: list[Process], number: signal.Signals) -> None:
-        new = [process for process in to if process.pid not in self._signalled]
+    def _signal_once(self, targets: list[Process], signum: signal.Signals) -> None:
+        new = [process for process in targets if process.pid not in self._signalled]
         self._signalled.update(process.pid for process in new)
         if new:
-            self._send(new, number)
+            self._send(new, signum)
 
-    def _send(self, to: list[Process], number: signal.Signals) -> None:
-        if number != signal.SIGKILL or any(process.pid == self._root for process in to):
-            self.sent.add(number)
-        processes.send_signal(to, number)
+    def _send(self, targets: list[Process], signum: signal.Signals) -> None:
+        if signum != signal.SIGKILL or any(process.pid == self._root for process in targets):
+            self.sent.add(signum)
+        processes.send_signal(targets, signum)
 
-    def _end_rest(self, number: signal.Signals) -> bool:
+    def _end_rest(self, signum: signal.Signals) -> bool:
         alive = self.alive()
-        self._signal_once(alive, number)
+        self._signal_once(alive, signum)
         return not alive
 
     def _kill(self) -> bool:
@@ -180,7 +186,7 @@ class ProcessTree:
         return not alive
 
 
-def addressees(processes: Iterable[Process], root: int) -> list[Process]:
+def signal_targets(processes: Iterable[Process], root: int) -> list[Process]:
     """Return the processes that get the stop signal: the app's own, and shells above it.
 
     A package manager gets none: it would forward the signal, and an app that gets two may cut its
@@ -191,7 +197,7 @@ def addressees(processes: Iterable[Process], root: int) -> list[Process]:
     process = by_pid.get(root)
     while process is not None:
         name = process.name.partition(" ")[0]
-        children = [one for one in by_pid.values() if one.parent == process.pid]
+        children = [member for member in by_pid.values() if member.parent == process.pid]
         if len(children) != 1 or name not in LAUNCHERS:
             return [*found, process]
         if name in SHELLS:

@@ -61,10 +61,10 @@ class Resources:
 
     def _sample(self) -> None:
         self._at = now = self._clock.seconds()
-        kinship = processes.Kinship(processes.table())
+        graph = processes.ProcessGraph(processes.table())
         samples: dict[int, _Sample] = {}
         for root in self.roots:
-            tree = kinship.family((root,))
+            tree = graph.family((root,))
             cpu = sum(process.cpu_seconds for process in tree)
             memory = sum(process.memory_bytes for process in tree)
             samples[root] = _Sample(now, cpu)

@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTim
 from ood.common.userfiles import Identity, acting_as, user_of
 from ood.procmon.core.watching import Ignored
 from ood.procmon.system import inotify
-from ood.procmon.system.inotify import Happening, Inotify
+from ood.procmon.system.inotify import Inotify, InotifyEvent
 
 DIRECTORIES_MAX = 8192
 """Maximum number of directories for one app: usual projects have several hundred. Each takes a
@@ -31,19 +31,19 @@ _ADVICE = "add directories that don't need watching to ignoreWatch"
 
 
 @dataclass
-class _Place:
+class _Directory:
     """A watched directory.
 
     :ivar relative: its path relative to ``cwd``.
     :ivar root: the root above it.
-    :ivar whole: whether all entries are watched, not only roots.
+    :ivar all_entries: whether all entries are watched, not only roots.
     :ivar names: roots in this directory by name; the value is the root's path in the settings.
     """
 
     path: str
     relative: str
     root: str
-    whole: bool = False
+    all_entries: bool = False
     names: dict[str, str] = field(default_factory=dict)
 
 
@@ -61,7 +61,7 @@ class WatchedTree:
     :param cwd: the app's directory.
     :param roots: paths to watch, relative to ``cwd``; the empty one is ``cwd`` itself.
     :param changed: called with the path, relative to ``cwd``, of a changed file.
-    :param trouble: called with a path that can't be watched, and the reason.
+    :param on_problem: called with a path that can't be watched, and the reason.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class WatchedTree:
         roots: Sequence[str],
         ignored: Ignored,
         changed: Callable[[str], None],
-        trouble: Callable[[str], None],
+        on_problem: Callable[[str], None],
     ) -> None:
         self._reactor = reactor
         self._clock = clock
@@ -81,38 +81,38 @@ class WatchedTree:
         self._roots = roots
         self._ignored = ignored
         self._changed = changed
-        self._trouble = trouble
+        self._on_problem = on_problem
         self._inotify: Inotify | None = None
-        self._places: dict[int, _Place] = {}
-        self._jobs: deque[Iterator[None]] = deque()
-        self._turn: IDelayedCall | None = None
+        self._directories: dict[int, _Directory] = {}
+        self._scans: deque[Iterator[None]] = deque()
+        self._timer: IDelayedCall | None = None
         self._full = False
         self._owner: Identity | None = None
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._directories)
 
     def start(self) -> None:
         """Start watching; existing directories are searched in several turns of the reactor."""
         try:
-            self._inotify = Inotify(self._reactor, self._happened)
+            self._inotify = Inotify(self._reactor, self._on_event)
         except OSError as error:
             name = "max_user_instances"
-            self._trouble(f"can't watch: {error.strerror}; fs.inotify.{name} is {limit(name)}")
+            self._on_problem(f"can't watch: {error.strerror}; fs.inotify.{name} is {limit(name)}")
             return
         for root in self._roots:
             self._anchor(root)
-            self._look_through(root, tell=False)
+            self._scan_root(root, report_files=False)
 
     def stop(self) -> None:
-        if self._turn is not None:
-            self._turn.cancel()
-            self._turn = None
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         if self._inotify is not None:
             self._inotify.close()
             self._inotify = None
-        self._places.clear()
-        self._jobs.clear()
+        self._directories.clear()
+        self._scans.clear()
 
     # -- present state
 
@@ -125,32 +125,32 @@ class WatchedTree:
         with self._rights():
             exists, is_directory = os.path.lexists(path), os.path.isdir(path)
         if not exists:
-            self._trouble(f"watch: {path} doesn't exist")
-        above, name = os.path.split(path)
+            self._on_problem(f"watch: {path} doesn't exist")
+        parent, name = os.path.split(path)
         # Other files that are written beside it may be many, and don't matter.
         events = inotify.APPEARED if is_directory else inotify.CHANGED
-        place = self._add(_Place(above, os.path.dirname(root), root), events, follow=True)
-        if place is not None and name:
-            place.names[name] = root
+        directory = self._add(_Directory(parent, os.path.dirname(root), root), events, follow=True)
+        if directory is not None and name:
+            directory.names[name] = root
 
     def _rights(self) -> AbstractContextManager[None]:
         """Use the rights of the directory's owner, who could have placed a link there."""
         return nullcontext() if self._owner is None else acting_as(self._owner)
 
-    def _add(self, place: _Place, events: int, *, follow: bool) -> _Place | None:
+    def _add(self, directory: _Directory, events: int, *, follow: bool) -> _Directory | None:
         """Watch one directory; return None if that fails."""
         if self._inotify is None or self._full:
             return None
-        if len(self._places) >= DIRECTORIES_MAX:
+        if len(self._directories) >= DIRECTORIES_MAX:
             self._stop_adding(f"there are more than {DIRECTORIES_MAX} directories")
             return None
         try:
             with self._rights():
-                watch = self._inotify.add(place.path, events, follow=follow)
+                watch = self._inotify.add(directory.path, events, follow=follow)
         except OSError as error:
-            self._not_added(place.path, error)
+            self._not_added(directory.path, error)
             return None
-        return self._places.setdefault(watch, place)
+        return self._directories.setdefault(watch, directory)
 
     def _not_added(self, path: str, error: OSError) -> None:
         if error.errno == errno.ENOSPC:
@@ -158,120 +158,122 @@ class WatchedTree:
             why = f"the limit fs.inotify.{name} ({limit(name)}) is reached"
             self._stop_adding(f"{why}; raise it with sysctl, or")
         elif error.errno not in _GONE:
-            self._trouble(f"watch: can't watch {path}: {error.strerror}")
+            self._on_problem(f"watch: can't watch {path}: {error.strerror}")
 
     def _stop_adding(self, why: str) -> None:
         self._full = True
-        count = len(self._places)
-        joint = " " if why.endswith("or") else "; "
-        self._trouble(f"watch: only {count} directories are watched: {why}{joint}{_ADVICE}")
+        count = len(self._directories)
+        separator = " " if why.endswith("or") else "; "
+        self._on_problem(f"watch: only {count} directories are watched: {why}{separator}{_ADVICE}")
 
-    def _look_through(self, root: str, *, tell: bool) -> None:
+    def _scan_root(self, root: str, *, report_files: bool) -> None:
         self._owner = _owner(self._cwd)
         with self._rights():
             path = os.path.realpath(os.path.join(self._cwd, root))
             is_directory = os.path.isdir(path)
         if is_directory:
-            self._begin(_Place(path, root, root), tell=tell)
+            self._schedule_scan(_Directory(path, root, root), report_files=report_files)
 
-    def _begin(self, place: _Place, *, tell: bool) -> None:
+    def _schedule_scan(self, directory: _Directory, *, report_files: bool) -> None:
         """Search a directory in several turns of the reactor.
 
-        :param tell: whether to report files in it as changes.
+        :param report_files: whether to report files in it as changes.
         """
-        self._jobs.append(self._walk(place, tell))
-        if self._turn is None:
-            self._turn = self._clock.callLater(0, self._take_turn)
+        self._scans.append(self._walk(directory, report_files))
+        if self._timer is None:
+            self._timer = self._clock.callLater(0, self._scan_batch)
 
-    def _take_turn(self) -> None:
-        self._turn = None
+    def _scan_batch(self) -> None:
+        self._timer = None
         for _ in range(ENTRIES_PER_TURN):
-            if not self._jobs:
+            if not self._scans:
                 return
-            if next(self._jobs[0], self) is self:
-                self._jobs.popleft()
-        self._turn = self._clock.callLater(0, self._take_turn)
+            if next(self._scans[0], self) is self:
+                self._scans.popleft()
+        self._timer = self._clock.callLater(0, self._scan_batch)
 
-    def _walk(self, start: _Place, tell: bool) -> Iterator[None]:
+    def _walk(self, start: _Directory, report_files: bool) -> Iterator[None]:
         """Add ``start`` and all directories below it; each entry is one step."""
-        waiting = deque([start])
-        while waiting:
-            here = waiting.popleft()
-            place = self._add(here, inotify.CHANGED, follow=False)
+        queue = deque([start])
+        while queue:
+            current = queue.popleft()
+            directory = self._add(current, inotify.CHANGED, follow=False)
             yield
-            if place is None:
+            if directory is None:
                 continue
-            place.whole = True
+            directory.all_entries = True
             try:
                 with self._rights():
-                    entries = os.scandir(here.path)
+                    entries = os.scandir(current.path)
             except OSError:
                 continue  # removed already
             with entries:
                 for entry in entries:
                     yield
-                    found = _Place(entry.path, _join(here.relative, entry.name), here.root)
-                    if self._ignored.covers(found.relative, here.root):
+                    found = _Directory(
+                        entry.path, _join(current.relative, entry.name), current.root
+                    )
+                    if self._ignored.covers(found.relative, current.root):
                         continue
                     if entry.is_dir(follow_symlinks=False):
-                        waiting.append(found)
-                    elif tell:
+                        queue.append(found)
+                    elif report_files:
                         self._changed(found.relative)
 
     # -- events
 
-    def _happened(self, event: Happening) -> None:
+    def _on_event(self, event: InotifyEvent) -> None:
         if event.mask & inotify.OVERFLOW:
             self._changed("(too many changes at once)")
             for root in self._roots:
-                self._look_through(root, tell=False)
+                self._scan_root(root, report_files=False)
             return
-        place = self._places.get(event.watch)
-        if place is None:
+        directory = self._directories.get(event.watch)
+        if directory is None:
             return
         if event.mask & inotify.IGNORED:
-            del self._places[event.watch]
+            del self._directories[event.watch]
             self._full = False
-        elif event.name in place.names:
-            self._root_happened(place.names[event.name], event.mask)
-        elif place.whole:
-            self._inside(place, event)
+        elif event.name in directory.names:
+            self._on_root_event(directory.names[event.name], event.mask)
+        elif directory.all_entries:
+            self._on_entry_event(directory, event)
 
-    def _root_happened(self, root: str, mask: int) -> None:
+    def _on_root_event(self, root: str, mask: int) -> None:
         """Handle a root that was written or replaced."""
         if mask & (inotify.CREATE | inotify.MOVED_TO | inotify.CLOSE_WRITE):
-            self._forget(lambda place: place.root == root)
-            self._look_through(root, tell=True)
+            self._forget(lambda directory: directory.root == root)
+            self._scan_root(root, report_files=True)
             if not mask & inotify.IS_DIRECTORY:
                 self._changed(root or ".")
 
-    def _inside(self, place: _Place, event: Happening) -> None:
-        relative = _join(place.relative, event.name)
-        if self._ignored.covers(relative, place.root):
+    def _on_entry_event(self, directory: _Directory, event: InotifyEvent) -> None:
+        relative = _join(directory.relative, event.name)
+        if self._ignored.covers(relative, directory.root):
             return
-        path = os.path.join(place.path, event.name)
+        path = os.path.join(directory.path, event.name)
         if event.mask & inotify.IS_DIRECTORY:
-            self._directory(_Place(path, relative, place.root), event.mask)
+            self._on_directory_event(_Directory(path, relative, directory.root), event.mask)
         elif not event.mask & inotify.CREATE or not _will_be_written(path):
             self._changed(relative)
 
-    def _directory(self, found: _Place, mask: int) -> None:
+    def _on_directory_event(self, found: _Directory, mask: int) -> None:
         if mask & inotify.MOVED_FROM:
             below = found.path + os.sep
-            self._forget(lambda one: one.path == found.path or one.path.startswith(below))
+            self._forget(lambda other: other.path == found.path or other.path.startswith(below))
             self._changed(found.relative)
         elif mask & (inotify.CREATE | inotify.MOVED_TO):
-            self._begin(found, tell=True)
+            self._schedule_scan(found, report_files=True)
 
-    def _forget(self, meant: Callable[[_Place], bool]) -> None:
-        """Stop watching the moved or replaced directories for which ``meant`` is true."""
-        for watch, place in list(self._places.items()):
-            if not meant(place) or self._inotify is None:
+    def _forget(self, predicate: Callable[[_Directory], bool]) -> None:
+        """Stop watching the moved or replaced directories for which ``predicate`` is true."""
+        for watch, directory in list(self._directories.items()):
+            if not predicate(directory) or self._inotify is None:
                 continue
-            place.whole = False
-            if not place.names:
+            directory.all_entries = False
+            if not directory.names:
                 self._inotify.remove(watch)
-                del self._places[watch]
+                del self._directories[watch]
                 self._full = False
 
 

@@ -14,7 +14,7 @@ from ood.procmon.endpoints.base import Endpoint, EndpointOwner
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import ClusterEndpoint, Send
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.system.heritage import SavedEndpoint
+from ood.procmon.system.inheritance import SavedEndpoint
 
 
 class WorkerEndpoints:
@@ -42,12 +42,12 @@ class WorkerEndpoints:
     @property
     def listening(self) -> bool:
         """Whether any endpoint has a listening server."""
-        return any(one.listening for one in self.all)
+        return any(endpoint.listening for endpoint in self.all)
 
     @property
     def serving(self) -> bool:
         """Whether one of those servers is meant for visitors, as far as is known."""
-        return any(one.serves for one in self.all)
+        return any(endpoint.serves for endpoint in self.all)
 
     # -- each kind
 
@@ -86,7 +86,7 @@ class WorkerEndpoints:
             cost=self._cost,
         )
         self._add(endpoint)
-        endpoint.tell_hosts(self._app.hosts)
+        endpoint.send_hosts(self._app.hosts)
         return endpoint
 
     def resume(self, saved: SavedEndpoint) -> None:
@@ -98,9 +98,9 @@ class WorkerEndpoints:
         self.add_joined(channel, saved.pid).resume(saved)
         channel.start()
 
-    def opened_way(self, number: int, channel: FdChannel) -> str:
+    def channel_opened(self, number: int, channel: FdChannel) -> str:
         """Accept an extra socket from a joined process; return the reason for refusal, if any."""
-        if any(endpoint.opened_way(number, channel) for endpoint in self.joined()):
+        if any(endpoint.channel_opened(number, channel) for endpoint in self.joined()):
             return ""
         return "this wasn't requested"
 
@@ -115,19 +115,22 @@ class WorkerEndpoints:
 
     def connect(self) -> BackendConnection | None:
         """Open a connection to a listening endpoint; None if that is impossible."""
-        tried = (endpoint.connect() for endpoint in self.all if endpoint.listening)
-        return next((upstream for upstream in tried if upstream is not None), None)
+        attempts = (endpoint.connect() for endpoint in self.all if endpoint.listening)
+        return next((upstream for upstream in attempts if upstream is not None), None)
 
-    def accept(self, wanted: bool) -> None:
+    def accept(self, enabled: bool) -> None:
         """Start or stop sending new connections to the endpoints that can take them."""
         joined = self.joined()
-        named = any(one.servers.on(self._port) for one in joined)
-        for one in joined:  # a start script may run a second server, which has its own port
-            one.servers.aside = wanted and named and one.servers.on(self._port) is None
+        has_app_port = any(endpoint.servers.on(self._port) for endpoint in joined)
+        for process in joined:  # a start script may run a second server, which has its own port
+            servers = process.servers
+            servers.secondary = enabled and has_app_port and servers.on(self._port) is None
         for endpoint in self.all:
-            aside = isinstance(endpoint, JoinedEndpoint) and endpoint.servers.aside
-            accepting = wanted and endpoint.listening and not endpoint.short and not aside
-            if endpoint.worker.accepting != accepting:
+            secondary = isinstance(endpoint, JoinedEndpoint) and endpoint.servers.secondary
+            accepting = (
+                enabled and endpoint.listening and not endpoint.out_of_descriptors and not secondary
+            )
+            if endpoint.backend.accepting != accepting:
                 self._app.pool.accept(endpoint, accepting)
 
     # -- Node's cluster channel

@@ -25,15 +25,15 @@ from ood.procmon.endpoints.port import free_port
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import find
 from ood.procmon.system.command import OWN_PROGRAMS, ResolvedCommand, command, package
-from ood.procmon.system.heritage import SavedWorker
+from ood.procmon.system.inheritance import SavedWorker
 from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input, spawn
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
 
-def mode(app: App, unfit: bool) -> str:
+def mode(app: App, guard_unsupported: bool) -> str:
     """Return how connections get into the workers: ``guard``, ``cluster``, ``port`` or ``none``.
 
-    :param unfit: whether the guard doesn't work in this app's Node.
+    :param guard_unsupported: whether the guard doesn't work in this app's Node.
     """
     if not app.is_site:
         return "none"
@@ -41,20 +41,20 @@ def mode(app: App, unfit: bool) -> str:
         return "port"
     if app.handoff == "guard":
         return "guard"
-    if app.handoff == "cluster" or unfit or _permission(app):
+    if app.handoff == "cluster" or guard_unsupported or _uses_permission_model(app):
         # npm doesn't pass Node's IPC channel on.
         return "cluster" if app.interpreter == "node" else "port"
     return "guard"
 
 
-def _permission(app: App) -> bool:
+def _uses_permission_model(app: App) -> bool:
     """Whether Node's permission model is enabled, which denies the guard the rights it needs."""
     script = ""
     if app.interpreter == "npm":  # there the guard can't report in time that it is unfit
         scripts = package(app.cwd).get("scripts")
         script = str(scripts.get(app.script or "start")) if isinstance(scripts, dict) else ""
     options = [*app.node_args, *app.env.get("NODE_OPTIONS", "").split(), *script.split()]
-    return any(one in ("--permission", "--experimental-permission") for one in options)
+    return any(option in ("--permission", "--experimental-permission") for option in options)
 
 
 def _has_ipc(app: App) -> bool:
@@ -100,10 +100,10 @@ class Launcher:
         :raises OodError: it can't be started; no process is left.
         """
         self.serial += 1
-        planned = SavedWorker(
+        record = SavedWorker(
             name=self.app.name,
             app=settings,
-            mode=mode(settings, self.app.is_unfit(settings)),
+            mode=mode(settings, self.app.guard_unsupported(settings)),
             instance=instance,
             number=instance,
             serial=self.serial,
@@ -117,7 +117,7 @@ class Launcher:
             held=held,
         )
         try:
-            worker = self._spawn(planned, owner)
+            worker = self._spawn(record, owner)
         except OSError as error:
             raise WorkerError(f"can't create a process: {error}", "see: ulimit -a") from None
         except OodError as error:
@@ -131,7 +131,7 @@ class Launcher:
         listener = self._join_listener(settings)
         resolved = command(settings, context.runtime, context.inherited.get("PATH"))
         if record.mode == "port":
-            port = free_port(frozenset(context.taken_ports), context.chance)
+            port = free_port(frozenset(context.taken_ports), context.rng)
             record = replace(record, own_port=port)
         env = self._environment(record, resolved, listener)
         root, group = RootProcess(context.clock), self._make_group(record)
@@ -162,7 +162,7 @@ class Launcher:
         except OSError as error:
             why = str(error)
         if settings.memory_limit is not None or settings.cpu_limit is not None:
-            self.remark(f"memoryLimit and cpuLimit have no effect: {why}")
+            self.log(f"memoryLimit and cpuLimit have no effect: {why}")
         return group
 
     def _environment(
@@ -172,7 +172,7 @@ class Launcher:
         placeholders = {**context.logins(record.name), INSTANCE: str(record.instance)}
         app_env = with_databases(settings.env, placeholders)
         if port is not None and app_env.pop("PORT", None) is not None:
-            self.remark(f"env.PORT is ignored: each worker has a port of its own, now {port}")
+            self.log(f"env.PORT is ignored: each worker has a port of its own, now {port}")
         user, home = resolved.account.name, resolved.account.home
         env = environment.defaults(
             context.inherited, user, home, instance=record.instance, port=port or settings.port
@@ -204,26 +204,26 @@ class Launcher:
         record: SavedWorker,
         root: RootProcess,
         group: WorkerGroup | None,
-        joining: JoinListener,
+        listener: JoinListener,
         owner: WorkerOwner | None,
     ) -> Worker:
-        reports = joining.join_path.parent
-        worker = Worker(self.app, record, root, group, reports, owner=owner, gone=self._gone)
+        reports = listener.join_path.parent
+        worker = Worker(self.app, record, root, group, reports, owner=owner, gone=self._worker_gone)
         self.workers.append(worker)
         return worker
 
-    def _gone(self, worker: Worker) -> None:
+    def _worker_gone(self, worker: Worker) -> None:
         self.workers.remove(worker)
         self.app.changed()
 
     # -- workers of an earlier ood
 
-    def inherited(self, instance: int, owner: WorkerOwner) -> Worker | None:
+    def adopt_inherited(self, instance: int, owner: WorkerOwner) -> Worker | None:
         """Take over the worker that an earlier ood had in a slot; None if there is none.
 
         :raises OodError: its processes can't join.
         """
-        saved = self.app.context.heritage.take(self.app.name, instance)
+        saved = self.app.context.inherited_workers.take(self.app.name, instance)
         return None if saved is None else self._adopt(saved, owner)
 
     def end_inherited(self, workers: Iterable[SavedWorker]) -> None:
@@ -232,15 +232,15 @@ class Launcher:
             try:
                 self._adopt(saved, None).stop(drain=True)
             except OodError as error:
-                self.remark(f"can't stop process {saved.pid}: {error}")
+                self.log(f"can't stop process {saved.pid}: {error}")
 
     def _adopt(self, saved: SavedWorker, owner: WorkerOwner | None) -> Worker:
         context = self.app.context
         self.serial = max(self.serial, saved.serial)
-        joining, group = self._join_listener(saved.app), self._make_group(saved)
+        listener, group = self._join_listener(saved.app), self._make_group(saved)
         root = RootProcess(context.clock)
         AdoptedProcess(context.reactor, root, saved.pid, saved.outputs, saved.began)
-        worker = self._add(saved, root, group, joining, owner)
+        worker = self._add(saved, root, group, listener, owner)
         if group is not None and not group.members():  # an older ood has started it
             for process in worker.tree.alive():
                 group.take(process.pid)
@@ -249,7 +249,7 @@ class Launcher:
 
     # -- running workers
 
-    def notify(self, number: Signals) -> None:
+    def notify(self, signum: Signals) -> None:
         """Send a signal to the app's own process in each worker.
 
         :raises ConflictError: there is no worker, or the signal would end one.
@@ -258,9 +258,9 @@ class Launcher:
         online = [worker for worker in self.workers if worker.state == "online"]
         if not online:
             raise ConflictError(f"{name} is not running", f"to start it: ood start {quote(name)}")
-        handled = [worker.tree.notify(number) for worker in online]
+        handled = [worker.tree.notify(signum) for worker in online]
         if not all(handled):
-            reason = f"{name} has no handler for {number.name}, which would end it"
+            reason = f"{name} has no handler for {signum.name}, which would end it"
             raise ConflictError(reason, f"to restart it: ood restart {quote(name)}")
 
     def close(self) -> None:
@@ -285,8 +285,8 @@ class Launcher:
                 context.clock,
                 directory=directory,
                 account=account,
-                host=self,
-                kept=context.heritage.take_joining(str(directory)),
+                handler=self,
+                inherited=context.inherited_workers.take_joining(str(directory)),
             )
             listener.open()
             context.store.keep_joining(str(directory), listener.sockets)
@@ -302,20 +302,20 @@ class Launcher:
                 if not processes.belongs(pid, worker.pid):
                     return f"it isn't a process of worker {worker.instance}"
                 if hello.way is not None:
-                    return worker.endpoints.opened_way(hello.way, channel)
+                    return worker.endpoints.channel_opened(hello.way, channel)
                 refusal = worker.admit(channel, pid)
                 if not refusal and self.app.tracing is not None:
-                    worker.joined()[-1].watch(on=True)
+                    worker.joined()[-1].trace_requests(on=True)
                 return refusal
         return "there is no such worker"
 
     def misrouted_requests(self, sock: socket.socket, pid: int) -> bool:
         """Accept a stream of misrouted requests; return False if the sender isn't the app's."""
         edge = self.app.context.edge
-        if edge is None or not any(processes.belongs(pid, one.pid) for one in self.workers):
+        if edge is None or not any(processes.belongs(pid, worker.pid) for worker in self.workers):
             return False
         edge.misrouted_requests(self.app.name, sock)
         return True
 
-    def remark(self, text: str) -> None:
-        self.app.remark(text)
+    def log(self, text: str) -> None:
+        self.app.log(text)

@@ -7,7 +7,7 @@ from functools import partial
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from ood.procmon.core.outputlines import Allowance, CutLines, Overflow
+from ood.procmon.core.outputlines import CutLines, Overflow, TokenBucket
 from ood.procmon.crashes.tail import Tail
 from ood.procmon.logs import Logs
 
@@ -23,7 +23,7 @@ JUNK_COST_FACTOR = 16
 """Factor for the cost of binary data, which is recognized by zero bytes: it is useless in a log,
 and slow to compress.
 """
-LAST_WORDS_BYTES = 32_768
+FLOOD_TAIL_BYTES = 32_768
 """Bytes to keep from the end of a flood, which may explain a death."""
 STREAMS = {1: "out", 2: "err"}
 """Names of standard streams by descriptor."""
@@ -47,13 +47,14 @@ class WorkerOutput:
             self.tail.add(stream, texts)
             logs.lines(app, instance, stream, texts)
 
-        def left_out(count: int) -> None:
+        def report_omitted(count: int) -> None:
             text = f"worker {instance} logged too much: {count} lines were omitted"
-            logs.remark(app, text)
+            logs.notice(app, text)
 
-        self._left_out = left_out
+        self._report_omitted = report_omitted
         self._streams = {
-            stream: _Stream(clock, partial(log, stream), left_out) for stream in STREAMS.values()
+            stream: _Stream(clock, partial(log, stream), report_omitted)
+            for stream in STREAMS.values()
         }
 
     def catch_up(self, unread: Mapping[int, int], omitted: Mapping[int, int]) -> None:
@@ -65,7 +66,7 @@ class WorkerOutput:
         """
         for number, file in unread.items():
             if omitted.get(number):
-                self._left_out(omitted[number])
+                self._report_omitted(omitted[number])
             with open(file, "rb") as written:
                 self.write(STREAMS[number], written.read())
 
@@ -82,20 +83,20 @@ class _Stream:
     """One stream of a worker's output.
 
     :param log: called with lines.
-    :param left_out: called with the number of lines that were dropped in a flood.
+    :param report_omitted: called with the number of lines that were dropped in a flood.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         log: Callable[[list[bytes]], None],
-        left_out: Callable[[int], None],
+        report_omitted: Callable[[int], None],
     ) -> None:
         self._clock = clock
         self._log = log
-        self._left_out = left_out
+        self._report_omitted = report_omitted
         self._lines = CutLines(LINE_BYTES_MAX)
-        self._allowance = Allowance(
+        self._bucket = TokenBucket(
             clock.seconds(), BURST_BYTES_MAX, BYTES_PER_SECOND_MAX, BURST_BYTES_MAX / 2
         )
         self._overflow: Overflow | None = None
@@ -104,12 +105,12 @@ class _Stream:
     def write(self, data: bytes) -> None:
         cost = len(data) * (JUNK_COST_FACTOR if b"\0" in data else 1)
         cost += data.count(b"\n") * LINE_COST_BYTES
-        if self._allowance.take(self._clock.seconds(), cost):
+        if self._bucket.take(self._clock.seconds(), cost):
             self._resume()
             self._feed(data)
             return
         if self._overflow is None:
-            self._overflow = Overflow(LAST_WORDS_BYTES)
+            self._overflow = Overflow(FLOOD_TAIL_BYTES)
             self._overflow.add(self._lines.rest())
         self._overflow.add(data)
         self._wait()
@@ -142,5 +143,5 @@ class _Stream:
             count, data = self._overflow.end()
             self._overflow = None
             if count:
-                self._left_out(count)
+                self._report_omitted(count)
             self._feed(data)

@@ -7,7 +7,7 @@ from twisted.internet.interfaces import IDelayedCall
 from ood.common.waiting import AVAILABLE_SECONDS
 from ood.errors import OodError, WorkerError
 from ood.model.document import App
-from ood.procmon.baseapp import needs_new_workers, with_limits
+from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core import restart
 from ood.procmon.crashes.record import Death, describe_seconds
 from ood.procmon.workers.launcher import Launcher
@@ -15,14 +15,14 @@ from ood.procmon.workers.worker import Worker, WorkerOwner
 
 DEPENDENCIES_SECONDS = 30.0
 """Maximum time that a start waits for other apps: otherwise one broken app would block all."""
-LOOK_AGAIN_SECONDS = 0.1
+DEPENDENCY_POLL_SECONDS = 0.1
 """Interval between checks on those apps."""
 
 FAILED_STARTS = 3
 """Consecutive failed starts after which requests don't wait for the next one."""
-TRY_AGAIN_SECONDS = 15.0
+SPARE_RETRY_SECONDS = 15.0
 """Pause after a spare has died, before the next one is started."""
-NEXT_SECONDS = 0.25
+SPARE_REFILL_SECONDS = 0.25
 """Pause before a used spare is replaced: the start would slow down the first responses."""
 
 
@@ -56,13 +56,13 @@ class Spare(WorkerOwner):
         try:
             self.worker = self._launcher.launch(number, settings, self, held=True)
         except OodError as error:
-            self._try_later(str(error))
+            self._retry_later(str(error))
 
-    def _try_later(self, why: str) -> None:
-        self._app.remark(f"could not start a spare worker: {why}")
-        self._timer = self._app.context.clock.callLater(TRY_AGAIN_SECONDS, self._try_again)
+    def _retry_later(self, why: str) -> None:
+        self._app.log(f"could not start a spare worker: {why}")
+        self._timer = self._app.context.clock.callLater(SPARE_RETRY_SECONDS, self._retry)
 
-    def _try_again(self) -> None:
+    def _retry(self) -> None:
         self._timer = None
         self._app.changed()
 
@@ -72,7 +72,7 @@ class Spare(WorkerOwner):
         if worker is None or worker.state != "online":
             return None
         self.worker = None
-        self._timer = self._app.context.clock.callLater(NEXT_SECONDS, self._try_again)
+        self._timer = self._app.context.clock.callLater(SPARE_REFILL_SECONDS, self._retry)
         return worker
 
     def drop(self) -> None:
@@ -86,15 +86,15 @@ class Spare(WorkerOwner):
 
     # -- the worker's events
 
-    def unfit(self) -> None:
+    def retry_without_guard(self) -> None:
         """Start another spare at the next call to :meth:`keep`."""
         self.worker = None
 
     def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002
         """Start another spare after a delay."""
         self.worker = None
-        self._app.note(death)
-        self._try_later(death.reason)
+        self._app.record_death(death)
+        self._retry_later(death.reason)
 
 
 class Slot(WorkerOwner):
@@ -104,7 +104,7 @@ class Slot(WorkerOwner):
     :ivar worker: the current worker.
     :ivar history: relevant deaths in this slot.
     :ivar state: the state while it is empty.
-    :ivar pause: seconds between the last failure and the next start; None if no start is planned.
+    :ivar restart_delay: seconds from the last failure to the next start; None if none is planned.
     :ivar failed_starts: consecutive workers that ended before they were online.
     :ivar restarts: number of replacements after deaths.
     :ivar reason: why the last worker ended.
@@ -116,7 +116,7 @@ class Slot(WorkerOwner):
         self.worker: Worker | None = None
         self.history = restart.RestartHistory()
         self.state = "launching"
-        self.pause: float | None = None
+        self.restart_delay: float | None = None
         self.failed_starts = 0
         self.restarts = 0
         self.reason = ""
@@ -125,7 +125,7 @@ class Slot(WorkerOwner):
         self._launcher = launcher
         self._spare = spare
         self._timer: IDelayedCall | None = None
-        self._patience: float | None = None
+        self._dependency_deadline: float | None = None
         self._closed = False
 
     @property
@@ -133,11 +133,11 @@ class Slot(WorkerOwner):
         return self.worker is not None and self.worker.state == "online"
 
     @property
-    def hopeless(self) -> bool:
+    def is_unavailable(self) -> bool:
         """Whether a request would probably wait in vain for a worker in this slot."""
         if self.worker is not None or self.state == "launching":
             return False
-        late = self.pause is None or self.pause >= AVAILABLE_SECONDS
+        late = self.restart_delay is None or self.restart_delay >= AVAILABLE_SECONDS
         return late or self.state == "errored" or self.failed_starts >= FAILED_STARTS
 
     def settings(self) -> App:
@@ -147,19 +147,19 @@ class Slot(WorkerOwner):
         restart. After repeated deaths the new ones are used, which can only improve it.
         """
         newest = self._app.settings
-        if self.proven is None or self.history.young:
+        if self.proven is None or self.history.early_deaths:
             return newest
-        return with_limits(self.proven, newest)
+        return with_runtime_settings(self.proven, newest)
 
     def fill(self) -> None:
         """Start a worker, now or later, if there is none."""
         self._cancel()
         if self._closed:
             return
-        present = self._launcher.inherited(self.instance, self) or self._spare.take()
-        if present is not None:
-            self.put(present)
-        elif not self._waits():
+        existing = self._launcher.adopt_inherited(self.instance, self) or self._spare.take()
+        if existing is not None:
+            self.put(existing)
+        elif not self._waits_for_dependencies():
             self._launch()
 
     def put(self, worker: Worker) -> None:
@@ -181,22 +181,24 @@ class Slot(WorkerOwner):
         try:
             self.worker = self._launcher.launch(self.instance, self.settings(), self)
         except OodError as error:
-            death = self._app.not_started(self.instance, error)
-            self._lost(death, self._app.context.clock.seconds(), was_online=False)
+            death = self._app.start_failure(self.instance, error)
+            self._handle_death(death, self._app.context.clock.seconds(), was_online=False)
         self._app.changed()
 
-    def _waits(self) -> bool:
+    def _waits_for_dependencies(self) -> bool:
         """Whether the first worker has to wait for apps that this one depends on."""
-        missing = self._app.missing() if self.proven is None and not self.restarts else []
+        missing = (
+            self._app.pending_dependencies() if self.proven is None and not self.restarts else []
+        )
         clock = self._app.context.clock
         now = clock.seconds()
-        if self._patience is None and missing:
-            self._patience = now + DEPENDENCIES_SECONDS
-            self._app.remark(f"worker {self.instance} waits for {', '.join(missing)}")
-        if not missing or self._patience is None or now >= self._patience:
+        if self._dependency_deadline is None and missing:
+            self._dependency_deadline = now + DEPENDENCIES_SECONDS
+            self._app.log(f"worker {self.instance} waits for {', '.join(missing)}")
+        if not missing or self._dependency_deadline is None or now >= self._dependency_deadline:
             return False
         self.state, self.reason = "launching", f"waits for {', '.join(missing)}"
-        self._timer = clock.callLater(LOOK_AGAIN_SECONDS, self.fill)
+        self._timer = clock.callLater(DEPENDENCY_POLL_SECONDS, self.fill)
         return True
 
     def retire(self) -> None:
@@ -217,7 +219,7 @@ class Slot(WorkerOwner):
     def online(self, worker: Worker) -> None:
         self.reason, self.proven = "", worker.settings
 
-    def unfit(self) -> None:
+    def retry_without_guard(self) -> None:
         """Start another worker, without the guard."""
         self.worker = None
         self.fill()
@@ -225,18 +227,18 @@ class Slot(WorkerOwner):
     def failed(self, worker: Worker, death: Death) -> None:
         """Replace the worker, now or later."""
         self.worker = None
-        self._lost(death, worker.started, was_online=worker.was_online)
+        self._handle_death(death, worker.started, was_online=worker.was_online)
 
-    def _lost(self, death: Death, started: float, *, was_online: bool) -> None:
+    def _handle_death(self, death: Death, started: float, *, was_online: bool) -> None:
         app, clock = self._app, self._app.context.clock
-        exit_, chance = restart.Exit(started, was_online), app.context.chance.random()
+        exit_, jitter = restart.Exit(started, was_online), app.context.rng.random()
         limits = _limits(app.settings)
-        decision = restart.decide(self.history, exit_, clock.seconds(), limits, chance)
-        error = app.error(death, was_online=was_online)
+        decision = restart.decide(self.history, exit_, clock.seconds(), limits, jitter)
+        error = app.error_for(death, was_online=was_online)
         self._report(death, decision, error)
         self.history, self.state, self.reason = decision.history, decision.state, death.reason
         self.failed_starts = 0 if was_online else self.failed_starts + 1
-        self.pause = decision.delay
+        self.restart_delay = decision.delay
         if decision.delay is not None:
             self.restarts += 1
         if decision.delay == 0:
@@ -248,19 +250,19 @@ class Slot(WorkerOwner):
 
     def _report(self, death: Death, decision: restart.Decision, error: WorkerError) -> None:
         app = self._app
-        app.note(death)
-        then = ""
+        app.record_death(death)
+        suffix = ""
         if decision.delay:
-            then = f"; restarting in {describe_seconds(decision.delay)}"
+            suffix = f"; restarting in {describe_seconds(decision.delay)}"
         if decision.state == "errored" and self.state != "errored":
-            young = decision.history.young
-            often = f"exited soon after starting {young} times in a row"
-            then += f" (errored: it {often})"
+            early_deaths = decision.history.early_deaths
+            crash_loop = f"exited soon after starting {early_deaths} times in a row"
+            suffix += f" (errored: it {crash_loop})"
             if not app.errored:
                 app.errored = True
-                text = f"{app.name} is errored: its workers {often}"
-                app.publish("errored", text, reason=death.reason, deaths=young)
-        app.remark(error.message + then)
+                text = f"{app.name} is errored: its workers {crash_loop}"
+                app.publish("errored", text, reason=death.reason, deaths=early_deaths)
+        app.log(error.message + suffix)
         if decision.state != "launching":
             delay_ms = round((decision.delay or 0) * 1000)
             app.publish_worker(self.instance, None, decision.state, delayMs=delay_ms)
@@ -272,5 +274,5 @@ def _limits(app: App) -> restart.Limits:
         max_restarts=app.max_restarts,
         first_delay=app.exp_backoff_restart_delay / 1000,
         autorestart=app.autorestart,
-        least_delay=app.restart_delay / 1000,
+        min_delay=app.restart_delay / 1000,
     )

@@ -1,4 +1,4 @@
-"""Watches a worker's start until it can serve, or fails to."""
+"""Checks the readiness of a new worker."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from ood.procmon.workers.endpoints import WorkerEndpoints
 
 PORT_POLL_SECONDS = 0.05
 """Interval between checks whether a port accepts connections; each takes microseconds."""
-OTHERS_SECONDS = 5.0
+MAIN_SERVER_SECONDS = 5.0
 """Time allowed for the visitors' server to open after other servers, such as one for mail."""
-PROOF_SECONDS_MAX = 10.0
+MIN_UPTIME_SECONDS_MAX = 10.0
 """Maximum time until a worker that doesn't listen counts as online, whatever minUptime is."""
-ASK_AGAIN_SECONDS = 0.25
+HEALTH_RETRY_SECONDS = 0.25
 """Interval between health checks of a worker that isn't healthy yet."""
 
 
@@ -55,13 +55,13 @@ class Startup:
         self._watching = Deferred.fromCoroutine(self._watch(port))
         return self._watching
 
-    def look(self) -> None:
+    def recheck(self) -> None:
         """Check again after the worker's servers have changed."""
         self._changes.notify()
 
     def ready(self) -> None:
         self._ready = True
-        self.look()
+        self.recheck()
 
     def stop(self) -> None:
         """Cancel :meth:`watch`."""
@@ -72,17 +72,17 @@ class Startup:
     async def _watch(self, port: PortEndpoint | None) -> str:
         settings, clock, endpoints = self._settings, self._clock, self._endpoints
         if self._mode == "none" and not settings.wait_ready:
-            proof = min(settings.min_uptime / 1000, PROOF_SECONDS_MAX)
-            await deferLater(clock, proof if settings.has_workers else 0)
+            min_uptime = min(settings.min_uptime / 1000, MIN_UPTIME_SECONDS_MAX)
+            await deferLater(clock, min_uptime if settings.has_workers else 0)
             return ""
 
-        async def until(true: Callable[[], bool], deadline: float) -> bool:
-            def look() -> bool:
+        async def until(condition: Callable[[], bool], deadline: float) -> bool:
+            def check() -> bool:
                 if port is not None and not port.listening:
                     port.listening = accepts(port.port, port.owner)
-                return true()
+                return condition()
 
-            return await self._changes.until(look, deadline, PORT_POLL_SECONDS if port else None)
+            return await self._changes.until(check, deadline, PORT_POLL_SECONDS if port else None)
 
         def is_up() -> bool:
             return self._ready and self._listens
@@ -90,10 +90,12 @@ class Startup:
         deadline = clock.seconds() + settings.listen_timeout / 1000
         if await until(is_up, deadline) and not settings.wait_ready:
             # A server for visitors may still open; the app may also have none.
-            await until(lambda: endpoints.serving, min(clock.seconds() + OTHERS_SECONDS, deadline))
+            await until(
+                lambda: endpoints.serving, min(clock.seconds() + MAIN_SERVER_SECONDS, deadline)
+            )
         if not await until(is_up, deadline):
             await deferLater(clock, 0)  # even with no wait, don't fire before the launch returns
-            return self._too_late()
+            return self._timeout_reason()
         if settings.health_path is None:
             return ""
         return await self._check_health(settings.health_path, settings.health_timeout / 1000)
@@ -103,7 +105,7 @@ class Startup:
         """Whether the worker can receive requests, if it is meant to."""
         return self._mode == "none" or self._endpoints.listening
 
-    def _too_late(self) -> str:
+    def _timeout_reason(self) -> str:
         within = f"within {self._settings.listen_timeout / 1000:g} s"
         if self._listens:
             return f"did not report that it is ready {within}"
@@ -130,5 +132,5 @@ class Startup:
                 problem = "got no response"
             except TimeoutError:
                 break
-            await deferLater(clock, min(ASK_AGAIN_SECONDS, max(deadline - clock.seconds(), 0)))
+            await deferLater(clock, min(HEALTH_RETRY_SECONDS, max(deadline - clock.seconds(), 0)))
         return f"is not healthy: GET {path} {problem} for {seconds:g} s"

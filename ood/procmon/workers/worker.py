@@ -22,20 +22,20 @@ from ood.net.fdchannel import FdChannel
 from ood.net.handoff import Entry
 from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core import node_ipc
-from ood.procmon.core.restart import as_asked
+from ood.procmon.core.restart import is_clean_stop
 from ood.procmon.crashes.evidence import CrashEvidence
 from ood.procmon.crashes.record import Death, describe_exit
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import IpcChannel
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.system.heritage import SavedEndpoint, SavedWorker
+from ood.procmon.system.inheritance import SavedEndpoint, SavedWorker
 from ood.procmon.system.process import RootProcess
 from ood.procmon.system.processtree import ProcessTree
-from ood.procmon.workers.ending import LAST_WORDS_SECONDS, drain, end
 from ood.procmon.workers.endpoints import WorkerEndpoints
 from ood.procmon.workers.output import WorkerOutput
 from ood.procmon.workers.startup import Startup
+from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS, drain, terminate
 
 PROCESSES_MAX = 256
 """Maximum number of processes of one worker that can join: an app's own cluster has one for each
@@ -53,7 +53,7 @@ class WorkerOwner(ABC):
     def failed(self, worker: Worker, death: Death) -> None:
         """The worker died or became unusable: it is being stopped, and has no owner from now on."""
 
-    def unfit(self) -> None:  # noqa: B027 - jobs have no guard
+    def retry_without_guard(self) -> None:  # noqa: B027 - jobs have no guard
         """The worker must be started again without the guard; this one has no owner from now on."""
 
 
@@ -106,8 +106,8 @@ class Worker:
         self._startup = Startup(app, self.settings, self.mode, self.endpoints, self.tree)
         self._record = record
         self._gone = gone
-        self._last_words: IDelayedCall | None = None
-        self._kept: SavedWorker | None = None
+        self._flush_timer: IDelayedCall | None = None
+        self._persisted: SavedWorker | None = None
         self._reported = False
         self._ipc: IpcChannel | None = None
         if record.ipc is not None:
@@ -133,7 +133,7 @@ class Worker:
 
     def begin(self) -> None:
         """Watch the start of a new process."""
-        self._keep()
+        self._persist()
         if self.mode == "cluster" and self._ipc is not None:
             endpoint = self.endpoints.add_cluster(self.settings.told_port, self._ipc.send)
             self._ipc.blocked_changed = endpoint.handoffs.blocked_changed
@@ -145,12 +145,14 @@ class Worker:
     async def _await_start(self, port: PortEndpoint | None) -> None:
         fault = await self._startup.watch(port)
         if fault:
-            self._on("fails", fault)
+            self._on("failed", fault)
         else:
-            self._on("answers")
+            self._on("started")
 
-    def _run(self, doing: str, work: Coroutine[Any, Any, None]) -> None:
-        self.app.context.background.run(f"{doing} worker {self.instance} of {self.app.name}", work)
+    def _run(self, activity: str, work: Coroutine[Any, Any, None]) -> None:
+        self.app.context.background.run(
+            f"{activity} worker {self.instance} of {self.app.name}", work
+        )
 
     # -- between services
 
@@ -160,13 +162,13 @@ class Worker:
         self._output.catch_up(saved.unread, saved.omitted)
         if saved.own_port is not None:
             self.endpoints.add_port(saved.own_port, listening=True)
-        for one in saved.endpoints:
-            self.tree.note(one.pid)
-            self.endpoints.resume(one)
+        for endpoint in saved.endpoints:
+            self.tree.track(endpoint.pid)
+            self.endpoints.resume(endpoint)
         if saved.state == "stopping":
-            self.tree.note_signalled()
+            self.tree.mark_signalled()
         elif self.owner is not None:
-            self._on("answers")
+            self._on("started")
         elif saved.state != "launching":
             self.state = "online"
 
@@ -177,24 +179,24 @@ class Worker:
         """
         if self.state != "online" or self.evidence.hung:
             return None
-        endpoints = [one.saved() for one in self.joined()]
+        endpoints = [endpoint.saved() for endpoint in self.joined()]
         if None in endpoints or (self._ipc and self._ipc.blocked):
             return None
-        return self._snapshot(one for one in endpoints if one is not None)
+        return self._snapshot(endpoint for endpoint in endpoints if endpoint is not None)
 
-    def _keep(self) -> None:
+    def _persist(self) -> None:
         """Save the worker in the descriptor store, so that it survives if ood is killed."""
         if self.state != "stopped":
-            saved = self._snapshot(one.kept() for one in self.joined())
-            if saved != self._kept:
-                self._kept = saved
+            saved = self._snapshot(endpoint.saved_for_crash() for endpoint in self.joined())
+            if saved != self._persisted:
+                self._persisted = saved
                 self.app.context.store.keep(saved)
 
     def _snapshot(self, endpoints: Iterable[SavedEndpoint]) -> SavedWorker:
         return msgspec.structs.replace(
             self._record,
             instance=self.instance,
-            outputs={one: pipe.fileno() for one, pipe in self.root.transport.pipes.items()},
+            outputs={stream: pipe.fileno() for stream, pipe in self.root.transport.pipes.items()},
             ipc=self._ipc.fileno() if self._ipc is not None and self._ipc.open else None,
             endpoints=tuple(endpoints),
             began=self.tree.began,
@@ -212,7 +214,7 @@ class Worker:
             return "its worker is being stopped"
         if len(self.endpoints.all) >= PROCESSES_MAX:
             return "too many processes of this worker have joined"
-        self.tree.note(pid)
+        self.tree.track(pid)
         self.endpoints.add_joined(channel, pid)
         return ""
 
@@ -222,19 +224,19 @@ class Worker:
     # -- the endpoints' events
 
     def endpoint_changed(self) -> None:
-        self._startup.look()
-        self._accept()
-        self._keep()
+        self._startup.recheck()
+        self._update_accepting()
+        self._persist()
         self.app.changed()
 
-    def _accept(self) -> None:
+    def _update_accepting(self) -> None:
         self.endpoints.accept(self.state == "online" and not self.held and not self.evidence.hung)
 
     def serve(self, owner: WorkerOwner, instance: int) -> None:
         """Start to serve requests, in the slot ``instance``."""
         self.owner, self.instance, self.held = owner, instance, False
-        self._keep()
-        self._accept()
+        self._persist()
+        self._update_accepting()
         self.app.changed()
 
     def endpoint_lost(self, endpoint: HandoffEndpoint) -> None:
@@ -247,27 +249,27 @@ class Worker:
     def refused(self, endpoint: HandoffEndpoint, entry: Entry) -> None:
         self.app.pool.refused(endpoint, entry)
 
-    def came_back(self, sock: socket.socket, heir: Backend | None) -> None:
-        self.app.came_back(sock, heir)
+    def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
+        self.app.connection_returned(sock, recipient)
 
     def ready(self) -> None:
         self._startup.ready()
 
-    def remark(self, text: str) -> None:
-        self.app.remark(text)
+    def log(self, text: str) -> None:
+        self.app.log(text)
 
     def _ipc_message(self, message: node_ipc.Message) -> None:
         if isinstance(message, node_ipc.User):
             if message.value == "ready":
                 self.ready()
         elif isinstance(message, node_ipc.Unfit):
-            self.unfit(message.why)
+            self.guard_failed(message.why)
         else:
             self.endpoints.received(message)
 
     # -- failures
 
-    def unfit(self, why: str) -> None:
+    def guard_failed(self, why: str) -> None:
         """The guard doesn't work in this Node."""
         owner = self.owner
         if self.state != "launching" or self.mode != "guard" or owner is None:
@@ -275,25 +277,25 @@ class Worker:
         if self.app.guard_failed(self.settings, why):
             self._reported = self.root.exited
             self.stop(drain=False)
-            owner.unfit()
+            owner.retry_without_guard()
             self.app.changed()
 
     def misbehaved(self, why: str) -> None:
         """Replace this worker, because one of its processes broke the protocol."""
-        self._on("fails", f"broke the join protocol: {why}")
+        self._on("failed", f"broke the join protocol: {why}")
 
     def hangs(self, why: str) -> None:
         """Replace a worker whose event loop is blocked, after reading its stack."""
         if not self.evidence.hung:
             self.evidence.hung = True
-            self._accept()
-            self._run("inspecting", self._look_into(why))
+            self._update_accepting()
+            self._run("inspecting", self._diagnose_hang(why))
 
-    async def _look_into(self, why: str) -> None:
-        await self.evidence.look_into(self.joined(), self.app.context.stacks)
+    async def _diagnose_hang(self, why: str) -> None:
+        await self.evidence.capture_stack(self.joined(), self.app.context.stacks)
         for call in self.evidence.stack:
-            self.remark(f"it hangs in {call}")
-        self._on("fails", why)
+            self.log(f"it hangs in {call}")
+        self._on("failed", why)
 
     def _process_changed(self) -> None:
         """The root process has exited, or all its output has arrived."""
@@ -301,19 +303,19 @@ class Worker:
         root = self.root
         if self.state not in ("launching", "online"):
             if root.ended:
-                self._look_back()
+                self._report_exit()
         elif root.ended:
             self._died()
-        elif self._last_words is None:
+        elif self._flush_timer is None:
             self.endpoints.accept(False)
             self._startup.stop()
-            self._last_words = self.app.context.clock.callLater(LAST_WORDS_SECONDS, self._died)
+            self._flush_timer = self.app.context.clock.callLater(OUTPUT_FLUSH_SECONDS, self._died)
 
     def _died(self) -> None:
         node = self.settings.interpreter == "node"
         if node and node_ipc.misses_worker(self._output.tail.err):
-            self.unfit("the app reads cluster.worker")
-        self._on("fails", describe_exit(self.root.code, self.root.signal))
+            self.guard_failed("the app reads cluster.worker")
+        self._on("failed", describe_exit(self.root.code, self.root.signal))
 
     # -- life cycle
 
@@ -331,11 +333,11 @@ class Worker:
             return
         self.state, action = self.TRANSITIONS[self.state, event]
         self._startup.stop()
-        if self._last_words is not None and self._last_words.active():
-            self._last_words.cancel()
-        self._keep()
+        if self._flush_timer is not None and self._flush_timer.active():
+            self._flush_timer.cancel()
+        self._persist()
         self.app.publish_worker(self.instance, self.pid, self.state)
-        self._accept()
+        self._update_accepting()
         action(self, *arguments)
 
     def _serve(self) -> None:
@@ -344,7 +346,7 @@ class Worker:
             self.owner.online(self)
         self.app.changed()
 
-    def _replace(self, reason: str) -> None:
+    def _report_death(self, reason: str) -> None:
         """Report the death to the owner, and end remaining processes."""
         self._output.end()
         owner, self.owner = self.owner, None
@@ -363,9 +365,9 @@ class Worker:
                 finishes = self.mode == "cluster"
                 await drain(self.app, self.root, self.endpoints.all, finishes=finishes)
                 self._on("drained")
-            await end(self.app, self.root, self.tree, hung=self.evidence.hung)
+            await terminate(self.app, self.root, self.tree, hung=self.evidence.hung)
         finally:
-            self._look_back()
+            self._report_exit()
             self._on("gone")
 
     def _release(self) -> None:
@@ -386,7 +388,7 @@ class Worker:
 
     # -- exit
 
-    def _look_back(self) -> None:
+    def _report_exit(self) -> None:
         """Report, once, an abnormal exit that happened while the worker was being stopped."""
         root = self.root
         if not root.exited or self._reported:
@@ -394,18 +396,20 @@ class Worker:
         self._reported = True
         self._output.end()
         sent = self.tree.sent
-        who = f"worker {self.instance} (process {self.pid})"
+        name = f"worker {self.instance} (process {self.pid})"
         if root.signal == signal.SIGKILL and root.signal in sent:
             settings = self.settings
-            self.remark(
-                f"{who} did not exit within killTimeout ({settings.kill_timeout / 1000:g} s) after "
-                f"{settings.stop_signal} and was killed"
+            self.log(
+                f"{name} did not exit within killTimeout ({settings.kill_timeout / 1000:g} s) "
+                f"after {settings.stop_signal} and was killed"
             )
             return
-        found = self._death(f"{describe_exit(root.code, root.signal)} while it was being stopped")
-        if not as_asked(root.code, root.signal, sent, thrown=found.evidence.thrown is not None):
-            self.app.note(found)
-            self.remark(f"{who} {found.reason}")
+        death = self._death(f"{describe_exit(root.code, root.signal)} while it was being stopped")
+        if not is_clean_stop(
+            root.code, root.signal, sent, thrown=death.evidence.thrown is not None
+        ):
+            self.app.record_death(death)
+            self.log(f"{name} {death.reason}")
 
     def _death(self, reason: str) -> Death:
         root = self.root
@@ -422,11 +426,11 @@ class Worker:
 
     TRANSITIONS: ClassVar[Mapping[tuple[str, str], tuple[str, Callable[..., None]]]] = {
         # state, event: next state, action
-        ("launching", "answers"): ("online", _serve),
-        ("launching", "fails"): ("stopping", _replace),
+        ("launching", "started"): ("online", _serve),
+        ("launching", "failed"): ("stopping", _report_death),
         ("launching", "drain"): ("stopping", _end),
         ("launching", "stop"): ("stopping", _end),
-        ("online", "fails"): ("stopping", _replace),
+        ("online", "failed"): ("stopping", _report_death),
         ("online", "drain"): ("draining", _end),
         ("online", "stop"): ("stopping", _end),
         ("draining", "drained"): ("stopping", lambda worker: worker.app.changed()),

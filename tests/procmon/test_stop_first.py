@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from ood.errors import WorkerError
-from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 
@@ -103,7 +103,7 @@ class InTurnTests(RollTestCase):
         fresh = self.machine.nodes[-1]
         fresh.listen()
         self.machine.pump()
-        self.clock.advance(SETTLE_FIRST_SECONDS / 2)
+        self.clock.advance(FIRST_PROBATION_SECONDS / 2)
         fresh.exit(1)
         self.leave(self.machine.nodes[-1])  # the one that took its place
         self.assertNotIn("R", self.machine.nodes[-1].env)

@@ -23,11 +23,11 @@ from ood.model.nodeversions import (
     spelled,
     supported_lts,
 )
-from ood.procmon.core.lockfiles import Needs, NodeWish, needs
+from ood.procmon.core.lockfiles import PackageRequirements, Requirement, package_requirements
 from ood.procmon.system.command import package
 from ood.text.encoding import decode_leniently
 
-WISH_BYTES_MAX = 4096
+VERSION_FILE_BYTES_MAX = 4096
 """Maximum bytes to read from a version file."""
 LOCK_BYTES_MAX = 32 << 20
 """Maximum bytes to read from a lock file; the largest sites have about 5 MB."""
@@ -46,7 +46,7 @@ TOOL_VERSIONS = ".tool-versions"
 DOCKERFILE = "Dockerfile"
 COMPATIBLE_SINCE = 12
 """Since this major, code for one version usually runs on newer ones."""
-UNFIT: Mapping[str, Mapping[int, int]] = {
+UNSUPPORTED_SINCE: Mapping[str, Mapping[int, int]] = {
     "gulp": {3: 12},
     "node-sass": {4: 15, 5: 16, 6: 17, 7: 18, 8: 20, 9: 21},
     "sqlite3": {4: 12},
@@ -64,7 +64,7 @@ _TOOL = re.compile(r"(?:nodejs|node)\s+(\S+)")
 
 
 @dataclass(frozen=True)
-class Wanted:
+class RequiredVersion:
     """The version of Node that an app requires.
 
     :ivar text: the range as written.
@@ -85,40 +85,46 @@ def today() -> date:
     return wall_time().date()
 
 
-def wanted_by(app: App, machine: Version | None, *, installs: bool = False) -> Wanted | None:
+def required_by(
+    app: App, machine: Version | None, *, installs: bool = False
+) -> RequiredVersion | None:
     """Return the version that ``app`` requires; None if any will do.
 
     :param installs: whether packages will be installed, which may need a newer version.
     """
     if app.node is not None:
-        return Wanted(parse_range(app.node, today()), app.node, f"node: {app.node}", by_user=True)
-    packages = _needs(app.cwd) if installs else Needs()
-    wanted = _with_packages(None, packages.named, machine)
-    for wish in reversed(read_wishes(app.cwd)):  # ``engines`` must hold; other files are more exact
+        return RequiredVersion(
+            parse_range(app.node, today()), app.node, f"node: {app.node}", by_user=True
+        )
+    packages = _package_requirements(app.cwd) if installs else PackageRequirements()
+    required = _with_packages(None, packages.direct, machine)
+    for requirement in reversed(
+        read_requirements(app.cwd)
+    ):  # ``engines`` must hold; other files are more exact
         with suppress(ValueError):
-            one = parse_range(wish.text, today())
-            both = one if wanted is None else wanted.range & one
+            versions = parse_range(requirement.text, today())
+            both = versions if required is None else required.range & versions
             if both.intervals:
-                wanted = Wanted(both, wish.text, str(wish))
-    wanted = _with_packages(wanted, packages.others, machine)
-    if wanted is None and app.interpreter in NODE_PROGRAMS:
+                required = RequiredVersion(both, requirement.text, str(requirement))
+    required = _with_packages(required, packages.indirect, machine)
+    if required is None and app.interpreter in NODE_PROGRAMS:
         if machine is None:
-            return Wanted(supported_lts(today()), "Node", "this machine has no Node")
+            return RequiredVersion(supported_lts(today()), "Node", "this machine has no Node")
         if machine[0] < GUARDED_SINCE:
             why = f"the machine's Node {spelled(machine)} is too old"
-            return Wanted(supported_lts(today()), "Node", why)
-    return wanted
+            return RequiredVersion(supported_lts(today()), "Node", why)
+    return required
 
 
-def _needs(directory: str) -> Needs:
+def _package_requirements(directory: str) -> PackageRequirements:
     """Return the requirements of a site's packages, by its own lock file or its workspace's."""
-    place = Path(directory)
-    for one in (place, *place.parents[:WORKSPACE_DEPTH_MAX]):
-        if one == place or _is_workspace(one):
-            found = needs(package(directory), partial(_lock, one))
-            if found != Needs():
+    path = Path(directory)
+    for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
+        if ancestor == path or _is_workspace(ancestor):
+            found = package_requirements(package(directory), partial(_lock, ancestor))
+            if found != PackageRequirements():
                 return found
-    return Needs()
+    return PackageRequirements()
 
 
 def _lock(directory: Path, name: str) -> bytes | None:
@@ -126,34 +132,34 @@ def _lock(directory: Path, name: str) -> bytes | None:
 
 
 def _with_packages(
-    wanted: Wanted | None, packages: Iterable[NodeWish], machine: Version | None
-) -> Wanted | None:
-    """Narrow ``wanted`` to versions that the packages accept, unless the machine's Node fits.
+    required: RequiredVersion | None, packages: Iterable[Requirement], machine: Version | None
+) -> RequiredVersion | None:
+    """Narrow ``required`` to versions that the packages accept, unless the machine's Node fits.
 
     Versions that are newer than a package are accepted, too.
     """
-    suits = wanted
-    for wish in packages:
+    narrowed = required
+    for requirement in packages:
         with suppress(ValueError):
-            one = parse_range(wish.text, today())
-            allowed = one.and_newer() if one.intervals else Range(())
-            both = allowed if suits is None else suits.range & allowed
-            if both.intervals and (suits is None or both != suits.range):
-                suits = Wanted(both, wish.text, str(wish))
-    if suits is None:
-        return wanted
+            versions = parse_range(requirement.text, today())
+            allowed = versions.and_newer() if versions.intervals else Range(())
+            both = allowed if narrowed is None else narrowed.range & allowed
+            if both.intervals and (narrowed is None or both != narrowed.range):
+                narrowed = RequiredVersion(both, requirement.text, str(requirement))
+    if narrowed is None:
+        return required
     if machine is None:  # the newest version of a line would be downloaded
-        lines = proven(supported_lts(today()) if wanted is None else wanted.range, today())
-        return wanted if lines and (lines[0], 999, 0) in suits.range else suits
-    return wanted if machine in suits.range else suits
+        lines = proven(supported_lts(today()) if required is None else required.range, today())
+        return required if lines and (lines[0], 999, 0) in narrowed.range else narrowed
+    return required if machine in narrowed.range else narrowed
 
 
-def read_wishes(directory: str) -> list[NodeWish]:
+def read_requirements(directory: str) -> list[Requirement]:
     """Return the requirements in the files of the site in ``directory``, or of its workspace."""
-    place = Path(directory)
-    for one in (place, *place.parents[:WORKSPACE_DEPTH_MAX]):
-        found = wishes(package(str(one)), partial(_read, one))
-        if found and (one == place or _is_workspace(one)):
+    path = Path(directory)
+    for ancestor in (path, *path.parents[:WORKSPACE_DEPTH_MAX]):
+        found = requirements(package(str(ancestor)), partial(_read, ancestor))
+        if found and (ancestor == path or _is_workspace(ancestor)):
             return found
     return []
 
@@ -164,34 +170,36 @@ def _is_workspace(directory: Path) -> bool:
 
 
 def _read(directory: Path, name: str) -> str | None:
-    data = _bytes(directory / name, WISH_BYTES_MAX)
+    data = _bytes(directory / name, VERSION_FILE_BYTES_MAX)
     return None if data is None else decode_leniently(data)
 
 
-def _bytes(path: Path, most: int) -> bytes | None:
+def _bytes(path: Path, limit: int) -> bytes | None:
     """Return the beginning of a file; None if it doesn't exist."""
     try:
-        return userfiles.read_file(path, most)
+        return userfiles.read_file(path, limit)
     except OSError:
         return None
 
 
-def wishes(package: Mapping[str, Any], read: Callable[[str], str | None]) -> list[NodeWish]:
+def requirements(
+    package: Mapping[str, Any], read: Callable[[str], str | None]
+) -> list[Requirement]:
     """Return all requirements in a site's files, the most exact first.
 
     :param package: its package.json.
     :param read: returns the text of another file; None if it doesn't exist.
     """
-    found = [NodeWish(_at(package, "volta", "node"), f"volta.node in {PACKAGE}")]
-    found += [NodeWish(_first_line(read(name)), name) for name in VERSION_FILES]
-    found.append(NodeWish(_tool(read(TOOL_VERSIONS)), TOOL_VERSIONS))
-    found.append(NodeWish(_runtime(package), f"devEngines.runtime in {PACKAGE}"))
+    found = [Requirement(_at(package, "volta", "node"), f"volta.node in {PACKAGE}")]
+    found += [Requirement(_first_line(read(name)), name) for name in VERSION_FILES]
+    found.append(Requirement(_tool(read(TOOL_VERSIONS)), TOOL_VERSIONS))
+    found.append(Requirement(_runtime(package), f"devEngines.runtime in {PACKAGE}"))
     image = _image(read(DOCKERFILE))
-    found.append(NodeWish(image, DOCKERFILE))
+    found.append(Requirement(image, DOCKERFILE))
     if not image.isdigit():  # an old image pins an exact major
         found += _of_tools(package)
-    found.append(NodeWish(_at(package, "engines", "node"), f"engines.node in {PACKAGE}"))
-    return [wish for wish in found if wish.text]
+    found.append(Requirement(_at(package, "engines", "node"), f"engines.node in {PACKAGE}"))
+    return [requirement for requirement in found if requirement.text]
 
 
 def _at(package: Mapping[str, Any], *keys: str) -> str:
@@ -205,9 +213,9 @@ def _runtime(package: Mapping[str, Any]) -> str:
     """Return the version in ``devEngines.runtime``, an object or a list of objects."""
     engines = package.get("devEngines")
     runtimes = engines.get("runtime") if isinstance(engines, dict) else None
-    for one in runtimes if isinstance(runtimes, list) else [runtimes]:
-        if isinstance(one, dict) and one.get("name") == "node":
-            return _at(one, "version")
+    for runtime in runtimes if isinstance(runtimes, list) else [runtimes]:
+        if isinstance(runtime, dict) and runtime.get("name") == "node":
+            return _at(runtime, "version")
     return ""
 
 
@@ -219,14 +227,21 @@ def _image(text: str | None) -> str:
     return majors[-1] if int(majors[-1]) < COMPATIBLE_SINCE else f">={majors[-1]}"
 
 
-def _of_tools(package: Mapping[str, Any]) -> Iterator[NodeWish]:
-    for name, unfit in UNFIT.items():
-        wanted = _at(package, "devDependencies", name) or _at(package, "dependencies", name)
-        major = re.match(r"[\^~=v]*(\d+)", wanted)
-        first = next((unfit[one] for one in unfit if major and int(major[1]) <= one), None)
+def _of_tools(package: Mapping[str, Any]) -> Iterator[Requirement]:
+    for name, limits in UNSUPPORTED_SINCE.items():
+        required = _at(package, "devDependencies", name) or _at(package, "dependencies", name)
+        major = re.match(r"[\^~=v]*(\d+)", required)
+        first = next(
+            (
+                limits[package_major]
+                for package_major in limits
+                if major and int(major[1]) <= package_major
+            ),
+            None,
+        )
         if first is not None:
             stable = (first - 1) // 2 * 2
-            yield NodeWish(f">={stable} <{first}", f"{name} {wanted} in {PACKAGE}")
+            yield Requirement(f">={stable} <{first}", f"{name} {required} in {PACKAGE}")
 
 
 def _first_line(text: str | None) -> str:

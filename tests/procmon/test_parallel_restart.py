@@ -8,8 +8,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.errors import WorkerError
-from ood.procmon.rolling.restart import OLD_GONE_SECONDS
-from ood.procmon.rolling.trust import SETTLE_FIRST_SECONDS
+from ood.procmon.rolling.restart import DRAIN_RESERVE_SECONDS
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from ood.procmon.system.machine import WORKER_BYTES_MIN
 from ood.procmon.system.machine import Machine as Room
 from tests.procmon.machine import Node
@@ -29,7 +29,7 @@ class TogetherTestCase(RollTestCase):
         """Begin a restart; the first new worker stays up, and serves."""
         done = self.node_app.roll(msgspec.structs.replace(self.app, **(changes or {"env": NEW})))
         self.answer(self.machine.nodes[-1])
-        self.clock.advance(SETTLE_FIRST_SECONDS)
+        self.clock.advance(FIRST_PROBATION_SECONDS)
         return done
 
     def answer(self, *nodes: Node) -> None:
@@ -70,7 +70,7 @@ class TogetherTests(TogetherTestCase):
         """While the first is watched nobody else starts; then two do, others as these answer."""
         done = self.node_app.roll()
         self.answer(self.machine.nodes[-1])
-        self.clock.advance(SETTLE_FIRST_SECONDS - 0.1)
+        self.clock.advance(FIRST_PROBATION_SECONDS - 0.1)
         self.assertEqual(len(self.fresh()), 1)
         self.clock.advance(0.1)
         self.assertEqual(len(self.fresh()), 3)
@@ -99,7 +99,7 @@ class TogetherTests(TogetherTestCase):
         self.answer(*self.fresh()[1:])
         self.clock.advance(1)
         self.assertEqual(len(self.fresh()), 3, "two have come, two are about to go")
-        self.clock.advance(OLD_GONE_SECONDS)
+        self.clock.advance(DRAIN_RESERVE_SECONDS)
         self.assertEqual(len(self.fresh()), 5)
         self.finish()
         self.successResultOf(done)
@@ -145,7 +145,7 @@ class TogetherTests(TogetherTestCase):
         again = self.roll(env={"R": "m"})
         self.converge(running=False)
         self.assertIn("the app was stopped", str(self.failureResultOf(again, WorkerError).value))
-        self.assertEqual(self.node_app.rolling.coming, [])
+        self.assertEqual(self.node_app.rolling.pending, [])
 
 
 class FailureTests(TogetherTestCase):
@@ -214,7 +214,7 @@ class FailureTests(TogetherTestCase):
         done = self.node_app.roll()
         first = self.machine.nodes[-1]
         self.answer(first)
-        self.clock.advance(SETTLE_FIRST_SECONDS)
+        self.clock.advance(FIRST_PROBATION_SECONDS)
         first.exit(1)
         self.assertIs(self.container.slots[0].worker, spare)
         self.finish()
@@ -230,6 +230,6 @@ class FailureTests(TogetherTestCase):
             self.old[number].exit()
             self.clock.advance(1)
             self.answer(self.machine.nodes[-1])
-            self.clock.advance(SETTLE_FIRST_SECONDS)
+            self.clock.advance(FIRST_PROBATION_SECONDS)
         self.successResultOf(done)
         self.assertEqual(self.runs(), "n" * MANY)

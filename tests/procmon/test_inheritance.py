@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App
-from ood.procmon.system.heritage import Heritage, SavedWorker
+from ood.procmon.system.inheritance import InheritedWorkers, SavedWorker
 
 SERVING = SavedWorker(
     name="site",
@@ -25,7 +25,7 @@ SERVING = SavedWorker(
 )
 
 
-class HeritageTests(SynchronousTestCase):
+class InheritedWorkersTests(SynchronousTestCase):
     def test_restart_under_way(self) -> None:
         """Whoever serves goes on, the last one that came into a place; all others leave."""
         leaving = [
@@ -36,10 +36,10 @@ class HeritageTests(SynchronousTestCase):
             replace(SERVING, serial=7, instance=2, mode="cluster"),
         ]
         newer, other = replace(SERVING, serial=4, instance=1), replace(SERVING, name="other")
-        heritage = Heritage((newer, *leaving, SERVING, other))
-        found = heritage.take_leaving("site")
+        inherited_workers = InheritedWorkers((newer, *leaving, SERVING, other))
+        found = inherited_workers.take_leaving("site")
         self.assertEqual(sorted(one.serial for one in found), [2, 3, 5, 6, 7])
-        self.assertEqual(heritage.take("site", 1), newer)
-        self.assertIsNone(heritage.take("site", 1))
-        self.assertEqual(heritage.take_rest("site"), [SERVING])
-        self.assertEqual(heritage.workers(), [other])
+        self.assertEqual(inherited_workers.take("site", 1), newer)
+        self.assertIsNone(inherited_workers.take("site", 1))
+        self.assertEqual(inherited_workers.take_rest("site"), [SERVING])
+        self.assertEqual(inherited_workers.workers(), [other])

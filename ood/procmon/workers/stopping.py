@@ -19,13 +19,13 @@ LINGER_SHARE = 0.8
 """Share of a drain's time for clients with a sticky cookie; the rest is for the remaining
 requests.
 """
-GIVERS_SECONDS = 2.0
+DEREGISTER_SECONDS = 2.0
 """Time for the proxy to learn that a worker drains, and to stop sending connections."""
 LEAVE_SECONDS = 1.0
 """Time for the guard to close servers and send close frames, even on a busy machine."""
 POLL_SECONDS = 0.05
 """Polling interval for conditions without notification, such as proxy connections closing."""
-LAST_WORDS_SECONDS = 0.25
+OUTPUT_FLUSH_SECONDS = 0.25
 """Time for output to arrive after an exit, if a grandchild keeps the pipe open."""
 LEFTOVER_SECONDS = 5.0
 """Time for the children of a dead or hanging worker to end."""
@@ -46,21 +46,21 @@ async def drain(
     def exited() -> bool:
         return root.exited
 
-    async def until(true: Callable[[], bool], deadline: float) -> bool:
-        return await app.changes.until(lambda: exited() or true(), deadline, POLL_SECONDS)
+    async def until(condition: Callable[[], bool], deadline: float) -> bool:
+        return await app.changes.until(lambda: exited() or condition(), deadline, POLL_SECONDS)
 
-    def nobody_stays() -> bool:
+    def long_lived_ended() -> bool:
         """Whether all WebSockets and the like have ended, or no other worker could serve them."""
         joined = (endpoint for endpoint in endpoints if isinstance(endpoint, JoinedEndpoint))
-        return not app.has_others or not any(endpoint.staying for endpoint in joined)
+        return not app.has_others or not any(endpoint.long_lived for endpoint in joined)
 
     await linger(app, endpoints, exited, deadline)
-    given_up = min(deadline, clock.seconds() + GIVERS_SECONDS)
-    await until(lambda: not any(endpoint.worker.givers for endpoint in endpoints), given_up)
+    deregistered_by = min(deadline, clock.seconds() + DEREGISTER_SECONDS)
+    await until(lambda: not any(endpoint.backend.givers for endpoint in endpoints), deregistered_by)
     for endpoint in endpoints:
         endpoint.drain()
     if await until(lambda: all(endpoint.drained for endpoint in endpoints), deadline):
-        await until(nobody_stays, deadline)
+        await until(long_lived_ended, deadline)
     for endpoint in endpoints:
         endpoint.leave()
     if not finishes:
@@ -76,36 +76,38 @@ async def linger(
         return
     clock = app.changes.clock
 
-    def left_alone() -> bool:
+    def is_idle() -> bool:
         if exited() or not app.has_others:
             return True  # no other worker could serve them
         since = clock.seconds() - VISIT_SECONDS
-        return all(one.worker.visited < since and not one.worker.busy for one in endpoints)
+        return all(
+            endpoint.backend.visited < since and not endpoint.backend.busy for endpoint in endpoints
+        )
 
     for endpoint in endpoints:
-        endpoint.worker.lingers = True
+        endpoint.backend.lingers = True
     app.pool.changed()
     now = clock.seconds()
-    await app.changes.until(left_alone, now + (deadline - now) * LINGER_SHARE, POLL_SECONDS)
+    await app.changes.until(is_idle, now + (deadline - now) * LINGER_SHARE, POLL_SECONDS)
     for endpoint in endpoints:
-        endpoint.worker.lingers = False
+        endpoint.backend.lingers = False
     app.pool.changed()
 
 
-async def end(app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung: bool) -> None:
+async def terminate(app: BaseApp, root: RootProcess, tree: ProcessTree, *, hung: bool) -> None:
     """End every process of a worker.
 
     The app's own clean-up gets the whole killTimeout, however long the drain took.
     """
     settings, clock = app.settings, app.changes.clock
-    allowed = settings.kill_timeout / 1000
+    timeout = settings.kill_timeout / 1000
     if hung or root.exited:
-        allowed = min(allowed, LEFTOVER_SECONDS)
-    number = signal.Signals[settings.stop_signal]
-    survivors = await tree.end(number, clock.seconds() + allowed, lambda: root.exited)
+        timeout = min(timeout, LEFTOVER_SECONDS)
+    signum = signal.Signals[settings.stop_signal]
+    survivors = await tree.end(signum, clock.seconds() + timeout, lambda: root.exited)
     if survivors:
         pids = ", ".join(str(process.pid) for process in survivors)
-        app.remark(f"SIGKILL doesn't end process {pids}")
+        app.log(f"SIGKILL doesn't end process {pids}")
         return
-    last_words = clock.seconds() + LAST_WORDS_SECONDS
-    await app.changes.until(lambda: root.ended, last_words)
+    flush_deadline = clock.seconds() + OUTPUT_FLUSH_SECONDS
+    await app.changes.until(lambda: root.ended, flush_deadline)

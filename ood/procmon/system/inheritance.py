@@ -110,11 +110,12 @@ class SavedWorker(msgspec.Struct, frozen=True):
     def renumbered(self, numbers: Mapping[int, int]) -> SavedWorker:
         """Return a copy with other numbers for its descriptors."""
         endpoints = (
-            msgspec.structs.replace(one, channel=numbers[one.channel]) for one in self.endpoints
+            msgspec.structs.replace(endpoint, channel=numbers[endpoint.channel])
+            for endpoint in self.endpoints
         )
         return msgspec.structs.replace(
             self,
-            outputs={stream: numbers[one] for stream, one in self.outputs.items()},
+            outputs={stream: numbers[pipe] for stream, pipe in self.outputs.items()},
             ipc=None if self.ipc is None else numbers[self.ipc],
             endpoints=tuple(endpoints),
         )
@@ -148,7 +149,7 @@ class Inheritance(msgspec.Struct, frozen=True):
             yield from worker.descriptors()
 
 
-class Heritage:
+class InheritedWorkers:
     """Hands out the workers and sockets of an :class:`Inheritance`, each once."""
 
     def __init__(
@@ -158,14 +159,14 @@ class Heritage:
     ) -> None:
         self._serving: dict[tuple[str, int], SavedWorker] = {}
         self._leaving: list[SavedWorker] = []
-        for one in sorted(workers, key=lambda worker: worker.serial):
-            if one.serves:
-                place = one.name, one.instance
-                if place in self._serving:
-                    self._leaving.append(self._serving[place])
-                self._serving[place] = one
+        for worker in sorted(workers, key=lambda worker: worker.serial):
+            if worker.serves:
+                key = worker.name, worker.instance
+                if key in self._serving:
+                    self._leaving.append(self._serving[key])
+                self._serving[key] = worker
             else:
-                self._leaving.append(one)
+                self._leaving.append(worker)
         self._joining = dict(joining or {})
 
     def take(self, name: str, instance: int) -> SavedWorker | None:
@@ -174,14 +175,14 @@ class Heritage:
 
     def take_leaving(self, name: str) -> list[SavedWorker]:
         """Remove and return an app's workers that can't be taken over."""
-        found = [one for one in self._leaving if one.name == name]
-        self._leaving = [one for one in self._leaving if one.name != name]
+        found = [worker for worker in self._leaving if worker.name == name]
+        self._leaving = [worker for worker in self._leaving if worker.name != name]
         return found
 
     def take_rest(self, name: str) -> list[SavedWorker]:
         """Remove and return an app's remaining workers."""
-        places = [place for place in self._serving if place[0] == name]
-        return [*self.take_leaving(name), *(self._serving.pop(place) for place in places)]
+        keys = [key for key in self._serving if key[0] == name]
+        return [*self.take_leaving(name), *(self._serving.pop(key) for key in keys)]
 
     def take_joining(self, directory: str) -> tuple[int, int] | None:
         """Remove and return the sockets in ``directory``; None if there are none."""
