@@ -102,7 +102,7 @@ class LogFile:
 
         :raises OSError: not all of it could be written.
         """
-        if self._descriptor >= 0 and not self._is_there():
+        if self._descriptor >= 0 and not self._is_linked():
             self.close()
         if self._descriptor < 0:
             self._open()
@@ -123,7 +123,7 @@ class LogFile:
         self._size = os.fstat(self._descriptor).st_size
         self._torn = self._size > 0 and not self._ends_in_newline()
 
-    def _is_there(self) -> bool:
+    def _is_linked(self) -> bool:
         """Whether the open file still has its name: users may delete or move logs."""
         own = os.fstat(self._descriptor)
         try:
@@ -156,10 +156,10 @@ class LogFile:
     def rotated(self) -> list[Path]:
         """Return the rotated files, newest first."""
         try:
-            every = list(self.directory.iterdir())
+            entries = list(self.directory.iterdir())
         except OSError:
             return []
-        found = {path for path in every if path.name.endswith((".log", ".log.gz"))}
+        found = {path for path in entries if path.name.endswith((".log", ".log.gz"))}
         found.discard(self.path)
         # While a file is being compressed, both forms exist; the complete one is used.
         found = {
@@ -175,7 +175,7 @@ class LogFile:
         :param mark: lines without it may be omitted.
         """
         try:
-            current = open(self.path, "rb")  # noqa: SIM115 - closed by who reads it
+            current = open(self.path, "rb")  # noqa: SIM115 - closed by the iterator
         except OSError:
             current = None
         size = 0 if current is None else os.fstat(current.fileno()).st_size

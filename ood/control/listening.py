@@ -16,7 +16,7 @@ from ood.api.types import LOOPBACK
 from ood.errors import StartupError
 from ood.model.document import Settings
 from ood.net.listen import bind, bind_public, unbind_public
-from ood.net.socketowners import are_known, listening_user
+from ood.net.socketowners import listening_user, owners_supported
 from ood.net.systemd import SystemdNotifier
 
 API = "the API (apiPort)"
@@ -57,7 +57,7 @@ def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets
         secure = public(https, what="HTTPS (httpsPort)") if https else []
         bound.pop_all()
     listening = ListeningSockets(http=sockets, https=secure, api=api, api_tls=api_tls)
-    systemd.release_rest()
+    systemd.release_unused()
     return listening
 
 
@@ -73,7 +73,7 @@ def _bind_api(port: int) -> socket.socket:
         trusted = {0, os.geteuid()}
         if (
             not taken
-            or not are_known()
+            or not owners_supported()
             or listening_user(socket.AF_INET, LOOPBACK, port) in trusted
         ):
             raise

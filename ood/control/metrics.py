@@ -144,7 +144,7 @@ def tls_metrics(counters: Totals) -> list[Metric]:
         for word, count in sorted(counters.refused.items())
     ]
     doc = "Connections whose TLS the kernel does after the handshake."
-    metrics.append(Metric("ood_tls_kernel", doc, counters.sealed, {}, total=True))
+    metrics.append(Metric("ood_tls_kernel", doc, counters.ktls, {}, total=True))
     doc = "Connections whose TLS is the app's own."
     metrics.append(Metric("ood_tls_passed_through", doc, counters.passed_through, {}, total=True))
     return metrics

@@ -52,7 +52,7 @@ class _AppWithoutProgram:
         return DeathList()
 
     def _status(self, state: str, **more: Any) -> AppStatus:
-        app, recent = self._app, self._traffic.of(self._name).lately(self._traffic.now())
+        app, recent = self._app, self._traffic.of(self._name).recent_stats(self._traffic.now())
         return AppStatus(
             name=self._name,
             type=app.type,

@@ -35,7 +35,7 @@ class EdgeCounts:
             entry.in_flight += app.in_flight - self._in_flight.pop((edge, entry), 0)
             if app.in_flight:
                 self._in_flight[edge, entry] = app.in_flight
-            for way, counts in app.ways.items():
+            for way, counts in app.by_via.items():
                 self._add(entry.tally(way), counts)
             for instance, counts in app.workers.items():
                 self._add(entry.worker(instance), counts)

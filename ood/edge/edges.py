@@ -297,7 +297,7 @@ class Edges(Service):
 
     def adopt(self, app: str, sock: socket.socket) -> None:  # noqa: ARG002 its next request decides
         """Give a client's idle connection to an edge."""
-        heir: Backend | None = getattr(sock, "heir", None)
+        heir: Backend | None = getattr(sock, "preferred_worker", None)
         self._pass_on(m.Adopt(0 if heir is None else heir.number), sock)
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:
@@ -335,7 +335,7 @@ class Edges(Service):
     def received(self, edge: EdgeProcess, message: m.FromEdge) -> None:
         parts, number, known = self._parts, edge.number, self._document.apps
         match message:
-            case m.AccessLines() | m.Remark() | m.ServerHealth() | m.CacheUse() if (
+            case m.AccessLines() | m.AppLogLine() | m.ServerHealth() | m.CacheUse() if (
                 message.app not in known
             ):
                 pass  # deleted app; also keeps made-up names out of paths
@@ -344,7 +344,7 @@ class Edges(Service):
                 parts.counts.take(number, msgspec.structs.replace(message, apps=apps))
             case m.AccessLines():
                 parts.counts.take_lines(message)
-            case m.Use() | m.Quiet() | m.Lacked() | m.Misbehaved():
+            case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
                 self._workers.learn(number, message)
             case m.Wake(app=app):
                 parts.wake(app)
@@ -354,7 +354,7 @@ class Edges(Service):
                 self.servers.learn(number, status)
             case m.ServerHealth(app=app, address=address, health=health):
                 self._sync.send(Update(EdgeState(health={(app, address): health})), but=edge)
-            case m.Remark():
+            case m.AppLogLine():
                 self._remark(edge, message)
             case m.Log():
                 self._log(number, message)
@@ -370,7 +370,7 @@ class Edges(Service):
         source = told.source
         self.log.emit(level, "edge {number}: {text}", number=number, text=told.text, source=source)
 
-    def _remark(self, edge: EdgeProcess, remark: m.Remark) -> None:
+    def _remark(self, edge: EdgeProcess, remark: m.AppLogLine) -> None:
         if remark.kind and edge is not self._edges.first():
             return  # every edge detects it; one reports it
         self._parts.remark(remark.app, remark.text)

@@ -77,7 +77,7 @@ class EdgeProbes:
     async def _probe(self, edge: EdgeProcess) -> str:
         """Return the probe's error; empty if the edge serves all ports, or can't be asked."""
         others = [one for one in self._edges() if one is not edge]
-        resting = [one.ask(m.Rest).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
+        resting = [one.ask(m.Pause).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
         try:
             results = await DeferredList(resting, consumeErrors=True)
             if all(success for success, _ in results):

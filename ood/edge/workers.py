@@ -242,7 +242,9 @@ class WorkerSync:
 
     # -- messages from edges
 
-    def learn(self, edge: int, message: m.Use | m.Quiet | m.Lacked | m.Misbehaved) -> None:
+    def learn(
+        self, edge: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
+    ) -> None:
         """Process an edge's message about a process."""
         sent, state = self._sent.get(message.number), self._sync.state.workers.get(message.number)
         if sent is None or state is None:
@@ -250,10 +252,10 @@ class WorkerSync:
         match message:
             case m.Use():
                 sent.is_used(edge, message)
-            case m.Quiet():
+            case m.Drained():
                 if not (state.accepting or state.lingers):
                     sent.is_left(edge)
-            case m.Lacked():
+            case m.OutOfDescriptors():
                 if isinstance(sent.endpoint, HandoffEndpoint):
                     sent.endpoint.descriptor_dropped()
             case m.Misbehaved(why=why):

@@ -113,8 +113,8 @@ class IEdge(Interface):
     def adopt(app: str, sock: socket.socket) -> None:
         """Take a client's idle connection back from a worker.
 
-        Its next request is routed like the first one. If a worker gets it, that is ``sock.heir``,
-        unless this is None or no longer takes connections.
+        Its next request is routed like the first one. If a worker gets it, that is
+        ``sock.preferred_worker``, unless this is None or no longer takes connections.
         """
 
     def misrouted_requests(app: str, sock: socket.socket) -> None:

@@ -54,7 +54,7 @@ class ICertificates(Interface):
         :param server_name: in lower case, without a final dot.
         """
 
-    def sought(server_name: str) -> Deferred[None] | None:
+    def when_ready(server_name: str) -> Deferred[None] | None:
         """Return a Deferred that fires when :meth:`find` knows that host; None if it does now."""
 
     def challenge(server_name: str) -> Certificate | None:

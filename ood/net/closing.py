@@ -1,4 +1,4 @@
-"""Closes descriptors of which a site's process has, or had, a copy.
+"""Closes descriptors that are, or were, shared with a site's process.
 
 Closing the last copy of a TCP socket blocks for the time in its SO_LINGER, even if the socket is
 non-blocking, and any process with a copy can set that at any time. The same applies to a Unix
@@ -57,9 +57,9 @@ class _Closer:
             with suppress(ValueError):  # only the main thread can
                 signal.signal(WAKE_SIGNAL, lambda _number, _frame: None)
         self._waiting.put(descriptors)
-        self._have_one_free()
+        self._ensure_free_thread()
 
-    def _have_one_free(self) -> None:
+    def _ensure_free_thread(self) -> None:
         busy = [*self._busy]
         if self._waiting.empty() or len(busy) < self._threads:
             return
@@ -74,10 +74,10 @@ class _Closer:
         while True:
             descriptors = self._waiting.get()
             self._busy[me] = None
-            self._have_one_free()
-            for one in descriptors:
+            self._ensure_free_thread()
+            for descriptor in descriptors:
                 with suppress(OSError):
-                    _close(one)
+                    _close(descriptor)
             del self._busy[me]
             self._waiting.task_done()
 
@@ -92,7 +92,7 @@ def close_held(descriptors: Iterable[int]) -> None:
 
 
 class HeldSocket(RawSocket):
-    """A socket of which a site's process has, or had, a copy."""
+    """A socket that a site's process also holds, or once held."""
 
     def close(self) -> None:
         """Close the socket in the background."""
@@ -102,7 +102,7 @@ class HeldSocket(RawSocket):
 
 
 def held(sock: RawSocket) -> HeldSocket:
-    """Return ``sock``, which a site's process has had, as a :class:`HeldSocket`."""
+    """Convert ``sock`` to a :class:`HeldSocket`, detaching the original."""
     if isinstance(sock, HeldSocket):
         return sock
     return HeldSocket(int(sock.family), int(sock.type), sock.proto, sock.detach())

@@ -8,14 +8,14 @@ import select
 import socket
 from typing import Any
 
-from ood.net.socketowners import are_known, listening_user
+from ood.net.socketowners import listening_user, owners_supported
 
 LOOPBACK = "127.0.0.1"
 LOOPBACK_6 = "::1"
-NOBODY = 0
+CLOSED_PORT = 0
 """A port on which connections are always refused."""
 
-_UNDER_WAY = (0, errno.EINPROGRESS)
+_IN_PROGRESS = (0, errno.EINPROGRESS)
 
 
 def connecting_socket(
@@ -29,7 +29,7 @@ def connecting_socket(
     sock = socket.socket(family, kind)
     sock.setblocking(False)
     error = sock.connect_ex(where)
-    if error not in _UNDER_WAY:
+    if error not in _IN_PROGRESS:
         sock.close()
         raise OSError(error, os.strerror(error))
     return sock
@@ -62,15 +62,15 @@ def _connect(
     except OSError:
         return None
     # Checked after connecting: the connection belongs to the current listener, or to nobody.
-    if owner is not None and not _refused(sock) and not _is_of(owner, family, address, port):
+    if owner is not None and not _refused(sock) and not _is_owned_by(owner, family, address, port):
         sock.close()
-        return _connect(family, address, NOBODY, None)
+        return _connect(family, address, CLOSED_PORT, None)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return sock
 
 
-def _is_of(owner: int, family: socket.AddressFamily, address: str, port: int) -> bool:
-    return not are_known() or listening_user(family, address, port) in {owner, 0}
+def _is_owned_by(owner: int, family: socket.AddressFamily, address: str, port: int) -> bool:
+    return not owners_supported() or listening_user(family, address, port) in {owner, 0}
 
 
 def _refused(sock: socket.socket) -> bool:
@@ -91,11 +91,11 @@ def accepts(port: int, owner: int | None = None) -> bool:
         return bool(done.poll(0)) and not sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
 
 
-IDLE_SECONDS = 60
+KEEPALIVE_IDLE_SECONDS = 60
 """Idle time after which the kernel sends the first probe."""
-PAUSE_SECONDS = 15
+KEEPALIVE_INTERVAL_SECONDS = 15
 """Interval between probes."""
-QUESTIONS = 4
+KEEPALIVE_PROBES = 4
 """Unanswered probes after which the connection is reset: after two minutes in total."""
 
 
@@ -106,12 +106,16 @@ def keep_alive(sock: socket.socket, seconds: int | None = None) -> None:
     :param seconds: timeout since the last packet, at least four, which also applies to
         unacknowledged data; by default two minutes, and the kernel's own timeout for data.
     """
-    idle, pause = (IDLE_SECONDS, PAUSE_SECONDS) if seconds is None else (seconds // 2, seconds // 4)
+    idle, interval = (
+        (KEEPALIVE_IDLE_SECONDS, KEEPALIVE_INTERVAL_SECONDS)
+        if seconds is None
+        else (seconds // 2, seconds // 4)
+    )
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, pause)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, QUESTIONS)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, interval)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, KEEPALIVE_PROBES)
         if seconds is not None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
     except OSError:  # a Unix socket, whose peer is local, or a closed socket

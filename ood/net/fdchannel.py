@@ -64,7 +64,7 @@ class FdChannel:
         to the callee.  May be replaced at any time.
     :ivar lost: called once, when the peer is gone or broke the rules; not after :meth:`close`.
     :ivar blocked_changed: called with whether the peer has stopped reading.
-    :param queue_bytes: how much may wait for the peer; ``queue_messages`` in messages.
+    :param queue_bytes: limit of the send queue in bytes; ``queue_messages`` limits its length.
     """
 
     def __init__(

@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.lines import Lines, TooLongError
 from ood.interfaces import Refused
+from ood.net.bytesonly import refuse_descriptors
 from ood.net.closing import close_held, held
 from ood.net.fdchannel import FdChannel
 from ood.net.handoffmessages import (
@@ -23,7 +24,6 @@ from ood.net.handoffmessages import (
 )
 from ood.net.ktls import KtlsSocket
 from ood.net.messagecost import MessageCost, metered
-from ood.net.sifted import only_bytes
 
 LOOSE_DESCRIPTORS_MAX = 32
 """Maximum descriptors awaiting their message. They arrive with its first byte, so are few."""
@@ -59,7 +59,7 @@ class Handoffs:
 
     def settle(self, numbers: Iterable[int]) -> None:
         """Close our copies of connections that the process has acknowledged."""
-        entries = [self.pending.pop(one) for one in numbers if one in self.pending]
+        entries = [self.pending.pop(number) for number in numbers if number in self.pending]
         self.load -= UNACKNOWLEDGED * len(entries)
         close_held(sock.detach() for sock, _, _ in entries)
 
@@ -140,22 +140,22 @@ class HandoffChannel(Handoffs):
         self.given = self.settled = 0
         self.lines = Lines(MESSAGE_BYTES_MAX)
         self.descriptors: list[int] = []
-        self._head = self._sealed_head = b""
+        self._head = self._ktls_head = b""
         channel.received = metered(self._received, cost or MessageCost(), clock, self._misbehaved)
         channel.lost = self._lost
         channel.blocked_changed = self.blocked_changed
 
     def aim(self, server: int | None) -> None:
-        """Hand future connections to ``server``."""
+        """Choose which of the process's servers gets future connections."""
         self._head = b"" if server is None else connection(server)
-        self._sealed_head = b"" if server is None else connection(server, sealed=True)
+        self._ktls_head = b"" if server is None else connection(server, ktls=True)
 
     def give(self, sock: socket.socket, refused: Refused | None, tries: int = 0) -> bool:
         """Hand ``sock`` over; return False if that is impossible, and nothing happened.
 
         This is the hot path: a few microseconds.
         """
-        head = self._sealed_head if type(sock) is KtlsSocket else self._head
+        head = self._ktls_head if type(sock) is KtlsSocket else self._head
         if not self.send(head, sock.fileno()):
             return False
         self.given = number = self.given + 1
@@ -174,7 +174,7 @@ class HandoffChannel(Handoffs):
     def connect(self) -> socket.socket | None:
         """Open a pipe on which the process takes requests; None if that is impossible."""
         ours, theirs = socket.socketpair()
-        ours = only_bytes(ours)
+        ours = refuse_descriptors(ours)
         if not self.give(theirs, None):
             ours.close()
             theirs.close()

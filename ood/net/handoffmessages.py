@@ -50,18 +50,18 @@ def decode(line: bytes, kinds: Mapping[str, type[msgspec.Struct]] = KINDS) -> ms
         raise InvalidMessageError(str(error)) from None
 
 
-def connection(server: int, *, sealed: bool = False) -> bytes:
+def connection(server: int, *, ktls: bool = False) -> bytes:
     """Return the two bytes that announce a connection for server ``server``.
 
-    :param sealed: whether the connection uses kernel TLS.
+    :param ktls: whether the connection uses kernel TLS.
     """
-    return bytes((ord("T" if sealed else "C"), 64 + server))
+    return bytes((ord("T" if ktls else "C"), 64 + server))
 
 
-def check(right: bool, problem: str) -> None:
+def check(condition: bool, problem: str) -> None:
     """Check a requirement of the protocol.
 
-    :raises InvalidMessageError: ``right`` is false.
+    :raises InvalidMessageError: ``condition`` is false.
     """
-    if not right:
+    if not condition:
         raise InvalidMessageError(problem)

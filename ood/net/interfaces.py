@@ -16,18 +16,18 @@ def interface_address(name: str) -> str | None:
     """Return an interface's first externally reachable address, preferring IPv4."""
     found = psutil.net_if_addrs().get(name, ())
     for family in (socket.AF_INET, socket.AF_INET6):
-        for one in found:
-            if one.family == family and "%" not in one.address:  # else it is link-local
-                return one.address
+        for entry in found:
+            if entry.family == family and "%" not in entry.address:  # else it is link-local
+                return entry.address
     return None
 
 
 def addresses() -> Iterator[str]:
     """Yield every IP address of this machine."""
     for interface in psutil.net_if_addrs().values():
-        for one in interface:
-            if one.family in {socket.AF_INET, socket.AF_INET6}:
-                yield one.address.partition("%")[0]
+        for entry in interface:
+            if entry.family in {socket.AF_INET, socket.AF_INET6}:
+                yield entry.address.partition("%")[0]
 
 
 GROUPS = 0x10 | 0x100

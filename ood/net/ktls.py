@@ -21,22 +21,22 @@ class KtlsSocket(HeldSocket):
 
     Closing it sends no close_notify, because the connection may continue in another process.
 
-    :ivar heir: the worker that should get it, if a worker has returned it.
+    :ivar preferred_worker: the worker to hand it to, if another one returned it to shed load.
     """
 
-    __slots__ = ("heir",)
-    heir: Backend | None
+    __slots__ = ("preferred_worker",)
+    preferred_worker: Backend | None
 
 
-def sealed(sock: RawSocket) -> KtlsSocket:
+def as_ktls(sock: RawSocket) -> KtlsSocket:
     """Convert ``sock`` to a :class:`KtlsSocket`, detaching the original."""
     family, kind, protocol = int(sock.family), int(sock.type), sock.proto
-    same = KtlsSocket(family, kind, protocol, sock.detach())
-    same.heir = getattr(sock, "heir", None)
-    return same
+    converted = KtlsSocket(family, kind, protocol, sock.detach())
+    converted.preferred_worker = getattr(sock, "preferred_worker", None)
+    return converted
 
 
-def say_end(sock: RawSocket) -> None:
+def send_close_notify(sock: RawSocket) -> None:
     """Send close_notify.
 
     :raises OSError: it can't be sent.
@@ -45,18 +45,18 @@ def say_end(sock: RawSocket) -> None:
     sock.sendmsg([_CLOSE_NOTIFY], [record_type], socket.MSG_DONTWAIT)
 
 
-class KtlsEnd:
+class LocalKtlsSocket:
     """Wraps a :class:`KtlsSocket` whose connection terminates in this process.
 
     Anything but data (the peer's end, a warning, new keys) reads as an input/output error, after
     which nothing more can be read.
     """
 
-    __slots__ = ("_mute", "_sock")
+    __slots__ = ("_skip_close_notify", "_sock")
 
     def __init__(self, sock: RawSocket) -> None:
         self._sock = sock
-        self._mute = False
+        self._skip_close_notify = False
 
     def recv(self, size: int, flags: int = 0) -> bytes:
         try:
@@ -70,24 +70,24 @@ class KtlsEnd:
         return self._sock.send(data, flags)
 
     def shutdown(self, how: int) -> None:
-        self._say_end()
+        self._send_close_notify()
         self._sock.shutdown(how)
 
     def close(self) -> None:
         """Close cleanly, so that the peer knows that nothing was truncated."""
-        self._say_end()
+        self._send_close_notify()
         self._sock.close()
 
-    def _say_end(self) -> None:
-        if not self._mute:
-            self._mute = True
+    def _send_close_notify(self) -> None:
+        if not self._skip_close_notify:
+            self._skip_close_notify = True
             with suppress(OSError):  # the peer has disconnected, or doesn't read
-                say_end(self._sock)
+                send_close_notify(self._sock)
 
     def setsockopt(self, level: int, option: int, value: int | bytes) -> None:
         """Set a socket option; a reset on close suppresses close_notify."""
         if (level, option) == (socket.SOL_SOCKET, socket.SO_LINGER):
-            self._mute = True
+            self._skip_close_notify = True
         self._sock.setsockopt(level, option, value)
 
     def getsockopt(self, level: int, option: int, *size: int) -> int | bytes:

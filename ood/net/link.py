@@ -52,7 +52,7 @@ class Link(Generic[Sent, Received]):
             reactor,
             clock,
             sock,
-            self._bytes,
+            self._data_received,
             self._end,
             queue_bytes=QUEUE_BYTES_MAX,
             queue_messages=QUEUE_MESSAGES_MAX,
@@ -77,7 +77,7 @@ class Link(Generic[Sent, Received]):
         if self._channel.open and not self._channel.send(frame, descriptor):
             self._end()
 
-    def _bytes(self, data: bytes, descriptors: list[int]) -> None:
+    def _data_received(self, data: bytes, descriptors: list[int]) -> None:
         self._descriptors += descriptors
         self._data += data
         begin = 0
@@ -91,23 +91,23 @@ class Link(Generic[Sent, Received]):
                 break
             payload = bytes(self._data[begin + _HEADER.size : end])
             begin = end
-            self._message(payload, bool(has_descriptor))
+            self._frame_received(payload, bool(has_descriptor))
         del self._data[:begin]
 
-    def _message(self, payload: bytes, has_descriptor: bool) -> None:
+    def _frame_received(self, payload: bytes, has_descriptor: bool) -> None:
         sock = None
         try:
             message = self._decode(payload)
             if has_descriptor:
                 sock = socket.socket(fileno=self._descriptors.pop(0))
         except (msgspec.MsgspecError, IndexError, OSError):
-            self.log.failure("what came is no message")
+            self.log.failure("received an invalid message")
             self._end()
             return
         try:
             self._received(message, sock)
         except Exception:
-            self.log.failure("{kind} could not be dealt with", kind=type(message).__name__)
+            self.log.failure("handling {kind} failed", kind=type(message).__name__)
 
     def _end(self) -> None:
         self.close()

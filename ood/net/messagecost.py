@@ -22,7 +22,7 @@ DESCRIPTOR_SECONDS = 0.0001
 
 
 class MessageCost:
-    """Cost of one worker's messages in the present window."""
+    """Cost of one worker's messages in the current window."""
 
     def __init__(self) -> None:
         self._until = 0.0

@@ -20,10 +20,10 @@ class Side(Protocol):
 
     def join(self, other: Side) -> None:
         """Start relaying data in both directions."""
-        for one, to in ((self, other), (other, self)):
-            one._use(to)
+        for source, target in ((self, other), (other, self)):
+            source._relay_to(target)
 
-    def _use(self, other: Side) -> None:
+    def _relay_to(self, other: Side) -> None:
         if not other.connected:
             self.end()
             return

@@ -33,15 +33,15 @@ _ROOT = 0
 class ReturnedSocket(HeldSocket):
     """A client connection that a worker gave back.
 
-    :ivar read_before: bytes that were read from it until then.
-    :ivar heir: the worker that should get it; None if any may.
+    :ivar read_before: number of bytes read from it before its return.
+    :ivar preferred_worker: the worker that should get it; None if any may.
     """
 
     read_before = 0
-    heir: Backend | None = None
+    preferred_worker: Backend | None = None
 
 
-def waiting_bytes(sock: socket.socket) -> int:
+def unread_bytes(sock: socket.socket) -> int:
     answer = fcntl.ioctl(sock.fileno(), _FIONREAD, b"\0\0\0\0")
     return int(struct.unpack("i", answer)[0])
 
@@ -49,13 +49,13 @@ def waiting_bytes(sock: socket.socket) -> int:
 def read_bytes(sock: socket.socket) -> int:
     """Return how many bytes were read from ``sock`` since it was accepted.
 
-    :raises OSError: it is no TCP socket, or the kernel is too old.
+    :raises OSError: it isn't a TCP socket, or the kernel is too old.
     """
     info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO_BYTES)
     if len(info) < _INFO_BYTES:
         raise OSError("the kernel does not count received bytes")
     received: int = struct.unpack_from("Q", info, RECEIVED_OFFSET)[0]
-    return received - waiting_bytes(sock)
+    return received - unread_bytes(sock)
 
 
 def untouched(sock: socket.socket) -> bool:
@@ -128,12 +128,12 @@ def receive_visitor(stream: RawSocket) -> tuple[bytes, Visitor | None]:
     data, ancillary, _, _ = stream.recvmsg(1, ANCILLARY_BYTES, _FLAGS)
     descriptors = descriptors_in(ancillary)
     try:
-        return data, _shown(descriptors[0]) if descriptors else None
+        return data, _visitor_of_descriptor(descriptors[0]) if descriptors else None
     finally:
         close_held(descriptors)
 
 
-def _shown(descriptor: int) -> Visitor | None:
+def _visitor_of_descriptor(descriptor: int) -> Visitor | None:
     try:
         sock = socket.socket(fileno=descriptor)
     except OSError:

@@ -24,12 +24,12 @@ UID = Struct("=I")
 UID_AT = 80
 """Offset of the socket's UID in a reply, after the headers, addresses and queues."""
 
-Place = tuple[str, int]
+Address = tuple[str, int]
 """Address and port."""
 
 
 @cache
-def are_known() -> bool:
+def owners_supported() -> bool:
     """Whether this kernel reports socket owners."""
     try:
         with socket.socket() as sock:
@@ -49,7 +49,7 @@ def listening_user(family: socket.AddressFamily, address: str, port: int) -> int
     return _user(family, (address, port), (nowhere, 0), LISTENING)
 
 
-def connected_user(peer: Place, own: Place) -> int | None:
+def connected_user(peer: Address, own: Address) -> int | None:
     """Return the user who opened a connection; None if the kernel doesn't report it.
 
     :param peer: the connection's IPv4 source.
@@ -61,7 +61,9 @@ def connected_user(peer: Place, own: Place) -> int | None:
         return None
 
 
-def _user(family: socket.AddressFamily, source: Place, target: Place, states: int) -> int | None:
+def _user(
+    family: socket.AddressFamily, source: Address, target: Address, states: int
+) -> int | None:
     body = REQUEST.pack(family, socket.IPPROTO_TCP, 0, states) + PORTS.pack(source[1], target[1])
     for address, _ in (source, target):
         body += socket.inet_pton(family, address).ljust(ADDRESS_BYTES, b"\0")

@@ -100,7 +100,7 @@ class Stream:
     :ivar backlog: bytes accepted by :meth:`write` that the kernel has not taken yet.
     :ivar connecting: the connection is not established yet; writes are kept.
     :ivar broken: whether a write has failed; no callback was called for it.
-    :ivar error: why the connection failed, if the socket said so.
+    :ivar error: the socket's error, if it reported one.
     :ivar closed: the socket is closed; nothing is called after that.
     """
 
@@ -108,12 +108,12 @@ class Stream:
         "_fd",
         "_finishing",
         "_out",
-        "_owing",
-        "_parts",
+        "_queued_files",
         "_reactor",
         "_read_bytes",
+        "_read_needs_write",
         "_reading",
-        "_shutting",
+        "_shutdown_pending",
         "_unfinished_handshake",
         "_writing",
         "backlog",
@@ -142,13 +142,13 @@ class Stream:
         self._reactor = reactor
         self._fd = sock.fileno()
         self._out: list[bytes | memoryview | FilePart] = []
-        self._parts = 0  # how many of these are files
+        self._queued_files = 0  # number of FileParts in _out
         self._reading = False
         self._read_bytes = READ_BYTES
         self._writing = False
         self._finishing = False
-        self._shutting = False
-        self._owing = False  # reading waits until the socket is writable
+        self._shutdown_pending = False
+        self._read_needs_write = False  # reading waits until the socket is writable
         if connecting:
             self._start_writing()
 
@@ -160,7 +160,7 @@ class Stream:
         """The peer will send no more; reading has stopped."""
 
     def backed_up(self) -> None:
-        """The kernel did not take everything.  Must neither write nor close."""
+        """A write left a backlog. Must neither write nor close."""
 
     def drained(self) -> None:
         """The backlog fell to the low-water mark."""
@@ -234,19 +234,19 @@ class Stream:
             part.close()
             return part
         self._out.append(part)
-        self._parts += 1
-        self._grown(length)
+        self._queued_files += 1
+        self._add_backlog(length)
         return part
 
     def end_writing(self) -> None:
         """Close the writing side once everything is written."""
         if self._out or self.connecting:
-            self._shutting = True
+            self._shutdown_pending = True
             return
         try:
             self.sock.shutdown(socket.SHUT_WR)
         except BlockingIOError:
-            self._shutting = True
+            self._shutdown_pending = True
             self._start_writing()
         except OSError:
             self.broken = True
@@ -293,7 +293,7 @@ class Stream:
             data = self.sock.recv(self._read_bytes, DONTWAIT)
         except BlockingIOError as blocked:
             if isinstance(blocked, WriteFirstError):
-                self._owing = True
+                self._read_needs_write = True
                 self._reactor.removeReader(self)
                 self._start_writing()
             return
@@ -311,7 +311,7 @@ class Stream:
     def doWrite(self) -> None:
         if self.connecting and not self._finish_connecting():
             return
-        if self._owing and not self._pay():
+        if self._read_needs_write and not self._retry_read():
             return
         try:
             if self._out:
@@ -321,7 +321,7 @@ class Stream:
         except OSError as error:
             self._fail(error)
             return
-        if not self._out and not self._owing:
+        if not self._out and not self._read_needs_write:
             self._stop_writing()
 
     def connectionLost(self, _reason: Failure) -> None:
@@ -368,15 +368,15 @@ class Stream:
         else:
             self._unfinished_handshake = None
             self.connecting = False
-            self._start_writing()  # written meanwhile
+            self._start_writing()  # flush data queued during the handshake
             self.connected()
 
     def give_up(self) -> None:
         self._fail()
 
-    def _pay(self) -> bool:
+    def _retry_read(self) -> bool:
         """Retry a read that had to write first; return False if that closed the stream."""
-        self._owing = False
+        self._read_needs_write = False
         if self._reading:
             self._reactor.addReader(self)
             self.doRead()
@@ -386,9 +386,9 @@ class Stream:
         if self.closed or self.broken:
             return
         self._out.append(data)
-        self._grown(len(data))
+        self._add_backlog(len(data))
 
-    def _grown(self, size: int) -> None:
+    def _add_backlog(self, size: int) -> None:
         before = self.backlog
         self.backlog = before + size
         self._start_writing()
@@ -396,7 +396,7 @@ class Stream:
             self.backed_up()
 
     def _send_queue(self) -> None:
-        if self._parts:
+        if self._queued_files:
             self._sent(self._send_first())
             return
         waiting = cast("list[bytes | memoryview]", self._out)
@@ -412,7 +412,7 @@ class Stream:
             sent = first.send(self._fd)
             if not first.left:
                 first.close()
-                self._parts -= 1
+                self._queued_files -= 1
                 del self._out[0]
         else:
             sent = self.sock.send(first, DONTWAIT)
@@ -437,8 +437,8 @@ class Stream:
             self._reactor.removeWriter(self)
         if self._finishing:
             self.close()
-        elif self._shutting and not self.closed:
-            self._shutting = False
+        elif self._shutdown_pending and not self.closed:
+            self._shutdown_pending = False
             self.end_writing()
 
     def _leave_reactor(self) -> None:
@@ -449,10 +449,10 @@ class Stream:
 
     def _release(self) -> None:
         self._leave_reactor()
-        for part in self._out if self._parts else ():
+        for part in self._out if self._queued_files else ():
             if isinstance(part, FilePart):
                 part.close()
-        self._out, self._parts = [], 0
+        self._out, self._queued_files = [], 0
         self.backlog = 0
 
     def _fail(self, error: OSError | None = None) -> None:

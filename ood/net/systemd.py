@@ -45,7 +45,7 @@ class SystemdNotifier:
     def __init__(
         self, environ: MutableMapping[str, str], pid: int, kept: Iterable[int] = ()
     ) -> None:
-        self._address = self._written = environ.pop("NOTIFY_SOCKET", "")
+        self._address = self._raw_address = environ.pop("NOTIFY_SOCKET", "")
         if self._address.startswith("@"):
             self._address = "\0" + self._address[1:]
         numbers = [environ.pop(name, "") for name in ("LISTEN_PID", "LISTEN_FDS")]
@@ -55,8 +55,8 @@ class SystemdNotifier:
         self._kept = _listening((*passed, *kept))
 
     def environment(self) -> dict[str, str]:
-        """Return the environment that another version of ood needs."""
-        return {"NOTIFY_SOCKET": self._written} if self._written else {}
+        """Return the environment variables to pass on across an upgrade."""
+        return {"NOTIFY_SOCKET": self._raw_address} if self._raw_address else {}
 
     def take(self, address: str, port: int) -> socket.socket | None:
         """Return the stored socket for ``address`` and ``port``, if there is one."""
@@ -64,7 +64,7 @@ class SystemdNotifier:
 
     def keep(self, sock: socket.socket) -> None:
         """Store ``sock``; harmless if it is stored already."""
-        self._tell(f"FDSTORE=1\nFDNAME={name_of(sock)}", sock.fileno())
+        self._notify(f"FDSTORE=1\nFDNAME={name_of(sock)}", sock.fileno())
 
     def give_back(self, sock: socket.socket) -> None:
         """Take back a socket after :meth:`keep`, because the start with these ports failed.
@@ -75,22 +75,22 @@ class SystemdNotifier:
         address, port, *_ = sock.getsockname()
         self._kept[address, port] = sock
 
-    def release_rest(self) -> None:
+    def release_unused(self) -> None:
         """Close stored sockets that are unused, because the ports have changed."""
         for sock in self._kept.values():
-            self._tell(f"FDSTOREREMOVE=1\nFDNAME={name_of(sock)}")
+            self._notify(f"FDSTOREREMOVE=1\nFDNAME={name_of(sock)}")
             sock.close()
         self._kept.clear()
 
     def ready(self) -> None:
-        self._tell("READY=1")
+        self._notify("READY=1")
 
     def stopping(self, seconds: float = 0.0) -> None:
         """Report that the service stops, which may take ``seconds``."""
         longer = f"\nEXTEND_TIMEOUT_USEC={seconds * 1e6:.0f}" if seconds > STOP_SECONDS_MAX else ""
-        self._tell(f"STOPPING=1{longer}")
+        self._notify(f"STOPPING=1{longer}")
 
-    def _tell(self, message: str, *descriptors: int) -> None:
+    def _notify(self, message: str, *descriptors: int) -> None:
         if not self._address:
             return
         rights = b"".join(map(_pack, descriptors))
@@ -99,7 +99,7 @@ class SystemdNotifier:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
                 sock.sendmsg([message.encode()], ancillary, 0, self._address)
         except OSError as error:
-            self.log.warn("systemd was not told {message}: {error}", message=message, error=error)
+            self.log.warn("can't notify systemd of {state}: {error}", state=message, error=error)
 
 
 def _listening(passed: Iterable[int]) -> dict[tuple[str, int], socket.socket]:

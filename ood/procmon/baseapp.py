@@ -324,5 +324,5 @@ class BaseApp(ABC):
         if returned is None or edge is None:
             sock.close()
             return
-        returned.heir = recipient
+        returned.preferred_worker = recipient
         edge.adopt(self.name, returned)

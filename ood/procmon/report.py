@@ -16,7 +16,7 @@ from ood.procmon.system.accounts import name_of
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
-from ood.traffic.traffic import Lately, lately
+from ood.traffic.traffic import RecentStats, recent_stats
 
 LOST_SESSIONS_MIN = 10
 """Number of lost sessions that is too high to be a coincidence."""
@@ -84,14 +84,14 @@ def _requests(worker: Worker, joined: Sequence[JoinedEndpoint]) -> int:
     return sum(worker.app.context.traffic.of(worker.app.name).worker(worker.instance).classes)
 
 
-def _recent_counts(worker: Worker, joined: Sequence[JoinedEndpoint]) -> Lately:
+def _recent_counts(worker: Worker, joined: Sequence[JoinedEndpoint]) -> RecentStats:
     """Return recent request statistics: the guard's if available, otherwise the proxy's."""
     context = worker.app.context
     if joined:
         tallies = [endpoint.request_stats.tally for endpoint in joined]
     else:
         tallies = [context.traffic.of(worker.app.name).worker(worker.instance)]
-    return lately(tallies, context.clock.seconds())
+    return recent_stats(tallies, context.clock.seconds())
 
 
 def _slot_status(slot: Slot) -> WorkerStatus:
@@ -149,7 +149,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     others.sort(key=lambda worker: worker.owner is None)  # workers that are being stopped come last
     rest = tuple(map(worker_status, others))
     settings, context = app.settings, app.context
-    recent = context.traffic.of(app.name).lately(context.clock.seconds())
+    recent = context.traffic.of(app.name).recent_stats(context.clock.seconds())
     lags = [worker.loop_lag_ms for worker in wanted if worker.loop_lag_ms is not None]
     return msgspec.structs.replace(
         basic_status(app, _app_state(app, launcher, wanted), app.wanted),

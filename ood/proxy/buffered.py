@@ -24,7 +24,7 @@ def needs_buffering(context: ProxyContext, routed: RoutedRequest) -> bool:
         return length == CHUNKED or 0 < length <= limits.BUFFERED_BODY_BYTES_MAX
     if length != CHUNKED or routed.request.grpc:
         return False
-    return any(one.needs_length for one in context.apps.backends(routed.app).workers())
+    return any(worker.needs_length for worker in context.apps.backends(routed.app).workers())
 
 
 class BufferedRequest(Handler):
@@ -52,10 +52,10 @@ class BufferedRequest(Handler):
             return
         self._parts += payload
         self._downstream.touch(limits.BODY_IDLE_SECONDS)
-        self._context.buffers.holds(self, len(self._parts))
+        self._context.buffers.set_size(self, len(self._parts))
 
     def body_ended(self, trailers: bytes) -> None:  # noqa: ARG002 - only chunked bodies have them
-        self._context.buffers.holds(self, 0)
+        self._context.buffers.set_size(self, 0)
         request, body = self._routed.request, bytes(self._parts)
         if request.length == CHUNKED:
             fields = b"%bContent-Length: %d\r\n" % (request.fields, len(body))
@@ -66,11 +66,11 @@ class BufferedRequest(Handler):
         exchange.start()
 
     def body_failed(self, page: LocalReply) -> None:
-        self._context.buffers.holds(self, 0)
+        self._context.buffers.set_size(self, 0)
         self._downstream.page(page)
 
     def client_failed(self) -> None:
-        self._context.buffers.holds(self, 0)
+        self._context.buffers.set_size(self, 0)
 
     def expired(self) -> None:
         self.body_failed(localreply.malformed(408, "its body did not arrive in time"))

@@ -24,18 +24,18 @@ class EdgeCertificates:
     """Finds the certificate for a name.
 
     :param state: holds the service's certificates; call :meth:`changed` after an update.
-    :param ask: asks the service to sign a certificate for a local name.
+    :param send: asks the service to sign a certificate for a local name.
     :param now: returns the time of day.
     """
 
     def __init__(
         self,
         state: EdgeState,
-        ask: Callable[[m.Sign], None],
+        send: Callable[[m.Sign], None],
         now: Callable[[], datetime] = wall_time,
     ) -> None:
         self._state = state
-        self._ask = ask
+        self._send = send
         self._now = now
         self._names: Mapping[str, Certificate] = {}
         self._wildcards = False
@@ -47,18 +47,22 @@ class EdgeCertificates:
 
     def changed(self) -> None:
         served = self._state.certificates
-        self._names = {name: served[one] for name, one in self._state.names.items() if one}
+        self._names = {
+            name: served[fingerprint]
+            for name, fingerprint in self._state.names.items()
+            if fingerprint
+        }
         self._wildcards = any(name.startswith("*.") for name in self._names)
         self._signed.clear()
         for callback in tuple(self._subscribers.values()):
             callback()
 
-    def learn_signed(self, told: m.Signed) -> None:
+    def on_signed(self, message: m.Signed) -> None:
         """Wake requests that wait for a certificate of a local name."""
-        self._signed[told.name] = told.certificate
+        self._signed[message.name] = message.certificate
         if len(self._signed) > SIGNED_MAX:
             self._signed.popitem(last=False)
-        waiters = self._waiting.pop(told.name, None)
+        waiters = self._waiting.pop(message.name, None)
         if waiters is not None:
             waiters.release()
 
@@ -72,7 +76,7 @@ class EdgeCertificates:
         )
         return found or self._signed.get(server_name)
 
-    def sought(self, server_name: str) -> Deferred[None] | None:
+    def when_ready(self, server_name: str) -> Deferred[None] | None:
         """Return a Deferred that fires when :meth:`find` has an answer; None if it has one now."""
         if (
             self._state.names.get(server_name) != SIGNED
@@ -83,7 +87,7 @@ class EdgeCertificates:
         waiters = self._waiting.get(server_name)
         if waiters is None:
             waiters = self._waiting[server_name] = Waiters()
-            self._ask(m.Sign(server_name))
+            self._send(m.Sign(server_name))
         return waiters.wait()
 
     def challenge(self, server_name: str) -> Certificate | None:

@@ -45,16 +45,16 @@ class ClientConnection(ClientStream):
         "_bound",
         "_chunked",
         "_entry",
-        "_keep",
+        "_keep_alive",
         "_paused",
         "_peer",
-        "_raw",
+        "_tunneling",
         "at_end",
-        "counted",
         "handler",
         "input",
         "peer",
         "request",
+        "stats",
     )
 
     def __init__(self, context: ProxyContext, incoming: UnreadConnection) -> None:
@@ -67,13 +67,13 @@ class ClientConnection(ClientStream):
         self.at_end = False
         self.request: Request | None = None
         self.handler: Handler | None = None
-        self.counted: OpenRequest | None = None
+        self.stats: OpenRequest | None = None
         self.peer = self._peer
         self._body: Body | None = None
         self._paused = True
-        self._raw = False  # a tunnel
+        self._tunneling = False  # a tunnel
         self._chunked = False  # the response is sent in chunks
-        self._keep = False  # another request may follow
+        self._keep_alive = False  # another request may follow
         context.live.add(self)
 
     # Ways to start serving a connection.
@@ -90,27 +90,27 @@ class ClientConnection(ClientStream):
             self._fail()
             raise
 
-    def carry_on(
-        self, request: Request, upstream: UpstreamConnection, counted: OpenRequest
+    def resume_sent(
+        self, request: Request, upstream: UpstreamConnection, stats: OpenRequest
     ) -> None:
-        """Serve a connection whose first request, still unread here, was sent on ``upstream``."""
+        """Take over from the fast path, which has sent the peeked request on ``upstream``."""
         self._take(request.end)
         self.input = b""
         self._open(request)
-        self.counted = counted
-        routed = RoutedRequest(counted.app, request, self._peer)
+        self.stats = stats
+        routed = RoutedRequest(stats.app, request, self._peer)
         self.handler = exchange = Exchange(self._context, self, routed)
-        exchange.carry_on(upstream)
+        exchange.resume_sent(upstream)
 
-    def leave(self, data: bytes) -> None:
-        """Send the rest of the response to the connection's only request, already read; close."""
+    def send_last(self, data: bytes) -> None:
+        """Send the rest of a fast-path response, then close."""
         self.write(data, last=True)
         self._end(unread=False)
 
     def refuse(self, page: LocalReply, peeked: int, request: Request | None = None) -> None:
-        """Answer a connection's first ``peeked`` bytes, still unread, and close."""
+        """Consume the ``peeked`` bytes, send ``page``, and close."""
         self._take(peeked)
-        self._answer(page, request, close=True)
+        self._send_page(page, request, close=True)
 
     def _take(self, peeked: int) -> None:
         try:
@@ -132,61 +132,61 @@ class ClientConnection(ClientStream):
     def reply(
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
     ) -> None:
-        request, counted = self.request, self.counted
-        assert request is not None and counted is not None
-        counted.status, counted.size = response.status, len(data)
+        request, stats = self.request, self.stats
+        assert request is not None and stats is not None
+        stats.status, stats.size = response.status, len(data)
         self._context.counters.statuses[response.status] += 1
         # A client that has already sent its next request gets a response to that, too.
         last = self._context.draining and not self.input
-        self._keep = keep = request.keep_alive and self._body_done() and not last
+        self._keep_alive = keep = request.keep_alive and self._body_done() and not last
         self._chunked = chunked = response.length < 0 and request.minor == 1
-        fields = self._context.heads.shown(response)
+        fields = self._context.heads.response_fields(response)
         head = forward.response_head(response, chunked=chunked, close=not keep, fields=fields)
         if chunked:
             data = forward.last_chunks(data, trailers) if end else data and encode_chunk(data)
         if end:
-            self._over()
+            self._finish_request()
         self.write(head + data if data else head, last=end and not keep)
         if end:
-            self._go_on()
+            self._after_response()
 
     def data(self, payload: bytes) -> None:
-        if self.counted is not None:
-            self.counted.size += len(payload)
+        if self.stats is not None:
+            self.stats.size += len(payload)
         self.write(encode_chunk(payload) if self._chunked else payload)
 
     def file(self, file: File, start: int, length: int) -> FilePart | None:
         part = None if self._chunked else self.write_file(file, start, length)
-        if part is not None and self.counted is not None:
-            self.counted.part = part
-            self.counted.size += length
+        if part is not None and self.stats is not None:
+            self.stats.part = part
+            self.stats.size += length
         return part
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
         """Finish the body; in a tunnel, half-close the connection to the client."""
-        if self.counted is not None:
-            self.counted.size += len(payload)
+        if self.stats is not None:
+            self.stats.size += len(payload)
         if self._chunked:
             payload = forward.last_chunks(payload, trailers)
         if payload:
             self.write(payload)
-        if self._raw:
+        if self._tunneling:
             self.end_writing()
         else:
-            self._over()
-            self._go_on()
+            self._finish_request()
+            self._after_response()
 
     def page(self, page: LocalReply) -> None:
-        if self.counted is not None and self.request is not None:
-            page = self._context.own_page(page, self.counted.app, self.request, self.peer)
-        self._answer(page, self.request, close=self._body is not None)
+        if self.stats is not None and self.request is not None:
+            page = self._context.finish_page(page, self.stats.app, self.request, self.peer)
+        self._send_page(page, self.request, close=self._body is not None)
 
     def abort(self) -> None:
         """Reset the connection, or a response without a length would look complete."""
-        self._over()
+        self._finish_request()
         self.reset()
 
-    def _answer(self, page: LocalReply, request: Request | None, *, close: bool) -> None:
+    def _send_page(self, page: LocalReply, request: Request | None, *, close: bool) -> None:
         close = close or request is None or not request.keep_alive
         fields, method = (b"", b"") if request is None else (request.fields, request.method)
         accept, to_head = localreply.accepted(fields), method == b"HEAD"
@@ -194,10 +194,10 @@ class ClientConnection(ClientStream):
             page, date=current_date(), accept=accept, to_head=to_head, close=close
         )
         self._context.counters.statuses[page.status] += 1
-        if self.counted is not None:
-            self.counted.way, self.counted.status = PAGE, page.status
-            self.counted.size = len(data) - data.find(b"\r\n\r\n") - 4
-        self._over()
+        if self.stats is not None:
+            self.stats.via, self.stats.status = PAGE, page.status
+            self.stats.size = len(data) - data.find(b"\r\n\r\n") - 4
+        self._finish_request()
         self.write(data)
         self.request = None
         if close:
@@ -205,12 +205,12 @@ class ClientConnection(ClientStream):
         else:
             self._next()
 
-    def _over(self) -> None:
+    def _finish_request(self) -> None:
         """Record the finished request in the statistics."""
         self.handler = None
-        if self.counted is not None:
-            self.counted.end()
-            self.counted = None
+        if self.stats is not None:
+            self.stats.end()
+            self.stats = None
 
     # Connection-based authentication with the upstream.
 
@@ -238,15 +238,15 @@ class ClientConnection(ClientStream):
 
     def tunnel(self, response: Response, data: bytes) -> None:
         """Send the 101; from now on data passes unchanged both ways."""
-        self._raw = self._paused = True
+        self._tunneling = self._paused = True
         self._body = new_body(UNTIL_CLOSE)
         self._context.counters.statuses[101] += 1
-        if self.counted is not None:
-            self.counted.switched(len(data))
+        if self.stats is not None:
+            self.stats.switched(len(data))
         self.write(forward.interim_head(response) + data)
 
     def end_tunnel(self) -> None:
-        self._over()
+        self._finish_request()
         self.finish()
 
     # Request body and timeouts.
@@ -271,9 +271,9 @@ class ClientConnection(ClientStream):
     def touch(self, seconds: float) -> None:
         """Set the deadline, from now.
 
-        A client that has closed its side may be gone, so it gets only a moment after each progress.
+        A client that has closed its side may be gone, so its deadline is kept short.
         """
-        if self.at_end and not self._raw:
+        if self.at_end and not self._tunneling:
             seconds = min(seconds, limits.WATCH_SECONDS)
         self.deadline = self.live.now + seconds
 
@@ -322,7 +322,7 @@ class ClientConnection(ClientStream):
             self.finish()
         elif handler is None:
             return
-        elif self._raw:
+        elif self._tunneling:
             handler.body_ended(b"")
         elif self._body_done():
             self.touch(limits.WATCH_SECONDS)
@@ -348,7 +348,7 @@ class ClientConnection(ClientStream):
     def gone(self) -> None:
         handler = self.handler
         if handler is not None:
-            self._over()
+            self._finish_request()
             handler.client_failed()
         if self._bound is not None:
             self._bound.drop()
@@ -359,7 +359,7 @@ class ClientConnection(ClientStream):
             self._request_expired()
         elif self.input and not self.lingering and not self.backlog:
             late = localreply.malformed(408, "its headers did not arrive in time")
-            self._answer(late, None, close=True)
+            self._send_page(late, None, close=True)
         elif not self.backlog:
             self.close()
         elif self.too_slow():
@@ -367,12 +367,12 @@ class ClientConnection(ClientStream):
 
     def _request_expired(self) -> None:
         """Notify the handler of the deadline, if the client is still there."""
-        handler, counted = self.handler, self.counted
+        handler, stats = self.handler, self.stats
         if handler is None:
             self.reset()
-        elif self.at_end and not self._raw:
+        elif self.at_end and not self._tunneling:
             handler.cancel()
-        elif counted is not None and counted.status and self.backlog and not self.too_slow():
+        elif stats is not None and stats.status and self.backlog and not self.too_slow():
             pass  # the network is slow, not the handler or the client
         else:
             handler.expired()
@@ -386,11 +386,11 @@ class ClientConnection(ClientStream):
 
     # Moving on to the next request.
 
-    def _go_on(self) -> None:
+    def _after_response(self) -> None:
         """Continue with the next request after a response, or close."""
         unread = not self._body_done()
         self.request = None
-        if self._keep and not unread:
+        if self._keep_alive and not unread:
             self._next()
         else:
             self._end(unread=unread or bool(self.input))
@@ -416,7 +416,7 @@ class ClientConnection(ClientStream):
                 self.input = self.input[request.end :]
                 self._start(request)
         except MalformedError as error:
-            self._answer(localreply.malformed(error.status, error.why), None, close=True)
+            self._send_page(localreply.malformed(error.status, error.why), None, close=True)
         finally:
             self._advancing = False
         if self.request is not None or self.lingering or self.closed:
@@ -448,10 +448,10 @@ class ClientConnection(ClientStream):
 
     def _start(self, request: Request) -> None:
         repeated = self._context.repeated
-        if repeated.known:
-            known = repeated.find(request, self._entry)
-            if known is not None:
-                self._repeat(known.data, request)
+        if repeated.by_request:
+            cached = repeated.find(request, self._entry)
+            if cached is not None:
+                self._repeat(cached.data, request)
                 return
         self._open(request)
         handle(self._context, self, self._entry, request, self._peer)

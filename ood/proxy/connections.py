@@ -28,7 +28,7 @@ from zope.interface import classImplements
 from ood.net.listen import RawSocket
 from ood.net.stream import WRITE_HIGH_BYTES, Stream
 from ood.proxy import limits
-from ood.proxy.core.minrate import ReadPatience
+from ood.proxy.core.minrate import ReadDeadline
 
 if TYPE_CHECKING:
     from ood.proxy.context import ProxyContext
@@ -103,31 +103,31 @@ class NestedPoller:
         fd = reader.fileno()
         if fd not in self._readers:
             self._readers[fd] = reader
-            self._changed(fd, known=fd in self._writers)
+            self._changed(fd, registered=fd in self._writers)
 
     def addWriter(self, writer: IWriteDescriptor) -> None:
         fd = writer.fileno()
         if fd not in self._writers:
             self._writers[fd] = writer
-            self._changed(fd, known=fd in self._readers)
+            self._changed(fd, registered=fd in self._readers)
 
     def removeReader(self, reader: IReadDescriptor) -> None:
         fd = reader.fileno()
         if self._readers.pop(fd, None) is not None:
-            self._changed(fd, known=True)
+            self._changed(fd, registered=True)
 
     def removeWriter(self, writer: IWriteDescriptor) -> None:
         fd = writer.fileno()
         if self._writers.pop(fd, None) is not None:
-            self._changed(fd, known=True)
+            self._changed(fd, registered=True)
 
     def removeAll(self) -> list[Descriptor]:
-        known: list[Descriptor] = [*self._readers.values(), *self._writers.values()]
+        registered: list[Descriptor] = [*self._readers.values(), *self._writers.values()]
         for fd in {*self._readers, *self._writers}:
             self._readers.pop(fd, None)
             self._writers.pop(fd, None)
-            self._changed(fd, known=True)
-        return list(dict.fromkeys(known))
+            self._changed(fd, registered=True)
+        return list(dict.fromkeys(registered))
 
     def getReaders(self) -> list[IReadDescriptor]:
         return list(self._readers.values())
@@ -135,11 +135,11 @@ class NestedPoller:
     def getWriters(self) -> list[IWriteDescriptor]:
         return list(self._writers.values())
 
-    def _changed(self, fd: int, *, known: bool) -> None:
+    def _changed(self, fd: int, *, registered: bool) -> None:
         mask = (_IN if fd in self._readers else 0) | (_OUT if fd in self._writers else 0)
         if not mask:
             self._epoll.unregister(fd)
-        elif known:
+        elif registered:
             self._epoll.modify(fd, mask)
         else:
             self._epoll.register(fd, mask)
@@ -165,10 +165,10 @@ class NestedPoller:
             if delivered < BUSY_EVENTS or not left or self._epoll.closed:
                 return
 
-    def _round(self, most: int) -> int:
-        """Handle up to ``most`` ready events; return their number."""
+    def _round(self, limit: int) -> int:
+        """Handle up to ``limit`` ready events; return their number."""
         readers, writers = self._readers, self._writers
-        events = self._epoll.poll(0, most)
+        events = self._epoll.poll(0, limit)
         self._fresh.clear()
         self._delivering = True
         for fd, event in events:
@@ -231,7 +231,7 @@ class ConnectionRegistry:
 
     One coarse timer replaces a delayed call for each: setting a deadline is one assignment.
 
-    :ivar now: monotonic seconds, at most one tick old after a call of :meth:`wake` and for members.
+    :ivar now: monotonic time; at most one tick old while there are members, or after :meth:`wake`.
     :param each_tick: called at each tick, including the last one before a pause.
     """
 
@@ -277,8 +277,8 @@ class ConnectionRegistry:
     async def emptied(self) -> None:
         """Return when no member is left.
 
-        A connection whose request has arrived is removed, and handed off or served by another
-        member in the same turn: only after that it is clear whether it was the last one.
+        When a pending connection's request arrives, it is removed and may be replaced by another
+        member in the same turn, so the registry is checked again after that turn.
         """
         while self._members:
             self._empty = Deferred()
@@ -300,7 +300,7 @@ class ConnectionRegistry:
         self.now = now = self._clock.seconds()
         if self._each_tick is not None:
             self._each_tick()
-        for member in [one for one in self._members if one.deadline <= now]:
+        for member in [member for member in self._members if member.deadline <= now]:
             if member in self._members:
                 self._expire(member)
         if self._members:
@@ -336,7 +336,7 @@ class ClientStream(Stream):
         super().__init__(context.reactor, sock)
         self._context = context
         self._behind = False
-        self._read_rate: ReadPatience | None = None
+        self._read_rate: ReadDeadline | None = None
         self._acknowledged = 0
         self.lingering = False
         self.live = context.live
@@ -374,8 +374,8 @@ class ClientStream(Stream):
     def backed_up(self) -> None:
         self._behind = True
         if self._read_rate is None:
-            self._read_rate = ReadPatience(self.live.now)
-        self._look(self._read_rate)
+            self._read_rate = ReadDeadline(self.live.now)
+        self._update_read_rate(self._read_rate)
         self._read_rate.begin(self.live.now)
 
     def keeps_up(self) -> bool:
@@ -397,19 +397,19 @@ class ClientStream(Stream):
         """
         if not self._behind or self._read_rate is None:
             return True
-        self._look(self._read_rate)
+        self._update_read_rate(self._read_rate)
         self.deadline = self._read_rate.until
         return self.deadline <= self.live.now
 
-    def _look(self, read_rate: ReadPatience) -> None:
-        before, self._acknowledged = self._acknowledged, self._count()
+    def _update_read_rate(self, read_rate: ReadDeadline) -> None:
+        before, self._acknowledged = self._acknowledged, self._acknowledged_bytes()
         read_rate.took(self._acknowledged - before, self.live.now)
 
-    def _count(self) -> int:
+    def _acknowledged_bytes(self) -> int:
         try:
             info = self.sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ACKNOWLEDGED.size)
         except OSError:
             return self._acknowledged
         # Old kernels return less, and other sockets nothing.
-        whole = len(info) == _ACKNOWLEDGED.size
-        return int(_ACKNOWLEDGED.unpack(info)[0]) if whole else self._acknowledged
+        complete = len(info) == _ACKNOWLEDGED.size
+        return int(_ACKNOWLEDGED.unpack(info)[0]) if complete else self._acknowledged

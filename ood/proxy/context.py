@@ -15,7 +15,7 @@ from ood.interfaces import Backend, IBackendsByApp, ICertificates, IPushHooks
 from ood.model.apptypes import NODE
 from ood.model.document import Document
 from ood.proxy import limits
-from ood.proxy.cache.repeated import RepeatedAnswers
+from ood.proxy.cache.repeated import RepeatedResponses
 from ood.proxy.cache.sites import CachedSites
 from ood.proxy.cache.store import CacheStore
 from ood.proxy.connections import ConnectionRegistry, NestedPoller
@@ -27,7 +27,7 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.retry import RetryPolicy
 from ood.proxy.core.route import Table
 from ood.proxy.counters import ProxyCounters, TlsCounters
-from ood.proxy.errorlog import ErrorLog, Tell
+from ood.proxy.errorlog import AppLog, ErrorLog
 from ood.proxy.http2.buffers import BufferBudget
 from ood.proxy.httpspolicy import HttpsPolicy
 from ood.proxy.opener import Opener
@@ -45,7 +45,7 @@ class ProxyContext:
     """State shared by all parts of the proxy.
 
     :param ports: for HTTP and HTTPS; 0 if disabled.
-    :param tell: writes to an app's log.
+    :param app_log: writes to an app's log.
     :param secret: key for sticky cookies; random if absent.
     :param opener: opens files for which this process lacks the rights.
 
@@ -82,7 +82,7 @@ class ProxyContext:
         ports: tuple[int, int],
         *,
         traffic: Traffic,
-        tell: Tell = lambda _app, _text: None,
+        app_log: AppLog = lambda _app, _text: None,
         secret: bytes | None = None,
         opener: Opener | None = None,
     ) -> None:
@@ -98,7 +98,7 @@ class ProxyContext:
         self.upstreams = UpstreamPool(self.reactor, self.live, apps)
         self.sites = RuleEngine(clock, self.background)
         self.https_policy = HttpsPolicy(certificates, *ports)
-        self.errors = ErrorLog(clock, tell)
+        self.errors = ErrorLog(clock, app_log)
         self.sticky = Stickiness(secret)
         self.buffers = BufferBudget(clock)
         self.heads = HeadCache()
@@ -107,7 +107,7 @@ class ProxyContext:
         self.retries = RetryPolicy()
         self.cached_sites = CachedSites()
         self.cache = CacheStore()
-        self.repeated = RepeatedAnswers()
+        self.repeated = RepeatedResponses()
         self.routes = Table({})
         self.statics: Mapping[str, StaticSite] = {}
         self.frontends: Mapping[str, StaticSite] = {}
@@ -131,9 +131,9 @@ class ProxyContext:
             name for name, app in apps.items() if app.type == NODE and app.stickiness() == "off"
         }
         self.direct = {name for name in self.any_worker if not apps[name].proxied_because()}
-        cached = set(self.cached_sites.unsaid)
+        cached = set(self.cached_sites.default_lifetimes)
         self.cached_sites.converge(document)
-        for name in cached - set(self.cached_sites.unsaid):
+        for name in cached - set(self.cached_sites.default_lifetimes):
             self.cache.clear(name, b"", self.clock.seconds())
         self.errors.converge(document)
         self.sites.converge(document)
@@ -143,7 +143,7 @@ class ProxyContext:
     def _forget_requests(self) -> None:
         """Drop cached request data, which may include passwords."""
         self.heads.forget()
-        self.cache.forget_asked()
+        self.cache.forget_parsed_fields()
         self.repeated.forget(self)
 
     def longest_head(self, app: str = "") -> int:
@@ -152,10 +152,10 @@ class ProxyContext:
         :param app: the app whose limit applies; by default the highest limit of any app.
         """
         names = (app,) if app else self.routes.apps
-        workers = [one for name in names for one in self.apps.backends(name).workers()]
+        workers = [worker for name in names for worker in self.apps.backends(name).workers()]
         if app and not workers:
             return HEAD_BYTES_CEILING  # it is starting, and will report its limit
-        longest = max((one.head_bytes for one in workers), default=HEAD_BYTES_MAX)
+        longest = max((worker.head_bytes for worker in workers), default=HEAD_BYTES_MAX)
         return min(longest, HEAD_BYTES_CEILING)
 
     async def next_worker(self, app: str, tries: int) -> None:
@@ -168,9 +168,9 @@ class ProxyContext:
             raise UnavailableError(f"{app} accepts no connections", f"see: ood status {quote(app)}")
         await self.when_available(app)
 
-    def own_page(self, page: LocalReply, app: str, request: Request, peer: Peer) -> LocalReply:
-        """Return an error page as the client may see it; the app's log gets the reason."""
-        page = self.https_policy.marked_page(app, page, peer)
+    def finish_page(self, page: LocalReply, app: str, request: Request, peer: Peer) -> LocalReply:
+        """Add HSTS to a local reply, log its reason, and reveal that to local clients only."""
+        page = self.https_policy.page_with_hsts(app, page, peer)
         self.errors.add(app, page, request)
         return localreply.explained(page, peer.address, request.fields)
 

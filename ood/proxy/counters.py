@@ -37,14 +37,14 @@ class ProxyCounters:
 class TlsCounters:
     """:ivar handshakes: completed ones by version of TLS.
     :ivar refused: failed ones by reason, one of the words above.
-    :ivar sealed: connections whose TLS the kernel handles after the handshake.
+    :ivar ktls: connections whose TLS the kernel handles after the handshake.
     :ivar passed_through: connections whose TLS an app handles.
     """
 
-    __slots__ = ("handshakes", "passed_through", "refused", "sealed")
+    __slots__ = ("handshakes", "ktls", "passed_through", "refused")
 
     def __init__(self) -> None:
         self.handshakes: Counter[str] = Counter()
         self.refused: Counter[str] = Counter()
         self.passed_through = 0
-        self.sealed = 0
+        self.ktls = 0

@@ -12,16 +12,16 @@ from ood.proxy.counters import ProxyCounters, TlsCounters
 from ood.traffic.records import WRITERS, RequestRecord
 from ood.traffic.traffic import RequestCounts, Traffic
 
-TELL_SECONDS = 0.1
+REPORT_SECONDS = 0.1
 """Maximum delay of reports to the service: a message for each request would cost more than some
 requests.
 """
-QUIET_SECONDS = 1.0
+HEARTBEAT_SECONDS = 1.0
 """Interval at which an edge without requests reports that it is alive."""
 LINES_MAX = 20_000
 """Maximum buffered lines of one app's access log; any more in a tenth of a second are dropped."""
 
-Tell = Callable[[m.FromEdge], None]
+Send = Callable[[m.FromEdge], None]
 
 
 class LogBuffer:
@@ -57,25 +57,25 @@ class Reporter:
 
     The service keeps the sums: an edge counts an app's requests from zero after each report.
 
-    :param more: called with each report, so that other parts can send theirs.
+    :param on_report: called with each report, so that other parts can send theirs.
     :ivar traffic: where the edge counts its requests.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
-        tell: Tell,
+        send: Send,
         totals: Callable[[], m.Totals],
-        more: Callable[[], None],
+        on_report: Callable[[], None],
     ) -> None:
-        self._tell = tell
+        self._send = send
         self._totals = totals
-        self._more = more
+        self._on_report = on_report
         self._due: list[LogBuffer] = []
         self._in_flight: dict[str, int] = {}
         self._last = m.Totals()
         self._last_at = 0.0
-        self._timer = Periodic(clock, TELL_SECONDS, self._report)
+        self._timer = Periodic(clock, REPORT_SECONDS, self._report)
         self.traffic = Traffic(clock, lambda app: LogBuffer(app, self._due))
 
     def start(self) -> None:
@@ -88,22 +88,22 @@ class Reporter:
 
     def _report(self) -> None:
         for log in self._due:
-            self._tell(log.take())
+            self._send(log.take())
         self._due.clear()
-        self._more()
+        self._on_report()
         apps, totals, now = self._take(), self._totals(), self.traffic.now()
-        if apps or totals != self._last or now - self._last_at >= QUIET_SECONDS:
+        if apps or totals != self._last or now - self._last_at >= HEARTBEAT_SECONDS:
             self._last, self._last_at = totals, now
-            self._tell(m.Counted(totals, apps))
+            self._send(m.Counted(totals, apps))
 
     def _take(self) -> tuple[m.AppCounts, ...]:
         found = []
         for name in [*self.traffic.touched]:
             entry = self.traffic.of(name)
             if entry.tallies or entry.in_flight != self._in_flight.get(name, 0):
-                ways = {way: _counts(one) for way, one in entry.tallies.items()}
-                workers = {number: _counts(one) for number, one in entry.workers.items()}
-                found.append(m.AppCounts(name, entry.in_flight, ways, workers))
+                by_via = {via: _counts(counts) for via, counts in entry.tallies.items()}
+                workers = {number: _counts(counts) for number, counts in entry.workers.items()}
+                found.append(m.AppCounts(name, entry.in_flight, by_via, workers))
                 entry.tallies, entry.workers = {}, {}
             self._in_flight[name] = entry.in_flight
             if not entry.in_flight:
@@ -126,6 +126,6 @@ def totals_of(http: ProxyCounters, tls: TlsCounters) -> m.Totals:
         statuses=dict(http.statuses),
         handshakes=dict(tls.handshakes),
         refused=dict(tls.refused),
-        sealed=tls.sealed,
+        ktls=tls.ktls,
         passed_through=tls.passed_through,
     )

@@ -9,7 +9,7 @@ import msgspec
 
 from ood.errors import UnavailableError
 from ood.interfaces import IBackends
-from ood.net.ktls import KtlsEnd, sealed
+from ood.net.ktls import LocalKtlsSocket, as_ktls
 from ood.net.listen import RawSocket
 from ood.net.returned import visitor_of
 from ood.proxy import http2
@@ -23,7 +23,7 @@ from ood.proxy.core.heads import Preface, Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.fastpath import serve_fast
 from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection, peek
-from ood.proxy.pending import Head, PendingConnection, ProxyProtocolConnection, look
+from ood.proxy.pending import Head, PendingConnection, ProxyProtocolConnection, classify_head
 
 
 class Dispatcher:
@@ -41,27 +41,27 @@ class Dispatcher:
         self.entries: dict[int, EntryPoint] = {}
 
     @property
-    def awaited(self) -> int:
+    def pending_count(self) -> int:
         """Number of connections without a complete request."""
         return len(self._limiter)
 
     def accepted(self, incoming: UnreadConnection) -> None:
         self._context.counters.connections += 1
         sites = self._context.sites
-        if not sites.watchful:
-            self._look(incoming)
-        elif incoming.entry.app is None and sites.greets(incoming.address[0]):
-            ProxyProtocolConnection(self._context, self._limiter, incoming, self.greeted).wait(0)
+        if not sites.behind_proxy:
+            self._inspect(incoming)
+        elif incoming.entry.app is None and sites.expects_proxy_header(incoming.address[0]):
+            ProxyProtocolConnection(self._context, self._limiter, incoming, self.dispatch).wait(0)
         else:
-            self.greeted(incoming)
+            self.dispatch(incoming)
 
-    def greeted(self, incoming: UnreadConnection) -> None:
+    def dispatch(self, incoming: UnreadConnection) -> None:
         sites = self._context.sites
-        if sites.watchful and sites.trusts(incoming.address[0]):
+        if sites.behind_proxy and sites.trusts(incoming.address[0]):
             incoming = msgspec.structs.replace(incoming, proxied=True)
-        self._look(incoming)
+        self._inspect(incoming)
 
-    def _look(self, incoming: UnreadConnection) -> None:
+    def _inspect(self, incoming: UnreadConnection) -> None:
         data = peek(incoming.sock, HEAD_BYTES_MAX)
         if data is None:
             self._pending(incoming).wait(0)
@@ -69,7 +69,7 @@ class Dispatcher:
         if not data:
             incoming.sock.close()
             return
-        head = look(self._context, data)
+        head = classify_head(self._context, data)
         if head is Preface.INCOMPLETE and incoming.entry.scheme == b"http":
             self._pending(incoming).wait(len(data))
         else:
@@ -80,7 +80,11 @@ class Dispatcher:
         if isinstance(head, Request):
             if head.keep_alive:
                 app = incoming.entry.app or self._context.routes[head.host]
-                backends = self.takers(app, head.target, incoming) if app and head.plain else None
+                backends = (
+                    self.handoff_backends(app, head.target, incoming)
+                    if app and head.plain
+                    else None
+                )
                 if backends is not None:
                     self.hand_off(backends, incoming.sock)
                     return
@@ -91,16 +95,18 @@ class Dispatcher:
             page = localreply.malformed(head.status, head.why)
             self._client(incoming).refuse(page, peeked)
         elif head is Preface.INCOMPLETE or head is Preface.LONG:
-            self._client(incoming).resume_reading()  # can't wait for data that kTLS decrypted
+            self._client(incoming).resume_reading()  # too long to peek at, or kTLS: proxy it
         else:
             self._take_other(incoming, head, peeked)
 
-    def takers(self, app: str, target: bytes, incoming: UnreadConnection) -> IBackends | None:
+    def handoff_backends(
+        self, app: str, target: bytes, incoming: UnreadConnection
+    ) -> IBackends | None:
         """Return the workers eligible for a connection whose first request is for ``target``."""
         context = self._context
         if (
             incoming.proxied
-            or not context.https_policy.passes(app, target, incoming.entry)
+            or not context.https_policy.allows_handoff(app, target, incoming.entry)
             or context.sites.every_request(app)
         ):
             return None
@@ -113,7 +119,7 @@ class Dispatcher:
 
     def _client(self, incoming: UnreadConnection) -> ClientConnection:
         if incoming.entry.scheme == b"https":
-            end = cast(RawSocket, KtlsEnd(incoming.sock))
+            end = cast(RawSocket, LocalKtlsSocket(incoming.sock))
             incoming = msgspec.structs.replace(incoming, sock=end)
         return ClientConnection(self._context, incoming)
 
@@ -150,10 +156,10 @@ class Dispatcher:
             sock.close()
             return None
         address = visitor.address
-        proxied = self._context.sites.watchful and self._context.sites.trusts(address[0])
+        proxied = self._context.sites.behind_proxy and self._context.sites.trusts(address[0])
         entry = self.entry_of(visitor.local_port)
         if entry.scheme == b"https":
-            sock = sealed(sock)
+            sock = as_ktls(sock)
         return UnreadConnection(sock, address, entry, proxied)
 
     def entry_of(self, port: int) -> EntryPoint:
@@ -183,7 +189,7 @@ class Dispatcher:
         data = peek(sock, HEAD_BYTES_MAX)
         if not data:
             return False
-        head = look(self._context, data)
+        head = classify_head(self._context, data)
         if not isinstance(head, Request):
             return False
         incoming = self._incoming(sock)
@@ -197,12 +203,14 @@ class Dispatcher:
         except UnavailableError as error:
             if not waiting.closed:
                 page = localreply.unavailable(error.message, error.hint, error.retry_seconds)
-                self._answer(waiting.release(), self._context.sites.dressed(page, app), app)
+                self._send_page(
+                    waiting.release(), self._context.sites.customize_page(page, app), app
+                )
             return
         if not waiting.closed:
             self.hand_off(self._context.apps.backends(app), waiting.release(), tries)
 
-    def _answer(self, sock: RawSocket, page: LocalReply, app: str) -> None:
+    def _send_page(self, sock: RawSocket, page: LocalReply, app: str) -> None:
         incoming = self._incoming(sock)
         if incoming is None:
             return
@@ -212,7 +220,7 @@ class Dispatcher:
             return
         # A client that uses TLS with the app can't read a page.
         if data[:1] not in (b"", bytes([HANDSHAKE])):
-            head = look(self._context, data)
+            head = classify_head(self._context, data)
             request = head if isinstance(head, Request) else None
             self._context.errors.add(app, page, request)
             if request is not None:

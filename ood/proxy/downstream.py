@@ -1,58 +1,51 @@
 """The contract between a request and its handler.
 
-A *downstream* is the client's side of one request: a request on an HTTP/1.1
-connection (:mod:`ood.proxy.client`), or a stream of another protocol.  A *handler* is
-what serves the request: an exchange with an upstream, a tunnel, or anything else
-that answers.  Neither knows more of the other than this.
+A *downstream* is the client's side of one request, on an HTTP/1.1 connection or an HTTP/2 stream.
+A *handler* produces the response: from an upstream, a file, the cache or a tunnel. They know each
+other only by the interfaces here.
 
-The order of calls
-==================
+Order of calls
+==============
 
-The downstream's creator makes the handler, sets :attr:`Downstream.handler`, and calls
-:meth:`Handler.start` (:func:`ood.proxy.handle.handle` does all of that).  Then::
+:func:`ood.proxy.handle.handle` creates the handler, sets :attr:`Downstream.handler`, and calls
+:meth:`Handler.start`. Then::
 
     handler -> downstream   interim* (reply(end=True) | reply data* end | page | abort)
                             interim* tunnel data* end? (end_tunnel | abort)
     downstream -> handler   body* body_ended, or body* body_failed
 
-- The request's body is held back until the first :meth:`Downstream.resume_body`.  A request
-  whose ``length`` is 0 has no body: neither ``body`` nor ``body_ended`` is called.
-- The response may begin, and even end, before the request's body did.
-- *The last call*: ``reply(end=True)``, ``end`` (not in a tunnel), ``page``, ``end_tunnel`` and
-  ``abort`` end the request.  After one of them the downstream calls the handler no more, and
-  the handler calls nothing of the downstream.  The client's next request may have been started
-  before such a call returns, so the handler lets go of everything (its upstream connection goes
-  back to the pool) *before* it makes it.
-- After :meth:`Handler.client_failed` the request is over, too: the handler calls nothing more.
-- After :meth:`Handler.cancel` and :meth:`Handler.body_failed` the handler makes its last call at
-  once.
+- The request body is held back until the first :meth:`Downstream.resume_body`. If the request's
+  ``length`` is 0, neither ``body`` nor ``body_ended`` is called.
+- The response may begin, and even end, before the request body is complete.
+- ``reply(end=True)``, ``end`` (except in a tunnel), ``page``, ``end_tunnel`` and ``abort`` are
+  *final calls*: afterwards neither side calls the other. The client's next request may start
+  before a final call returns, so the handler must release its upstream connection first.
+- :meth:`Handler.client_failed` also ends the request; the handler must make no further calls.
+- :meth:`Handler.cancel` and :meth:`Handler.body_failed` must make a final call before they return.
 
 Reentrancy
 ==========
 
-Only ``resume_body`` may call the handler back before it returns, with ``body``,
-``body_ended`` or ``body_failed``; the handler may make its last call in there.  No
-other method of a downstream calls the handler.  In particular a failed write calls nobody: it sets
-:attr:`Downstream.broken`, which the handler looks at after writing a part of a body
-(whoever does not is told later by ``client_failed`` or ``expired``).
+Only ``resume_body`` may call back into the handler, with ``body``, ``body_ended`` or
+``body_failed``. In particular, a failed write only sets :attr:`Downstream.broken`. A handler that
+doesn't check this after writing finds out later, from ``client_failed`` or ``expired``.
 
-Within ``body`` a handler may make its last call; the downstream checks that
-:attr:`Downstream.handler` is still this one before it goes on.  A handler whose ``pause_body`` was
-called within ``body`` may still get ``body_ended``, never another ``body``.
+The handler may make a final call from any of these three, so the downstream checks that
+:attr:`Downstream.handler` is unchanged before it continues. After ``pause_body``, the handler may
+still get ``body_ended``, but no further ``body``.
 
 Back-pressure
 =============
 
-To the client: a handler that finds :attr:`Downstream.full` after a write stops producing until
-:meth:`Handler.client_drained`.  From the client: ``pause_body`` and ``resume_body``.  What
-a downstream has to hold while paused is bounded by it (HTTP/1.1 stops reading, HTTP/2
-does not enlarge its window).
+A handler that finds :attr:`Downstream.full` set after a write stops producing until
+:meth:`Handler.client_drained`. It throttles the request body with ``pause_body`` and
+``resume_body``: HTTP/1.1 then stops reading, and HTTP/2 stops sending window updates.
 
 Deadlines
 =========
 
-Each request has one deadline, which the handler moves with :meth:`Downstream.touch` and
-which calls :meth:`Handler.expired`.  It is exact to :data:`ood.proxy.connections.TICK_SECONDS`.
+Each request has one deadline, which the handler sets with :meth:`Downstream.touch`. When it passes,
+:meth:`Handler.expired` is called, within :data:`ood.proxy.connections.TICK_SECONDS`.
 """
 
 from __future__ import annotations
@@ -100,7 +93,7 @@ class Handler:
     def body_ended(self, trailers: bytes) -> None:
         """The request's body is complete.
 
-        :param trailers: the fields after it as they came, each with its line end.
+        :param trailers: the trailer fields as received, each with its line end.
         """
 
     def body_failed(self, page: LocalReply) -> None:  # noqa: ARG002
@@ -130,12 +123,12 @@ class Handler:
 
 
 class Downstream(Protocol):
-    """:ivar counted: the request's statistics; handlers record there how it is served.
-    :ivar peer: where it came from.
+    """:ivar stats: the request's statistics; handlers record there how it is served.
+    :ivar peer: the request's origin.
     """
 
     handler: Handler | None
-    counted: OpenRequest | None
+    stats: OpenRequest | None
     peer: Peer
 
     @property
@@ -179,8 +172,8 @@ class Downstream(Protocol):
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
         """Send the last of the body, which may be empty; the request is over.
 
-        In a tunnel it only tells the client that no more will come; :meth:`end_tunnel` follows
-        when the client's side has ended, too.
+        In a tunnel it only half-closes; :meth:`end_tunnel` follows once the client has closed its
+        side, too.
         """
 
     def page(self, page: LocalReply) -> None:
@@ -226,8 +219,8 @@ class Downstream(Protocol):
     def watch(self) -> None:
         """Notify the handler when the client disconnects.
 
-        On an HTTP/1.1 connection that costs system calls, so only requests that take long
-        ask for it; other protocols learn of it anyway and do nothing here.
+        In HTTP/1.1 this costs system calls, so only slow requests ask for it. HTTP/2 always reads
+        its connection, and does nothing here.
         """
 
     def touch(self, seconds: float) -> None:

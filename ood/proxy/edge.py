@@ -33,9 +33,9 @@ class Edge:
 
     :param sock: connects to the service.
     :param begin: the initial message.
-    :param ended: called at the end: the service has requested it, or has exited.
+    :param ended: called once the edge has stopped, on request or because the service exited.
     :param opener: opens files and sockets for which an edge lacks the rights.
-    :ivar tell: sends the service a message.
+    :ivar send: sends the service a message.
     """
 
     log = Logger(namespace="ood.edge")
@@ -59,12 +59,12 @@ class Edge:
         self._link: Link[m.FromEdge, m.ToEdge] = Link(
             reactor, clock, sock, decoder=m.TO_EDGE, received=self._received, lost=self._lost
         )
-        self.tell = tell = self._link.send
-        self._reporter = Reporter(clock, tell, self._totals, self._tell_more)
-        self._external = ExternalApps(reactor, clock, tell, begin.secret, opener=opener)
-        self._workers = WorkerPools(reactor, clock, tell, lambda: self._external.apps)
-        self._certificates = EdgeCertificates(state, tell)
-        self._pushes = EdgePushes(state.pushes, tell)
+        self.send = send = self._link.send
+        self._reporter = Reporter(clock, send, self._totals, self._report_state)
+        self._external = ExternalApps(reactor, clock, send, begin.secret, opener=opener)
+        self._workers = WorkerPools(reactor, clock, send, lambda: self._external.apps)
+        self._certificates = EdgeCertificates(state, send)
+        self._pushes = EdgePushes(state.pushes, send)
         self._context = ProxyContext(
             reactor,
             clock,
@@ -73,7 +73,7 @@ class Edge:
             begin.ports,
             traffic=self._reporter.traffic,
             secret=begin.secret,
-            tell=lambda app, text: tell(m.Remark(app, text)),
+            app_log=lambda app, text: send(m.AppLogLine(app, text)),
             opener=opener,
         )
         self._proxy = ReverseProxy(reactor, self._context, begin.open_files, begin.number)
@@ -85,9 +85,9 @@ class Edge:
             ({"certificates", "names", "signer"}, lambda _: self._certificates.changed()),
             ({"settings", "sites"}, self._converge),
             ({"files"}, lambda _: self._context.sites.use_files(state.files)),
-            ({"health"}, self._learn_health),
-            ({"availability", "workers", "loads"}, self._workers.learn),
-            ({"availability", "sites"}, self._let_sleep),
+            ({"health"}, self._update_health),
+            ({"availability", "workers", "loads"}, self._workers.update),
+            ({"availability", "sites"}, self._update_asleep),
             ({"peers"}, self._leave_peers),
         )
 
@@ -99,19 +99,19 @@ class Edge:
     def _totals(self) -> m.Totals:
         return totals_of(self._context.counters, self._context.tls_counters)
 
-    def _tell_more(self) -> None:
+    def _report_state(self) -> None:
         """Report how processes and caches are used, and the state of external servers."""
-        self._workers.tell_use()
+        self._workers.report_use()
         for name, use in self._context.cache.uses.items():
-            told = m.CacheUse(name, use.hits, use.misses, use.entries, use.size)
-            if told != self._cache_uses.get(name):
-                self._cache_uses[name] = told
-                self.tell(told)
+            report = m.CacheUse(name, use.hits, use.misses, use.entries, use.size)
+            if report != self._cache_uses.get(name):
+                self._cache_uses[name] = report
+                self.send(report)
         for name, app in self._external.apps.items():
             status = m.Servers(app.status())
             if status != self._statuses.get(name):
                 self._statuses[name] = status
-                self.tell(status)
+                self.send(status)
 
     async def _retire(self) -> None:
         """Exit when all clients have disconnected."""
@@ -148,9 +148,9 @@ class Edge:
         if isinstance(message, Update):
             self._update(message, sock)
         elif sock is None:
-            self._learn(message)
+            self._handle(message)
         else:
-            self._take(message, sock)
+            self._handle_with_socket(message, sock)
 
     def _update(self, update: Update, sock: socket.socket | None) -> None:
         """Apply an update; a part that fails doesn't stop the others."""
@@ -197,37 +197,37 @@ class Edge:
         self._workers.keep({name for name, app in document.apps.items() if app.is_program})
         self._external.converge(document)
         self._statuses = {
-            name: one for name, one in self._statuses.items() if name in self._external.apps
+            name: status for name, status in self._statuses.items() if name in self._external.apps
         }
         self._proxy.converge(document)
 
-    def _learn_health(self, update: Update) -> None:
+    def _update_health(self, update: Update) -> None:
         for (app, address), health in update.changed.health.items():
             if app in self._external.apps:
-                self._external.apps[app].learn(address, health)
+                self._external.apps[app].update_health(address, health)
 
-    def _let_sleep(self, _update: Update) -> None:
+    def _update_asleep(self, _update: Update) -> None:
         """Record the sleeping apps whose health checks are answered without waking them."""
-        known = self._state.availability
-        sites = ((name, app) for name, app in self._state.sites.items() if name in known)
+        availability = self._state.availability
+        sites = ((name, app) for name, app in self._state.sites.items() if name in availability)
         self._context.asleep = {
             name: app.health_path
             for name, app in sites
-            if known[name].asleep and not app.wake_on_checks
+            if availability[name].asleep and not app.wake_on_checks
         }
 
     def _leave_peers(self, update: Update) -> None:
         for number in update.removed.get("peers", ()):
             self._proxy.peers.remove(cast(int, number))
 
-    def _take(self, message: m.ToEdge, sock: socket.socket) -> None:
+    def _handle_with_socket(self, message: m.ToEdge, sock: socket.socket) -> None:
         match message:
-            case m.Adopt(heir=heir):
+            case m.Adopt(preferred_worker=preferred_worker):
                 returned = returned_socket(sock, self._ports)
                 if returned is None:
                     held(sock).close()
                 else:
-                    returned.heir = self._workers.worker(heir)
+                    returned.preferred_worker = self._workers.worker(preferred_worker)
                     self._proxy.adopt(returned)
             case m.MisroutedRequests(app=app):
                 sock.setblocking(False)
@@ -235,39 +235,41 @@ class Edge:
             case _:
                 sock.close()
 
-    def _learn(self, message: m.ToEdge) -> None:
+    def _handle(self, message: m.ToEdge) -> None:
         match message:
             case m.Signed():
-                self._certificates.learn_signed(message)
+                self._certificates.on_signed(message)
             case m.Answered():
-                self._pushes.learn_answer(message)
+                self._pushes.on_answer(message)
             case m.Settle(number):
-                self._do(number, "serving those who came", self._proxy.settle())
-            case m.Rest(number):
-                self._proxy.rest()
-                self.tell(m.Done(number))
+                self._reply_when_done(number, "settling", self._proxy.settle())
+            case m.Pause(number):
+                self._proxy.pause()
+                self.send(m.Done(number))
             case m.Resume():
                 self._proxy.resume()
             case m.Probe(number):
-                self._do(number, "probing", self._proxy.probe())
+                self._reply_when_done(number, "probing", self._proxy.probe())
             case m.AwaitServers(number, app):
                 if app in self._external.apps:
-                    self._do(number, "waiting for servers", self._external.apps[app].when_settled())
+                    self._reply_when_done(
+                        number, "waiting for servers", self._external.apps[app].when_settled()
+                    )
             case m.ClearCache(number, app, path):
                 self._context.cache.clear(
                     app, path.encode("latin-1"), self._context.clock.seconds()
                 )
-                self.tell(m.Done(number))
+                self.send(m.Done(number))
             case m.RunHealthChecks():
                 self._external.checks = True
             case m.Retire():
-                self._background.run("serving those who came before", self._retire())
+                self._background.run("retiring", self._retire())
             case m.Stop():
                 self._stop()
             case _:
                 raise TypeError(f"{type(message).__name__} is not known")
 
-    def _do(self, number: int, what: str, done: Awaitable[None]) -> None:
+    def _reply_when_done(self, number: int, what: str, done: Awaitable[None]) -> None:
         """Notify the service when ``done`` completes."""
         self._background.run(what, self._done(number, done))
 
@@ -277,5 +279,5 @@ class Edge:
             await done
         except OodError as error:
             answer = m.Done(number, error.message, error.hint)
-        self._tell_more()  # the service may rely on reports of the change
-        self.tell(answer)
+        self._report_state()  # the service may rely on reports of the change
+        self.send(answer)

@@ -41,18 +41,18 @@ class Exchange(Handler):
         "_body",
         "_body_asked",
         "_context",
-        "_counted",
-        "_held",
-        "_repeated",
+        "_failure",
+        "_partial_head",
         "_request",
+        "_request_relay",
+        "_retried",
         "_routed",
-        "_sending",
         "_sent",
+        "_stats",
         "_tried",
         "_tries",
         "_upstream",
         "_watched",
-        "_why",
     )
 
     def __init__(
@@ -62,9 +62,9 @@ class Exchange(Handler):
         routed: RoutedRequest,
         body: bytes = b"",
     ) -> None:
-        counted = downstream.counted
-        assert counted is not None
-        self._counted = counted
+        stats = downstream.stats
+        assert stats is not None
+        self._stats = stats
         self._context = context
         self._downstream = downstream
         self._routed = routed
@@ -74,19 +74,19 @@ class Exchange(Handler):
         self._affinity = None if self._any_worker else context.sticky.affinity(routed)
         self._body = body
         self._body_asked = True
-        self._sending: RequestRelay | None = None
+        self._request_relay: RequestRelay | None = None
         self._upstream: UpstreamConnection | None = None
-        self._held = b""
+        self._partial_head = b""
         self._sent = False
-        self._repeated = False
+        self._retried = False
         self._tries = 0
         self._tried: tuple[Backend, ...] = ()
         self._watched = False
-        self._why = "it can't be reached"
+        self._failure = "it can't be reached"
         context.counters.in_flight += 1
         context.counters.proxied += 1
         if body:
-            context.buffers.holds(self, len(body))
+            context.buffers.set_size(self, len(body))
 
     # To the upstream.
 
@@ -102,9 +102,9 @@ class Exchange(Handler):
         upstreams = self._context.upstreams
         upstream = self._downstream.bound(app) if upstreams.logins and not fresh else None
         if upstream is None:
-            worker = None if self._any_worker else self._wanted()
+            worker = None if self._any_worker else self._required_worker()
             if worker is not None and worker in self._tried:
-                self._fail(localreply.bad_upstream(app, self._why))
+                self._fail(localreply.bad_upstream(app, self._failure))
                 return
             request = self._request
             once = request.length != 0 or request.method != b"GET"
@@ -114,10 +114,10 @@ class Exchange(Handler):
                 self._retry_or_fail()
                 return
         if upstream is None and self._context.machines is not None:
-            if self._routed.passed_on and not self._repeated:
+            if self._routed.passed_on and not self._retried:
                 self._fail(declined(app))
                 return
-            upstream = self._elsewhere(fresh=fresh)
+            upstream = self._other_machine(fresh=fresh)
         if upstream is None:
             self._context.background.run("waiting for a worker", self._wait())
             return
@@ -125,7 +125,7 @@ class Exchange(Handler):
             upstreams.bind(upstream)
         self._upstream = upstream
         upstream.user = self
-        self._await_answer()
+        self._await_response()
         if upstream.connecting:
             return
         if upstream.used and upstream.stale():  # closed, or it has sent unexpected data
@@ -133,7 +133,7 @@ class Exchange(Handler):
         else:
             self.upstream_connected()
 
-    def _elsewhere(self, *, fresh: bool) -> UpstreamConnection | None:
+    def _other_machine(self, *, fresh: bool) -> UpstreamConnection | None:
         """Return a connection to another machine that has workers, if there is one."""
         app, machines = self._routed.app, self._context.machines
         assert machines is not None
@@ -146,12 +146,12 @@ class Exchange(Handler):
             self._tried = (*self._tried, machine)
         return None
 
-    def _await_answer(self) -> None:
+    def _await_response(self) -> None:
         """Start the response timeout; after one second, also watch for a disconnection."""
         seconds = self._routed.response_seconds
         self._downstream.touch(seconds if self._watched else min(seconds, limits.WATCH_SECONDS))
 
-    def _wanted(self) -> Backend | None:
+    def _required_worker(self) -> Backend | None:
         """Return the worker that the request has to go to; None if any may have it."""
         backends = self._context.apps.backends(self._routed.app)
         worker = None if self._affinity is None else self._affinity.worker(backends, self._tried)
@@ -175,8 +175,8 @@ class Exchange(Handler):
     def upstream_connected(self) -> None:
         upstream = self._upstream
         assert upstream is not None
-        self._counted.way, self._counted.worker = upstream.way, upstream.worker.instance
-        if upstream.way == MACHINE:
+        self._stats.via, self._stats.worker = upstream.via, upstream.worker.instance
+        if upstream.via == MACHINE:
             upstream.head = passed_on_head(self._routed)
             self._body_asked = not self._request.length
         else:
@@ -190,14 +190,16 @@ class Exchange(Handler):
                 self._routed.peer,
                 pipe=upstream.pipe,
                 scheme=upstream.scheme,
-                fields=self._context.heads.passed(self._request),
+                fields=self._context.heads.request_fields(self._request),
                 loop_mark=upstream.worker.loop_mark,
                 own_host=upstream.worker.host,
             )
             self._body_asked = True
         self._sent = self._body_asked
         if self._request.length and not self._body:
-            self._sending = RequestRelay(self._context, self._downstream, upstream, self._routed)
+            self._request_relay = RequestRelay(
+                self._context, self._downstream, upstream, self._routed
+            )
             if self._body_asked and not self._begin_body():
                 return
         upstream.send(self._body if self._body_asked else b"")
@@ -206,44 +208,44 @@ class Exchange(Handler):
 
     def _begin_body(self) -> bool:
         """Ask the client for the body; return False if that has ended the request."""
-        upstream, sending = self._upstream, self._sending
-        if sending is None:
+        upstream, relay = self._upstream, self._request_relay
+        if relay is None:
             assert upstream is not None
             upstream.send(self._body)
             return True
         self._await_body()
         self._watched = True
-        sending.drained()
+        relay.drained()
         return self._upstream is upstream
 
     def _await_body(self) -> None:
         """Start the timeout for more of the body; gRPC calls may pause indefinitely."""
         self._downstream.touch(NEVER if self._request.grpc else limits.BODY_IDLE_SECONDS)
 
-    def carry_on(self, upstream: UpstreamConnection) -> None:
-        """Wait for the answer of ``upstream``, which has the request already."""
+    def resume_sent(self, upstream: UpstreamConnection) -> None:
+        """Await the response to a request that the fast path has sent on ``upstream``."""
         upstream.user, self._upstream, self._sent = self, upstream, True
-        self._counted.way, self._counted.worker = upstream.way, upstream.worker.instance
+        self._stats.via, self._stats.worker = upstream.via, upstream.worker.instance
         self._downstream.touch(limits.WATCH_SECONDS)
 
     # The client's events.
 
     def body(self, payload: bytes) -> None:
-        sending = self._sending
-        assert sending is not None
-        refusal = sending.send(payload, waiting=not self._request.grpc)
+        relay = self._request_relay
+        assert relay is not None
+        refusal = relay.send(payload, waiting=not self._request.grpc)
         if refusal is not None:
             self.body_failed(refusal)
-        elif sending.full:
-            self._await_answer()
+        elif relay.full:
+            self._await_response()
         else:
             self._await_body()
 
     def body_ended(self, trailers: bytes) -> None:
-        assert self._sending is not None
-        self._sending.end(trailers)
+        assert self._request_relay is not None
+        self._request_relay.end(trailers)
         self._watched = False
-        self._await_answer()
+        self._await_response()
 
     def body_failed(self, page: LocalReply) -> None:
         """Refuse a request that was already partly sent upstream."""
@@ -262,12 +264,12 @@ class Exchange(Handler):
             self._downstream.watch()
             self._downstream.touch(late - limits.WATCH_SECONDS)
         elif (
-            self._sending is None
-            or self._sending.done
+            self._request_relay is None
+            or self._request_relay.done
             or not self._body_asked
             or (self._upstream is not None and self._upstream.unsent)
         ):
-            self._lose("it did not respond in time")
+            self._fail_upstream("it did not respond in time")
             self._fail(localreply.upstream_late(self._routed.app, late))
         else:
             self._drop_upstream()
@@ -276,45 +278,45 @@ class Exchange(Handler):
     # The upstream's events.
 
     def upstream_received(self, data: bytes) -> None:
-        data, self._held = self._held + data, b""
+        data, self._partial_head = self._partial_head + data, b""
         try:
             self._read_head(data)
         except MalformedError as error:
-            self._lose(error.why)
-            self._fail(localreply.bad_upstream(self._routed.app, self._why))
+            self._fail_upstream(error.why)
+            self._fail(localreply.bad_upstream(self._routed.app, self._failure))
 
     def upstream_failed(self) -> None:
         """Try another connection, or respond with the error."""
         upstream, self._upstream = self._upstream, None
         assert upstream is not None
         failure = "the connection failed" if self._sent else "it can't be reached"
-        self._why = upstream.trouble or failure
-        if not upstream.used or self._held:
-            upstream.blame(self._why)
+        self._failure = upstream.tls_error or failure
+        if not upstream.used or self._partial_head:
+            upstream.report_failure(self._failure)
             self._tried = (*self._tried, upstream.worker)
-        if upstream.way == MACHINE and not self._sent:
+        if upstream.via == MACHINE and not self._sent:
             self._attempt(fresh=True)  # try another machine, without a retry limit
         else:
             self._retry_or_fail(upstream)
 
     def upstream_drained(self) -> None:
-        if self._sending is not None and self._body_asked and not self._sending.done:
+        if self._request_relay is not None and self._body_asked and not self._request_relay.done:
             self._await_body()
-            self._sending.drained()
+            self._request_relay.drained()
 
     def upstream_ended(self) -> None:
         upstream = self._upstream
         assert upstream is not None
         self._drop_upstream()
         connection = "the reused connection" if upstream.used else "the connection"
-        self._why = upstream.trouble or f"it ended {connection} without a response"
+        self._failure = upstream.tls_error or f"it ended {connection} without a response"
         if not upstream.used:  # a reused one may have closed just as the request arrived
-            upstream.blame(self._why)
+            upstream.report_failure(self._failure)
             self._tried = (*self._tried, upstream.worker)
         self._retry_or_fail(upstream)
 
     def _retry_or_fail(self, lost: UpstreamConnection | None = None) -> None:
-        """Retry a request that no worker has seen; retry one that is safe to repeat only once.
+        """Retry a request that wasn't sent yet; retry an idempotent one that was sent, once.
 
         Only once, because the request itself may have killed the worker.
 
@@ -323,26 +325,26 @@ class Exchange(Handler):
         """
         pause = lost is not None and not lost.worker.remote
         app, retries = self._routed.app, self._context.retries
-        again = not self._sent or (not self._repeated and retries.may(app, self._request))
-        if self._tries >= limits.DISPATCH_TRIES_MAX or self._held or not again:
-            if pause and self._sent and self._repeated:
-                retries.ended_two(app, self._request)
-            if lost is not None and lost.used and not self._held:  # else it was blamed
-                lost.worker.lost(self._why)
-            self._fail(localreply.bad_upstream(app, self._why))
+        again = not self._sent or (not self._retried and retries.may_retry(app, self._request))
+        if self._tries >= limits.DISPATCH_TRIES_MAX or self._partial_head or not again:
+            if pause and self._sent and self._retried:
+                retries.mark_poisoned(app, self._request)
+            if lost is not None and lost.used and not self._partial_head:  # else already reported
+                lost.worker.lost(self._failure)
+            self._fail(localreply.bad_upstream(app, self._failure))
             return
         self._tries += 1
         pause &= self._sent
-        self._repeated |= self._sent
+        self._retried |= self._sent
         self._sent = False
         if pause:
-            self._context.background.run("repeating a request", self._repeat())
+            self._context.background.run("retrying a request", self._retry())
         else:
             self._attempt(fresh=True)
 
-    async def _repeat(self) -> None:
+    async def _retry(self) -> None:
         self._downstream.watch()
-        await deferLater(self._context.clock, limits.REPEAT_PAUSE_SECONDS)
+        await deferLater(self._context.clock, limits.RETRY_PAUSE_SECONDS)
         if self._active:
             self._attempt(fresh=True)
 
@@ -353,7 +355,7 @@ class Exchange(Handler):
         while True:
             response = heads.response(data, to_head=self._request.method == b"HEAD")
             if response is None:
-                self._held = data
+                self._partial_head = data
                 return
             data = data[response.end :]
             if response.status >= 200:
@@ -382,7 +384,7 @@ class Exchange(Handler):
         upstream = self._upstream
         assert upstream is not None
         if upstream.worker.remote:
-            if upstream.way == MACHINE and is_declined(response):
+            if upstream.via == MACHINE and is_declined(response):
                 upstream.worker.declined("it has no worker")
                 self._drop_upstream()
                 self._attempt(fresh=False)  # another machine, or a new local worker
@@ -392,7 +394,7 @@ class Exchange(Handler):
             upstream.worker.refuses_chunks()  # RFC 9112 6.1: it gets no more of them
         if response.binds:
             self._context.upstreams.bind(upstream)
-        if self._context.retries.deadly:
+        if self._context.retries.poisoned:
             self._context.retries.answered(self._routed.app, self._request)
         if self._request.upgrade or not self._body_asked:
             # The app may have left its HTTP parser, or the machine may still expect the body.
@@ -400,17 +402,17 @@ class Exchange(Handler):
         if upstream.worker.host:
             own_host, peer = upstream.worker.host, self._routed.peer
             response = forward.with_location(response, own_host, self._request, peer)
-        shown, filters = response, NO_FILTERS
+        outgoing, filters = response, NO_FILTERS
         if self._routed.changes:
-            shown, filters = changed(response, self._routed.changes)
+            outgoing, filters = changed(response, self._routed.changes)
         if isinstance(self._affinity, ByCookie):
-            shown = self._affinity.shown(shown, upstream.worker, self._context.live.now)
+            outgoing = self._affinity.with_cookie(outgoing, upstream.worker, self._context.live.now)
         if response.length == len(data) and not filters:
             self._upstream = None  # release it first: the reply may start the next request
-            clean = self._sending is None or self._sending.done
+            clean = self._request_relay is None or self._request_relay.done
             upstream.give_back(response, self._downstream, clean=clean)
             self._end()
-            self._downstream.reply(shown, data, end=True)
+            self._downstream.reply(outgoing, data, end=True)
             return
         body = new_body(response.length)
         payload, rest = body.feed(data)
@@ -423,21 +425,21 @@ class Exchange(Handler):
             response,
             body,
             filters=filters,
-            sending=self._sending if self._body_asked else None,
+            sending=self._request_relay if self._body_asked else None,
         )
         relay.start()
-        relay.pass_on(payload, rest, shown)
+        relay.pass_on(payload, rest, outgoing)
 
     def _fail(self, page: LocalReply) -> None:
         self._end()
         site = self._routed.site or self._routed.app
-        self._downstream.page(self._context.sites.dressed(page, site))
+        self._downstream.page(self._context.sites.customize_page(page, site))
 
-    def _lose(self, why: str) -> None:
-        """Drop the upstream connection and blame its worker."""
+    def _fail_upstream(self, why: str) -> None:
+        """Drop the upstream connection and report the failure to its worker."""
         if self._upstream is not None:
-            self._why = self._upstream.trouble or why
-            self._upstream.blame(self._why)
+            self._failure = self._upstream.tls_error or why
+            self._upstream.report_failure(self._failure)
         self._drop_upstream()
 
     def _drop_upstream(self) -> None:
@@ -454,7 +456,7 @@ class Exchange(Handler):
     def _free_body(self) -> None:
         if self._body:
             self._body = b""
-            self._context.buffers.holds(self, 0)
+            self._context.buffers.set_size(self, 0)
 
     def reset(self) -> None:
         """Refuse the request because the shared buffer budget is exhausted."""

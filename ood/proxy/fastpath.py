@@ -1,9 +1,8 @@
 """Fast path for the most common proxied request: the only one on its connection, with a response
 that fits in one read.
 
-Creating the objects for everything else (several requests on a connection, bodies, changes, slow
-clients) takes longer than serving such a request. So they are only created if they turn out to be
-necessary.
+Creating the objects of the general path (for keep-alive, bodies, rules, slow clients) takes longer
+than serving such a request, so they are only created when they turn out to be needed.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ def serve_fast(
         return False
     if request.binds:
         return False
-    if context.repeated.known and _repeat(context, incoming, request):
+    if context.repeated.by_request and _repeat(context, incoming, request):
         return True
     entry = incoming.entry
     app = entry.app or context.routes[request.host]
@@ -43,14 +42,14 @@ def serve_fast(
         or not request.plain
         or incoming.proxied
         or entry.scheme != b"http"
-        or not context.https_policy.passes(app, request.target, entry)
+        or not context.https_policy.allows_handoff(app, request.target, entry)
     ):
         return False
     upstream = context.upstreams.idle(app, once=request.method != b"GET")
     if upstream is None:
         return False
     peer = entry.peer(*incoming.address)
-    fields = context.heads.passed(request)
+    fields = context.heads.request_fields(request)
     upstream.write(
         forward.request_head(
             request, peer, pipe=upstream.pipe, scheme=upstream.scheme, fields=fields
@@ -59,9 +58,9 @@ def serve_fast(
     if upstream.broken:
         upstream.close()
         return False
-    counted = OpenRequest(context.traffic, app, request, peer.address, "1.1")
-    counted.way, counted.worker = upstream.way, upstream.worker.instance
-    FastPath(context, incoming, request, upstream, counted)
+    stats = OpenRequest(context.traffic, app, request, peer.address, "1.1")
+    stats.via, stats.worker = upstream.via, upstream.worker.instance
+    FastPath(context, incoming, request, upstream, stats)
     return True
 
 
@@ -69,10 +68,10 @@ def _repeat(context: ProxyContext, incoming: UnreadConnection, request: Request)
     """Resend the response to a recent identical request; return False if there is none."""
     if incoming.entry.scheme != b"http":
         return False
-    known = context.repeated.find(request, incoming.entry)
-    if known is not None:
-        _send_last(context, incoming, request.end, known.data)
-    return known is not None
+    cached = context.repeated.find(request, incoming.entry)
+    if cached is not None:
+        _send_last(context, incoming, request.end, cached.data)
+    return cached is not None
 
 
 def _send_last(context: ProxyContext, incoming: UnreadConnection, end: int, data: bytes) -> None:
@@ -91,7 +90,7 @@ def _send_last(context: ProxyContext, incoming: UnreadConnection, end: int, data
     if taken == len(data):
         sock.close()
     else:
-        ClientConnection(context, incoming).leave(data[taken:])
+        ClientConnection(context, incoming).send_last(data[taken:])
 
 
 class FastPath:
@@ -100,7 +99,7 @@ class FastPath:
     :ivar deadline: when it counts as slow.
     """
 
-    __slots__ = ("_context", "_counted", "_incoming", "_request", "_upstream", "deadline")
+    __slots__ = ("_context", "_incoming", "_request", "_stats", "_upstream", "deadline")
 
     def __init__(
         self,
@@ -108,13 +107,13 @@ class FastPath:
         incoming: UnreadConnection,
         request: Request,
         upstream: UpstreamConnection,
-        counted: OpenRequest,
+        stats: OpenRequest,
     ) -> None:
         self._context = context
         self._incoming = incoming
         self._request = request
         self._upstream = upstream
-        self._counted = counted
+        self._stats = stats
         context.counters.in_flight += 1
         context.counters.proxied += 1
         self.deadline = context.live.now + limits.WATCH_SECONDS
@@ -169,19 +168,19 @@ class FastPath:
     # Completion.
 
     def _answer(self, response: Response, body: bytes) -> None:
-        context, upstream, counted = self._context, self._upstream, self._counted
-        if context.retries.deadly:
-            context.retries.answered(counted.app, self._request)
+        context, upstream, stats = self._context, self._upstream, self._stats
+        if context.retries.poisoned:
+            context.retries.answered(stats.app, self._request)
         if response.keep_alive and not upstream.backlog:
             upstream.release(response.idle_timeout)
         else:
             upstream.drop()
-        fields = context.heads.shown(response)
+        fields = context.heads.response_fields(response)
         head = forward.response_head(response, chunked=False, close=True, fields=fields)
         _send_last(context, self._incoming, self._request.end, head + body)
         context.counters.statuses[response.status] += 1
-        counted.status, counted.size = response.status, len(body)
-        counted.end()
+        stats.status, stats.size = response.status, len(body)
+        stats.end()
         self._leave()
 
     def _leave(self) -> None:
@@ -192,6 +191,6 @@ class FastPath:
         """Fall back to the general path; return the client's connection."""
         client = ClientConnection(self._context, self._incoming)
         self._context.counters.proxied -= 1  # the general path counts it again
-        client.carry_on(self._request, self._upstream, self._counted)
+        client.resume_sent(self._request, self._upstream, self._stats)
         self._leave()
         return client

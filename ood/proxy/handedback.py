@@ -12,12 +12,12 @@ import msgspec
 from ood.net.returned import Visitor, receive_visitor
 from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
-from ood.proxy.core.forward import NO_ADDRESS, told_peer
+from ood.proxy.core.forward import NO_ADDRESS, legacy_peer
 from ood.proxy.core.heads import Request
 from ood.proxy.listener import EntryPoint, UnreadConnection
 
-GREETING = b"\0"
-"""Prefix that marks data about the visitor's socket; no request begins with it."""
+SOCKET_MARKER = b"\0"
+"""The byte that carries the visitor's socket; no request begins with it."""
 
 _UPGRADE = re.compile(rb"\n(?i:upgrade):")
 
@@ -35,7 +35,7 @@ class HandedBackStream(ClientConnection):
     :param app: the app of the worker.
     """
 
-    __slots__ = ("_entry_of", "_greeted", "_old")
+    __slots__ = ("_entry_of", "_legacy", "_started")
 
     def __init__(
         self, context: ProxyContext, sock: socket.socket, app: str, entry_of: EntryOf
@@ -43,11 +43,11 @@ class HandedBackStream(ClientConnection):
         entry = EntryPoint(0, sender=app)
         super().__init__(context, UnreadConnection(sock, (NO_ADDRESS, 0), entry))
         self._entry_of = entry_of
-        self._greeted = self._old = False
+        self._started = self._legacy = False
 
     def doRead(self) -> None:
         """Read data; the first read only receives the visitor's socket."""
-        if self._greeted:
+        if self._started:
             super().doRead()
             return
         try:
@@ -57,16 +57,16 @@ class HandedBackStream(ClientConnection):
         except OSError:
             self.close()
             return
-        self._greeted = True
-        if data == GREETING and visitor is not None:
-            self._know(visitor)
-        elif data in (GREETING, b""):
+        self._started = True
+        if data == SOCKET_MARKER and visitor is not None:
+            self._set_visitor(visitor)
+        elif data in (SOCKET_MARKER, b""):
             self.close()  # the client has disconnected, or is invalid
         else:
-            self._old = True
+            self._legacy = True
             self.received(data)
 
-    def _know(self, visitor: Visitor, scheme: bytes = b"") -> None:
+    def _set_visitor(self, visitor: Visitor, scheme: bytes = b"") -> None:
         """Treat the following data as the visitor's own connection."""
         entry, sender = self._entry_of(visitor.local_port), self._entry.sender
         self._entry = replace(entry, sender=sender)
@@ -75,14 +75,16 @@ class HandedBackStream(ClientConnection):
             self._peer = msgspec.structs.replace(self._peer, scheme=scheme)
 
     def _start(self, request: Request) -> None:
-        if self._old:
-            request = self._believe(request)
+        if self._legacy:
+            request = self._use_legacy_peer(request)
         super()._start(request)
 
-    def _believe(self, request: Request) -> Request:
+    def _use_legacy_peer(self, request: Request) -> Request:
         """Use the guard's data about the client, as far as it can be trusted."""
-        told = told_peer(request) or self._peer
-        self._know(Visitor((told.address, told.port), told.local_port), told.scheme)
+        reported = legacy_peer(request) or self._peer
+        self._set_visitor(
+            Visitor((reported.address, reported.port), reported.local_port), reported.scheme
+        )
         if (self._entry.app or self._context.routes[request.host]) != self._entry.sender:
             self._peer = msgspec.structs.replace(self._peer, address=NO_ADDRESS, port=0)
         # What follows an upgrade comes from the visitor itself, and so would its X-Ood-Peer.

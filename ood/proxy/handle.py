@@ -34,10 +34,10 @@ def handle(
 ) -> None:
     """Start the handler for ``request``, or respond at once."""
     app = entry.app or context.routes[request.host]
-    if context.sites.watchful and entry.sender in ("", app):
+    if context.sites.behind_proxy and entry.sender in ("", app):
         peer = context.sites.real_peer(peer, request)
     downstream.peer = peer
-    downstream.counted = OpenRequest(
+    downstream.stats = OpenRequest(
         context.traffic, app or "", request, peer.address, downstream.version
     )
     if app is not None and entry.app is None and request.target.startswith(PUSHES):
@@ -47,13 +47,15 @@ def handle(
             handler.start()
             return
     https = context.https_policy
-    if entry.app is None and (app not in https.silent or request.target.startswith(VALIDATIONS)):
+    if entry.app is None and (
+        app not in https.unaffected or request.target.startswith(VALIDATIONS)
+    ):
         page = https.answer(app, request, peer, entry)
         if page is not None:
             downstream.page(_looped(context, app, request) or page)
             return
     if app is None:
-        downstream.page(context.sites.dressed(localreply.unknown_host(request.host), ""))
+        downstream.page(context.sites.customize_page(localreply.unknown_host(request.host), ""))
     elif app in context.direct:
         _serve(context, downstream, RoutedRequest(app, request, peer), request, app)
     else:
@@ -63,10 +65,10 @@ def handle(
 def _looped(context: ProxyContext, app: str | None, request: Request) -> LocalReply | None:
     """Answer a request that an upstream sent back: a redirect to HTTPS would never end."""
     servers = () if app is None else context.apps.backends(app).workers()
-    for one in servers:
-        if one.loop_mark and one.loop_mark in request.fields:
-            one.looped()
-            return localreply.loop(one.app)
+    for server in servers:
+        if server.loop_mark and server.loop_mark in request.fields:
+            server.looped()
+            return localreply.loop(server.app)
     return None
 
 
@@ -93,15 +95,15 @@ def _apply_rules(
     if what in waited:
         ready, seconds = None, 0.0
     elif isinstance(verdict, Hold):
-        ready, seconds = sites.held(verdict.app), verdict.seconds
+        ready, seconds = sites.wait_for_maintenance(verdict.app), verdict.seconds
     else:
-        ready, seconds = sites.checked(verdict.check, peer.address), limits.PASSWORD_SECONDS
+        ready, seconds = sites.check_password(verdict.check, peer.address), limits.PASSWORD_SECONDS
     if ready is None:
         downstream.page(verdict.page)
         return
-    go_on = partial(_apply_rules, context, downstream, app, request, waited | {what})
+    resume = partial(_apply_rules, context, downstream, app, request, waited | {what})
     downstream.handler = handler = PausedRequest(
-        downstream, ready, seconds=seconds, late=verdict.page, go_on=go_on
+        downstream, ready, seconds=seconds, timeout_page=verdict.page, resume=resume
     )
     handler.start()
 
@@ -110,49 +112,49 @@ def _serve(
     context: ProxyContext,
     downstream: Downstream,
     routed: RoutedRequest,
-    asked: Request,
+    original: Request,
     site: str,
 ) -> None:
     """Start the handler for a routed request.
 
-    :param asked: the request as the client sent it.
+    :param original: the request as the client sent it.
     :param site: the app for its Host.
     """
-    if asked.end > HEAD_BYTES_MAX and asked.end > context.longest_head(routed.app):
+    if original.end > HEAD_BYTES_MAX and original.end > context.longest_head(routed.app):
         page = localreply.malformed(431, "the request's headers are too long")
-        downstream.page(context.sites.dressed(page, site))
+        downstream.page(context.sites.customize_page(page, site))
         return
     if routed.app in context.asleep:
         request = routed.request
         if is_check(request.target, request.fields, context.asleep[routed.app]):
             downstream.page(localreply.asleep())
             return
-    if site not in context.https_policy.silent:
-        routed = context.https_policy.marked(site, routed)
-    counted = downstream.counted
-    assert counted is not None
-    counted.fields, counted.user = routed.request.fields, routed.user
-    if routed.app in context.cached_sites.unsaid:
-        serve_cached(context, downstream, routed, asked, handler_of)
+    if site not in context.https_policy.unaffected:
+        routed = context.https_policy.with_hsts(site, routed)
+    stats = downstream.stats
+    assert stats is not None
+    stats.fields, stats.user = routed.request.fields, routed.user
+    if routed.app in context.cached_sites.default_lifetimes:
+        serve_cached(context, downstream, routed, original, handler_of)
         return
-    downstream.handler = handler = handler_of(context, downstream, routed, asked)
+    downstream.handler = handler = handler_of(context, downstream, routed, original)
     handler.start()
 
 
 def handler_of(
-    context: ProxyContext, downstream: Downstream, routed: RoutedRequest, asked: Request
+    context: ProxyContext, downstream: Downstream, routed: RoutedRequest, original: Request
 ) -> Handler:
     """Return the handler of a routed request, not started yet.
 
-    :param asked: the request as the client sent it.  ``requestHeaders`` are for the app and don't
-        change what ood itself does.
+    :param original: the request as the client sent it. ``requestHeaders`` are for the app and
+        don't change what ood itself does.
     """
     if routed.app in context.compressing and not routed.passed_on:  # else the first machine does
-        changes = (*routed.changes, Compression(asked))
-        asked, request = own_tags(asked), own_tags(routed.request)
+        changes = (*routed.changes, Compression(original))
+        original, request = own_tags(original), own_tags(routed.request)
         routed = msgspec.structs.replace(routed, changes=changes, request=request)
     if routed.app in context.statics:
-        request = routed.request.changed(fields=asked.fields)
+        request = routed.request.changed(fields=original.fields)
         routed = msgspec.structs.replace(routed, request=request)
         return StaticHandler(
             context, downstream, routed, from_site(routed, context.statics[routed.app])

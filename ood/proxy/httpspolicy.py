@@ -69,7 +69,7 @@ class HstsChange(msgspec.Struct, frozen=True):
 
     line: bytes
 
-    def is_said(self, fields: Mapping[str, str]) -> bool:
+    def is_set_in(self, fields: Mapping[str, str]) -> bool:
         """Whether a site's own response headers include the field."""
         return any(name.lower() == "strict-transport-security" for name in fields)
 
@@ -83,17 +83,17 @@ class HttpsPolicy:
     """The apps' settings for HTTPS.
 
     :param https_port: 0 if nothing listens for HTTPS.
-    :ivar silent: apps whose requests and answers stay unchanged, except for a CA's challenges.
+    :ivar unaffected: apps whose requests and answers stay unchanged, except for a CA's challenges.
     """
 
     def __init__(self, certificates: ICertificates, http_port: int, https_port: int) -> None:
         self._certificates = certificates
         self._ports = http_port, https_port
         self._apps: Mapping[str, App] = {}
-        self._kept: frozenset[str] = frozenset()
-        self.silent: frozenset[str] = frozenset()
+        self._redirecting: frozenset[str] = frozenset()
+        self.unaffected: frozenset[str] = frozenset()
         self._hsts: dict[str, HstsChange] = {}
-        self._known: dict[bytes, bool] = {}
+        self._redirect_cache: dict[bytes, bool] = {}
         self._unsubscribe = certificates.subscribe(self._refresh)
 
     def stop(self) -> None:
@@ -111,20 +111,20 @@ class HttpsPolicy:
 
     def _refresh(self) -> None:
         """Recompute which plain HTTP requests must not reach their app."""
-        self._known.clear()
-        self._kept = frozenset(
+        self._redirect_cache.clear()
+        self._redirecting = frozenset(
             name
             for name, app in self._apps.items()
             if app.https == "only"
-            or any(self._moves(app, host) for host in app.hosts(name) if app.https != "off")
+            or any(self._redirects(app, host) for host in app.hosts(name) if app.https != "off")
         )
-        self.silent = frozenset(
+        self.unaffected = frozenset(
             name
             for name, app in self._apps.items()
-            if name not in self._kept and name not in self._hsts and app.tls != "passthrough"
+            if name not in self._redirecting and name not in self._hsts and app.tls != "passthrough"
         )
 
-    def _moves(self, app: App, host: str) -> bool:
+    def _redirects(self, app: App, host: str) -> bool:
         """Whether plain requests for ``host`` are redirected to HTTPS."""
         if app.https == "off" or is_local(host):
             return False
@@ -140,17 +140,17 @@ class HttpsPolicy:
 
     # For the dispatcher.
 
-    def passes(self, app: str, target: bytes, entry: EntryPoint) -> bool:
+    def allows_handoff(self, app: str, target: bytes, entry: EntryPoint) -> bool:
         """Whether the HTTPS settings allow handing off a connection to ``app``."""
         if entry.app is not None:
             return True
-        kept = self._hsts if entry.scheme == b"https" else self._kept
-        return app not in kept and not target.startswith((VALIDATIONS, PUSHES))
+        proxied = self._hsts if entry.scheme == b"https" else self._redirecting
+        return app not in proxied and not target.startswith((VALIDATIONS, PUSHES))
 
     def reserved(self, app: str) -> ReservedRequests:
         """Return the requests that workers must send back on handed-off connections."""
-        kept = {"http": self._kept, "https": self._hsts}
-        schemes = tuple(scheme for scheme, apps in kept.items() if app in apps)
+        proxied = {"http": self._redirecting, "https": self._hsts}
+        schemes = tuple(scheme for scheme, apps in proxied.items() if app in apps)
         return ReservedRequests(schemes, (VALIDATIONS.decode(), PUSHES.decode()))
 
     # For requests.
@@ -158,7 +158,7 @@ class HttpsPolicy:
     def answer(
         self, app: str | None, request: Request, peer: Peer, entry: EntryPoint
     ) -> LocalReply | None:
-        """Return the answer to a request that goes to no app."""
+        """Return an ACME token, a redirect or a refusal; None if the app gets the request."""
         if entry.scheme == b"https" and app is not None and self._apps[app].tls == "passthrough":
             return localreply.misdirected()
         if request.target.startswith(VALIDATIONS):
@@ -168,7 +168,11 @@ class HttpsPolicy:
                 return page
         if peer.scheme == b"https":
             return None
-        if app is None or app not in self._kept or not self._leaves(app, request.host or b""):
+        if (
+            app is None
+            or app not in self._redirecting
+            or not self._redirects_cached(app, request.host or b"")
+        ):
             return None
         http_port, https_port = self._ports
         if not https_port:
@@ -182,24 +186,24 @@ class HttpsPolicy:
         found = self._certificates.token(normalise(request.host or b""), token)
         return None if found is None else localreply.key_authorization(found)
 
-    def _leaves(self, app: str, host: bytes) -> bool:
-        known = self._known.get(host)
-        if known is None:
-            if len(self._known) >= REMEMBERED_HOSTS_MAX:
-                self._known.clear()
-            known = self._known[host] = self._moves(self._apps[app], normalise(host))
-        return known
+    def _redirects_cached(self, app: str, host: bytes) -> bool:
+        cached = self._redirect_cache.get(host)
+        if cached is None:
+            if len(self._redirect_cache) >= REMEMBERED_HOSTS_MAX:
+                self._redirect_cache.clear()
+            cached = self._redirect_cache[host] = self._redirects(self._apps[app], normalise(host))
+        return cached
 
-    def marked(self, app: str, routed: RoutedRequest) -> RoutedRequest:
+    def with_hsts(self, app: str, routed: RoutedRequest) -> RoutedRequest:
         """Return the request for ``app`` with the HTTPS fields for its response."""
         change = self._hsts.get(app)
         if change is None or routed.peer.scheme != b"https":
             return routed
         return msgspec.structs.replace(routed, changes=(*routed.changes, change))
 
-    def marked_page(self, app: str, page: LocalReply, peer: Peer) -> LocalReply:
-        """As :meth:`marked`, for a page of ood itself."""
+    def page_with_hsts(self, app: str, page: LocalReply, peer: Peer) -> LocalReply:
+        """As :meth:`with_hsts`, for a page of ood itself."""
         change = self._hsts.get(app)
-        if change is None or peer.scheme != b"https" or change.is_said(page.own_fields):
+        if change is None or peer.scheme != b"https" or change.is_set_in(page.own_fields):
             return page
         return msgspec.structs.replace(page, fields=page.fields + change.line)

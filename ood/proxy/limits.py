@@ -20,7 +20,7 @@ CONNECT_SECONDS: Final = 3.0
 MACHINE_CONNECT_SECONDS: Final = 1.0
 """Timeout of connections to other machines of the cluster, which are near."""
 UPSTREAM_HANDSHAKE_SECONDS: Final = 5.0
-"""Timeout of a TLS handshake with an upstream: around the world it takes one second."""
+"""Timeout of a TLS handshake with an upstream; an intercontinental one takes a second."""
 UPSTREAM_IDLE_SECONDS: Final = 4.0
 """Idle timeout of upstream connections: Node closes them after 5 s."""
 SAFE_IDLE_SECONDS: Final = 1.0
@@ -42,7 +42,7 @@ SETTLE_SECONDS: Final = 2.0
 """Time for new connections to send a request when the service stops: two round trips for a
 handshake and one for a head, over any distance.
 """
-SETTLE_LOOK_SECONDS: Final = 0.05
+SETTLE_POLL_SECONDS: Final = 0.05
 """Polling interval while waiting for those requests."""
 RETIRE_SECONDS: Final = 600.0
 """Time for which a replaced proxy serves its remaining connections, because WebSockets don't end
@@ -54,7 +54,7 @@ ACCEPT_PAUSE_SECONDS: Final = 0.5
 """Pause in accepting connections after running out of descriptors."""
 PORT_RETRY_SECONDS: Final = 2.0
 """Interval of attempts to bind an app's own port that is in use."""
-DESCRIPTORS_KEPT_BACK: Final = 64
+RESERVED_DESCRIPTORS: Final = 64
 """Descriptors reserved from clients. Without them no worker could start, and the API couldn't
 receive the command to stop a flooded app.
 """
@@ -62,9 +62,9 @@ ACCEPT_WARNING_SECONDS: Final = 60.0
 """Interval of log messages while connections can't be accepted."""
 SELF_PROBE_SECONDS: Final = 2.0
 """Timeout of a self-probe, which normally takes a millisecond."""
-REST_SECONDS: Final = 2 * SELF_PROBE_SECONDS
-"""Pause of other edges while one probes itself, because they would accept the connection; they
-resume when told to.
+PROBE_PAUSE_SECONDS: Final = 2 * SELF_PROBE_SECONDS
+"""Pause of other edges while one probes itself, because they would accept the connection; the
+service resumes them afterwards.
 """
 ACCEPT_BATCH: Final = 16
 """Connections to accept before other events are handled, so that responses don't wait."""
@@ -76,7 +76,7 @@ PENDING_MAX = 8192
 """Maximum of such connections over all clients; beyond it the oldest is closed."""
 DISPATCH_TRIES_MAX: Final = 3
 """How often a request waits for a worker again before it is answered with 503."""
-REPEAT_PAUSE_SECONDS: Final = 0.05
+RETRY_PAUSE_SECONDS: Final = 0.05
 """Pause before a request whose worker died is repeated: an exiting process still accepts
 connections for some milliseconds.
 """
@@ -100,22 +100,22 @@ PASSWORDS_PER_CLIENT_MAX = 8
 """Pending checks per client: a browser uses six connections, and no client may take them all."""
 PASSWORD_SECONDS: Final = 30.0
 """Timeout of a password check, which only a stalled machine reaches."""
-HELD_BYTES_MAX: Final = 268_435_456
+BUFFER_BUDGET_BYTES: Final = 268_435_456
 """Buffers of all HTTP/2 connections and buffered bodies together: responses that wait for their
 clients, and bodies that wait for their apps. One connection can reach 18 MB, and clients open many.
 """
 BUFFERED_BODY_BYTES_MAX = 67_108_864
 """Longest body that is received before its app gets the request. It is kept in memory, because
 edges write no files; clients state the length of nearly all larger ones."""
-HELD_WARNING_SECONDS: Final = 60.0
-"""Interval between warnings that :data:`HELD_BYTES_MAX` was reached."""
-GREETING_WARNING_SECONDS: Final = 60.0
+BUFFER_WARNING_SECONDS: Final = 60.0
+"""Interval between warnings that :data:`BUFFER_BUDGET_BYTES` was reached."""
+PROXY_HEADER_WARNING_SECONDS: Final = 60.0
 """Interval of log messages about peers without a PROXY header."""
-SHARED_ANSWER_SECONDS: Final = 10.0
-"""Time for which a request waits for the answer to another visitor's: after that the app is asked
-again, because that visitor may just be slow to read.
+CACHE_LOCK_SECONDS: Final = 10.0
+"""How long a request waits for another visitor's fetch before it makes its own, because that
+visitor may just be reading slowly.
 """
-STALE_PATIENCE_SECONDS: Final = 3.0
+SERVE_STALE_AFTER_SECONDS: Final = 3.0
 """How long a visitor waits for the app before getting a stale page from the cache: about the time
 to replace a crashed worker.
 """

@@ -145,7 +145,7 @@ class Listener:
         self._reactor.removeReader(self)
         self._sock.close()
 
-    def rest(self, seconds: float) -> None:
+    def pause(self, seconds: float) -> None:
         """Stop accepting for a while; new connections wait in the kernel, or are accepted by other
         processes.
         """
@@ -160,7 +160,7 @@ class Listener:
             self._resume()
 
     @property
-    def resting(self) -> bool:
+    def paused(self) -> bool:
         """Whether accepting is deliberately paused."""
         return self._pause is not None
 
@@ -186,7 +186,7 @@ class Listener:
 
     def connectionLost(self, reason: Failure) -> None:
         """Resume in a moment: the reactor drops a reader that raised an error."""
-        self._cannot(str(reason.value))
+        self._back_off(str(reason.value))
 
     def doRead(self) -> None:
         """Accept a batch.
@@ -211,15 +211,15 @@ class Listener:
             else:
                 admit(self._receiver, sock, address, self.entry)
             if descriptor >= self._ceiling:
-                self._cannot(f"few descriptors are left; {_MORE_DESCRIPTORS}")
+                self._back_off(f"few descriptors are left; {_MORE_DESCRIPTORS}")
                 return
 
     def _accept_failed(self, error: OSError) -> None:
         """Pause when the system has no more descriptors; other errors concern one client."""
         if error.errno in EXHAUSTED:
-            self._cannot(f"{os.strerror(error.errno)}; {_MORE_DESCRIPTORS}")
+            self._back_off(f"{os.strerror(error.errno)}; {_MORE_DESCRIPTORS}")
 
-    def _cannot(self, why: str) -> None:
+    def _back_off(self, why: str) -> None:
         """Pause, and log the reason."""
         if self._warning.allows():
             _log.warn(
@@ -227,7 +227,7 @@ class Listener:
                 port=self.entry.port,
                 why=why,
             )
-        self.rest(limits.ACCEPT_PAUSE_SECONDS)
+        self.pause(limits.ACCEPT_PAUSE_SECONDS)
 
     def _resume(self) -> None:
         if self._scarce():
@@ -246,7 +246,7 @@ class Listener:
         return probe >= self._ceiling
 
 
-classImplements(Listener, IReadDescriptor)  # as for Stream
+classImplements(Listener, IReadDescriptor)  # a decorator would keep mypyc from making it native
 
 
 class Peers:
@@ -254,7 +254,7 @@ class Peers:
 
     The edge that accepts a connection passes it on unread.
 
-    :param number: of this edge.
+    :param number: this edge's number.
     :param sites: knows the trusted proxies, each of which has many clients.
     """
 
@@ -316,18 +316,20 @@ class Peers:
     def _edge_of(self, address: str, port: int) -> int:
         """Rendezvous hashing: when an edge is replaced, the others keep most of their clients."""
         key, sites = client_key(address), self._sites
-        is_proxy = sites.watchful and (sites.trusts(address) or sites.greets(address))
+        is_proxy = sites.behind_proxy and (
+            sites.trusts(address) or sites.expects_proxy_header(address)
+        )
         if not self._limited and (is_proxy or address.startswith("127.")):
             key += port.to_bytes(PORT_BYTES, "big")  # one address, many clients
         edges = (self._number, *self._channels)
         return max(edges, key=lambda number: blake2b(b"%d %b" % (number, key)).digest())
 
     def _received(self, data: bytes, descriptors: list[int]) -> None:
-        known = self._receivers.get(int.from_bytes(data, "big"))
-        if known is None or len(descriptors) != 1:
+        registered = self._receivers.get(int.from_bytes(data, "big"))
+        if registered is None or len(descriptors) != 1:
             close_held(descriptors)
             return
-        receiver, entry = known
+        receiver, entry = registered
         sock = RawSocket(fileno=descriptors[0])
         try:
             address = sock.getpeername()

@@ -40,7 +40,7 @@ def run(sock: socket.socket, begin: m.Begin, asking: socket.socket | None) -> No
         failure = event.get("log_failure")
         trace = f"\n{failure.getTraceback()}" if isinstance(failure, Failure) else ""
         source = str(event.get("log_namespace", ""))
-        edge.tell(m.Log(event["log_level"].name, source, (formatEvent(event) or "") + trace))
+        edge.send(m.Log(event["log_level"].name, source, (formatEvent(event) or "") + trace))
 
     globalLogBeginner.beginLoggingTo([observe], redirectStandardIO=False, discardBuffer=True)
     reactor.callWhenRunning(edge.start)

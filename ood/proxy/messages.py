@@ -48,10 +48,10 @@ class Allow(_Message, frozen=True):
 class Adopt(_Order, frozen=True):
     """Passes on a client's idle connection that a worker returned.
 
-    :ivar heir: the number of the process that should get it; 0: any may.
+    :ivar preferred_worker: the number of the process that should get it; 0: any may.
     """
 
-    heir: int
+    preferred_worker: int
 
 
 class MisroutedRequests(_Order, frozen=True):
@@ -81,7 +81,7 @@ class Settle(_Order, frozen=True):
     number: int
 
 
-class Rest(_Order, frozen=True):
+class Pause(_Order, frozen=True):
     """Pause accepting, leaving visitors to other edges; answer with :class:`Done`."""
 
     number: int
@@ -142,13 +142,13 @@ class Done(FromEdge, frozen=True):
     hint: str = ""
 
 
-class Quiet(FromEdge, frozen=True):
+class Drained(FromEdge, frozen=True):
     """A worker that stopped accepting has acknowledged every connection from this edge."""
 
     number: int
 
 
-class Lacked(FromEdge, frozen=True):
+class OutOfDescriptors(FromEdge, frozen=True):
     """A process had no file descriptor for a connection."""
 
     number: int
@@ -194,7 +194,7 @@ class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     app: str
     in_flight: int
-    ways: Mapping[str, Counts]
+    by_via: Mapping[str, Counts]
     workers: Mapping[int, Counts]
 
 
@@ -213,7 +213,7 @@ class Totals(msgspec.Struct, frozen=True, array_like=True, gc=False):
     statuses: Mapping[int, int] = {}
     handshakes: Mapping[str, int] = {}
     refused: Mapping[str, int] = {}
-    sealed: int = 0
+    ktls: int = 0
     passed_through: int = 0
 
 
@@ -246,8 +246,8 @@ class AccessLines(FromEdge, frozen=True):
     lost: int
 
 
-class Remark(FromEdge, frozen=True):
-    """A message of ood for an app's log.
+class AppLogLine(FromEdge, frozen=True):
+    """A line that ood writes to an app's log.
 
     :ivar kind: kind of the event to publish, too; empty for none.
     """
@@ -286,7 +286,7 @@ class Sign(FromEdge, frozen=True):
 
 
 class Push(FromEdge, frozen=True):
-    """A forge announces a push."""
+    """A forge's webhook request, to be answered with :class:`Answered`."""
 
     number: int
     app: str

@@ -33,7 +33,7 @@ RECENT_SECONDS = 1.0
 RECENT_MAX = 256
 """Maximum number of cached results: each may hold one of a few thousand descriptors."""
 
-_LASTING = frozenset((errno.ENOENT, errno.EISDIR))
+_CACHED_ERRORS = frozenset((errno.ENOENT, errno.EISDIR))
 """Errors that are cached; others may be transient."""
 
 
@@ -133,7 +133,7 @@ class RecentFiles:
     def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], int]) -> None:
         self._clock = clock
         self._ask = ask
-        self._known: dict[tuple[str, bytes], int] = {}  # descriptors, or negated errnos
+        self._cache: dict[tuple[str, bytes], int] = {}  # descriptors, or negated errnos
         self._timer: IDelayedCall | None = None
 
     def open(self, root: str, path: bytes) -> int:
@@ -141,35 +141,35 @@ class RecentFiles:
 
         :raises OSError: it can't be opened.
         """
-        found = self._known.get((root, path))
+        found = self._cache.get((root, path))
         if found is not None and found >= 0 and not os.fstat(found).st_nlink:
             self.forget()  # the file was replaced, and others may have been too
             found = None
         if found is None:
-            found = self._asked(root, path)
+            found = self._open_uncached(root, path)
         if found < 0:
             raise OSError(-found, os.strerror(-found))
         return os.dup(found)
 
-    def _asked(self, root: str, path: bytes) -> int:
+    def _open_uncached(self, root: str, path: bytes) -> int:
         try:
             found = self._ask(root, path)
         except OSError as error:
-            if error.errno not in _LASTING:
+            if error.errno not in _CACHED_ERRORS:
                 raise
             found = -error.errno
-        if len(self._known) >= RECENT_MAX:
+        if len(self._cache) >= RECENT_MAX:
             self.forget()
         if self._timer is None:
             self._timer = self._clock.callLater(RECENT_SECONDS, self.forget)
-        self._known[root, path] = found
+        self._cache[root, path] = found
         return found
 
     def forget(self) -> None:
-        for found in self._known.values():
+        for found in self._cache.values():
             if found >= 0:
                 os.close(found)
-        self._known.clear()
+        self._cache.clear()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None

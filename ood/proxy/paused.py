@@ -17,8 +17,8 @@ class PausedRequest(Handler):
 
     :param ready: fires at the end of the wait.
     :param seconds: timeout.
-    :param late: response after the timeout; None to continue.
-    :param go_on: called when the wait is over.
+    :param timeout_page: response after the timeout; None to continue.
+    :param resume: called when the wait is over.
     """
 
     def __init__(
@@ -27,14 +27,14 @@ class PausedRequest(Handler):
         ready: Deferred[None],
         *,
         seconds: float,
-        late: LocalReply | None,
-        go_on: Callable[[], None],
+        timeout_page: LocalReply | None,
+        resume: Callable[[], None],
     ) -> None:
         self._downstream = downstream
         self._ready = ready
         self._seconds = seconds
-        self._late = late
-        self._go_on = go_on
+        self._timeout_page = timeout_page
+        self._resume = resume
         self._active = True
 
     def start(self) -> None:
@@ -45,7 +45,7 @@ class PausedRequest(Handler):
     def _done(self, _: object) -> None:
         if self._active:
             self._active = False
-            self._go_on()
+            self._resume()
 
     def client_failed(self) -> None:
         self._active = False
@@ -53,10 +53,10 @@ class PausedRequest(Handler):
 
     def expired(self) -> None:
         self.client_failed()
-        if self._late is None:
-            self._go_on()
+        if self._timeout_page is None:
+            self._resume()
         else:
-            self._downstream.page(self._late)
+            self._downstream.page(self._timeout_page)
 
     def drain(self) -> None:
         """Respond at once: the service is stopping, and a retry will reach its successor."""

@@ -26,7 +26,7 @@ Head = Request | Preface | MalformedError
 """Kinds of a connection's first bytes."""
 
 
-def look(context: ProxyContext, data: bytes) -> Head:
+def classify_head(context: ProxyContext, data: bytes) -> Head:
     """Classify the start of ``data``; return the error if the request must be refused."""
     context.live.wake()  # the tick expires cached heads, even after an immediate hand-off
     try:
@@ -100,14 +100,14 @@ class PendingConnection:
         if data is None:
             return
         if len(data) > self._peeked:
-            self._looked(data)
+            self._peeked_data(data)
         else:
             self.reset()  # the client has closed or reset its side
 
-    def _looked(self, data: bytes) -> None:
-        head = look(self._context, data)
+    def _peeked_data(self, data: bytes) -> None:
+        head = classify_head(self._context, data)
         if head is not Preface.INCOMPLETE or self._incoming.entry.scheme == b"https":
-            self._give(head, len(data))
+            self._deliver(head, len(data))
         elif self._peeked or self._begin_head():
             self._expect_more_than(len(data))
 
@@ -119,7 +119,7 @@ class PendingConnection:
         self.reset()
         return False
 
-    def _give(self, head: Head, peeked: int) -> None:
+    def _deliver(self, head: Head, peeked: int) -> None:
         self._leave()
         self._expect_more_than(0)
         self._take(self._incoming, head, peeked)
@@ -136,7 +136,7 @@ class PendingConnection:
         """Answer a slow client that began a request with 408; disconnect a silent one."""
         if self._peeked:
             late = MalformedError(408, "its headers did not arrive in time")
-            self._give(late, self._peeked)
+            self._deliver(late, self._peeked)
         else:
             self.reset()
 
@@ -172,28 +172,28 @@ class ProxyProtocolConnection(PendingConnection):
         super().__init__(context, limiter, incoming, lambda late, _head, _size: late.sock.close())
         self._then = then
 
-    def _looked(self, data: bytes) -> None:
+    def _peeked_data(self, data: bytes) -> None:
         try:
-            greeting = read_proxy_header(data)
+            header = read_proxy_header(data)
         except ValueError as error:
-            self._context.sites.ungreeted(self.address, str(error))
+            self._context.sites.log_bad_proxy_header(self.address, str(error))
             self.reset()
             return
-        if greeting is None:
+        if header is None:
             self._expect_more_than(len(data))
         else:
-            self._greeted(greeting)
+            self._header_received(header)
 
-    def _greeted(self, greeting: ProxyHeader) -> None:
+    def _header_received(self, header: ProxyHeader) -> None:
         self._leave()
         self._expect_more_than(0)
         incoming = self._incoming
         try:
-            incoming.sock.recv(greeting.length, socket.MSG_DONTWAIT)
+            incoming.sock.recv(header.length, socket.MSG_DONTWAIT)
         except OSError:
             incoming.sock.close()
             return
-        if greeting.address:
-            address = (greeting.address, greeting.port)
+        if header.address:
+            address = (header.address, header.port)
             incoming = msgspec.structs.replace(incoming, address=address, proxied=True)
         self._then(incoming)

@@ -26,13 +26,13 @@ from ood.proxy import messages as m
 from ood.proxy.core.balance import by_key
 from ood.proxy.state import Availability, Update, WorkerState
 
-DEAF_SECONDS = 0.1
+REFUSED_RETRY_SECONDS = 0.1
 """Retry interval for a port that refused connections."""
 SETTLE_SECONDS_MAX = 2.0
 """Time for workers to accept connections from an edge that exits; they need 5 ms."""
 SETTLE_PAUSE_SECONDS = 0.01
 
-Tell = Callable[[m.FromEdge], None]
+Send = Callable[[m.FromEdge], None]
 _load = attrgetter("channel.load")
 _pipes = attrgetter("pipes")
 
@@ -46,42 +46,42 @@ class Worker(Backend):
     """
 
     def __init__(
-        self, clock: IReactorTime, pool: WorkerPool, number: int, state: WorkerState, tell: Tell
+        self, clock: IReactorTime, pool: WorkerPool, number: int, state: WorkerState, send: Send
     ) -> None:
         super().__init__(state.app, state.instance, accepting=False, number=number)
         self._clock = clock
         self._pool = pool
-        self._tell = tell
+        self._send = send
         self._state = state
-        self._rest: IDelayedCall | None = None
-        self._quiet = False
+        self._pause: IDelayedCall | None = None
+        self._drained = False
         self._used = 0, 0, self.visited, 0
         self.channel: HandoffChannel | None = None
 
     @property
-    def coming(self) -> bool:
+    def awaits_channel(self) -> bool:
         """Whether the worker only lacks its channel to start receiving connections."""
         state = self._state
         return state.accepting and not (state.port or state.http2 or self.channel)
 
     # -- messages from the service
 
-    def learn(self, state: WorkerState) -> None:
+    def update(self, state: WorkerState) -> None:
         self._state = state
-        self._quiet = False
+        self._drained = False
         self.instance = state.instance
         self.lingers = state.lingers and self._reachable
         self.http2, self.head_bytes = state.http2, state.head_bytes
         if self.channel is not None:
             self.channel.aim(state.server)
-        self._look()
+        self._update_accepting()
 
     def open(self, reactor: IReactorFDSet, sock: socket.socket) -> None:
         """Use ``sock`` as the channel for handing connections to the worker."""
         channel = FdChannel(reactor, self._clock, sock, lambda _data, _fds: None, lambda: None)
         self.channel = HandoffChannel(channel, self._clock, self)
         channel.start()
-        self.learn(self._state)
+        self.update(self._state)
 
     def end(self) -> None:
         """Handle the worker's exit: reassign its unacknowledged connections."""
@@ -94,9 +94,9 @@ class Worker(Backend):
 
     def _release(self) -> list[Entry]:
         """Close the channel; return the unacknowledged connections."""
-        if self._rest is not None:
-            self._rest.cancel()
-            self._rest = None
+        if self._pause is not None:
+            self._pause.cancel()
+            self._pause = None
         channel, self.channel = self.channel, None
         if channel is None:
             return []
@@ -114,31 +114,30 @@ class Worker(Backend):
         """Whether the worker has accepted or refused every connection it was given."""
         return self.channel is None or not self.channel.pending
 
-    def _look(self) -> None:
+    def _update_accepting(self) -> None:
         """Update the worker's availability; notify the service once it has settled."""
         state = self._state
-        accepting = state.accepting and self._reachable and self._rest is None
+        accepting = state.accepting and self._reachable and self._pause is None
         if self.accepting != accepting:
             self._pool.accept(self, accepting)
-        if self.settled and not (self._quiet or state.accepting or state.lingers):
-            self._quiet = True
-            self.tell_use()  # so the service knows what is still in progress
-            self._tell(m.Quiet(self.number))
+        if self.settled and not (self._drained or state.accepting or state.lingers):
+            self._drained = True
+            self.report_use()  # so the service knows what is still in progress
+            self._send(m.Drained(self.number))
 
-    def _leave_alone(self, seconds: float) -> None:
-        if self._rest is None:
-            self._rest = self._clock.callLater(seconds, self._try_again)
+    def _pause_for(self, seconds: float) -> None:
+        if self._pause is None:
+            self._pause = self._clock.callLater(seconds, self._try_again)
 
     def _try_again(self) -> None:
-        self._rest = None
+        self._pause = None
         port = self._state.port
-        if port and not accepts(
-            port, self._state.owner
-        ):  # the service may not have noticed its death
-            self._leave_alone(DEAF_SECONDS)
-        self._look()
+        # The service may not have noticed its death yet.
+        if port and not accepts(port, self._state.owner):
+            self._pause_for(REFUSED_RETRY_SECONDS)
+        self._update_accepting()
 
-    def tell_use(self) -> None:
+    def report_use(self) -> None:
         """Report the worker's load to the service, if it has changed."""
         waiting = 0
         if self.channel is not None and self.channel.pending:
@@ -147,7 +146,7 @@ class Worker(Backend):
         used = self.pipes, self.busy, self.visited, waiting
         if used != self._used:
             self._used = used
-            self._tell(m.Use(self.number, *used))
+            self._send(m.Use(self.number, *used))
 
     # -- connections
 
@@ -163,9 +162,9 @@ class Worker(Backend):
             sock, pipe = None if self.channel is None else self.channel.connect(), True
         return None if sock is None else BackendConnection(sock, self, pipe)
 
-    def failed(self, why: str) -> None:  # noqa: ARG002 - the request's own business
+    def failed(self, why: str) -> None:  # noqa: ARG002 - the exchange reports it
         """Check whether the worker is still reachable."""
-        if self._rest is None:
+        if self._pause is None:
             self._try_again()
 
     # -- messages from the process
@@ -177,20 +176,20 @@ class Worker(Backend):
 
     def acknowledged(self) -> None:
         if not self.accepting:
-            self._look()
+            self._update_accepting()
 
     def refused(self, entry: Entry, *, full: bool) -> None:
         if full:
-            self._leave_alone(REST_SECONDS)
-            self._look()
-            self._tell(m.Lacked(self.number))
+            self._pause_for(REST_SECONDS)
+            self._update_accepting()
+            self._send(m.OutOfDescriptors(self.number))
         self._pool.give_again(entry, self)
 
     def channel_lost(self) -> None:
         self.end()
 
     def misbehaved(self, why: str) -> None:
-        self._tell(m.Misbehaved(self.number, why))
+        self._send(m.Misbehaved(self.number, why))
 
 
 @implementer(IBackends)
@@ -200,9 +199,9 @@ class WorkerPool:
     :ivar all: the current workers.
     """
 
-    def __init__(self, name: str, clock: IReactorTime, tell: Tell) -> None:
+    def __init__(self, name: str, clock: IReactorTime, send: Send) -> None:
         self.name = name
-        self._tell = tell
+        self._send = send
         self._asleep = False
         self.all: list[Worker] = []
         self._accepting: list[Worker] = []
@@ -210,7 +209,7 @@ class WorkerPool:
         self._obstacle: Obstacle | None = None
         self._waiting = WaitingRequests(clock, AVAILABLE_SECONDS, self._unavailable)
 
-    def learn(self, availability: Availability) -> None:
+    def update(self, availability: Availability) -> None:
         """Set whether requests may wait for a worker, and if not, why."""
         reason = availability.obstacle
         self._obstacle = Obstacle(reason, availability.retry_seconds) if reason else None
@@ -232,15 +231,15 @@ class WorkerPool:
 
     def accept(self, worker: Worker, accepting: bool) -> None:
         worker.accepting = accepting
-        self._accepting = [one for one in self.all if one.accepting]
-        self._sockets = [one for one in self._accepting if one.channel is not None]
+        self._accepting = [worker for worker in self.all if worker.accepting]
+        self._sockets = [worker for worker in self._accepting if worker.channel is not None]
         if self._accepting:
             self._waiting.release()
 
     # -- workers
 
     def workers(self) -> list[Worker]:
-        return [one for one in self.all if one.accepting or one.lingers]
+        return [worker for worker in self.all if worker.accepting or worker.lingers]
 
     def choose(self, tried: Collection[Backend]) -> Backend | None:  # noqa: ARG002
         """Return None: the proxy may choose among its connections."""
@@ -250,7 +249,7 @@ class WorkerPool:
         if self._accepting:
             return succeed(None)
         if self._asleep:
-            self._tell(m.Wake(self.name))
+            self._send(m.Wake(self.name))
         return self._waiting.wait() if self._obstacle is None else fail(self._unavailable())
 
     def _unavailable(self) -> UnavailableError:
@@ -268,12 +267,12 @@ class WorkerPool:
         """
         if self._sockets:
             return not self._sockets[0].http2
-        return not self._accepting and any(one.coming for one in self.all)
+        return not self._accepting and any(worker.awaits_channel for worker in self.all)
 
     def hand_off(self, sock: socket.socket, refused: Refused, key: bytes | None = None) -> bool:
         """Give ``sock`` to the worker for ``key``, or else to the least loaded one.
 
-        A connection that came back to even out the load goes to its heir.
+        A connection that was returned to even out the load goes to its ``preferred_worker``.
         """
         workers = self._sockets
         if not workers:
@@ -281,8 +280,8 @@ class WorkerPool:
         if len(workers) == 1:
             worker = workers[0]
         elif key is None:
-            heir = None if type(sock) is RawSocket else getattr(sock, "heir", None)
-            worker = heir if heir in workers else min(workers, key=_load)
+            preferred = None if type(sock) is RawSocket else getattr(sock, "preferred_worker", None)
+            worker = preferred if preferred in workers else min(workers, key=_load)
         else:
             worker = by_key(workers, key)
         if worker.give(sock, refused):
@@ -291,7 +290,9 @@ class WorkerPool:
         return self._give((sock, refused, 0), worker)
 
     def _give(self, entry: Entry, without: Worker) -> bool:
-        for worker in sorted((one for one in self._sockets if one is not without), key=_load):
+        for worker in sorted(
+            (worker for worker in self._sockets if worker is not without), key=_load
+        ):
             if worker.give(*entry):
                 return True
             self._failed(worker)
@@ -321,12 +322,12 @@ class WorkerPool:
     def connect(self, worker: Backend | None = None) -> BackendConnection | None:
         """Open an upstream connection to ``worker``, or to the one with the fewest connections."""
         chosen = sorted(self._accepting, key=_pipes) if worker is None else self.all
-        for one in chosen:
-            if worker is None or one is worker:
-                upstream = one.connect()
+        for candidate in chosen:
+            if worker is None or candidate is worker:
+                upstream = candidate.connect()
                 if upstream is not None:
                     return upstream
-                self._failed(one)
+                self._failed(candidate)
         return None
 
 
@@ -342,12 +343,12 @@ class WorkerPools:
         self,
         reactor: IReactorFDSet,
         clock: IReactorTime,
-        tell: Tell,
+        send: Send,
         others: Callable[[], Mapping[str, IBackends]],
     ) -> None:
         self._reactor = reactor
         self._clock = clock
-        self._tell = tell
+        self._send = send
         self._others = others
         self._apps: dict[str, WorkerPool] = {}
         self._workers: dict[int, Worker] = {}
@@ -356,8 +357,8 @@ class WorkerPools:
         """Return the workers or servers of an app; none if there is no such app."""
         found = self._apps.get(name) or self._others().get(name)
         if found is None:
-            found = WorkerPool(name, self._clock, self._tell)
-            found.learn(Availability(f"{name} has no program that answers", 0))
+            found = WorkerPool(name, self._clock, self._send)
+            found.update(Availability(f"{name} has no program that answers", 0))
         return found
 
     def worker(self, number: int) -> Worker | None:
@@ -365,19 +366,19 @@ class WorkerPools:
         return self._workers.get(number)
 
     def keep(self, programs: set[str]) -> None:
-        """Drop the pools of all apps not in ``programs``."""
+        """Keep exactly one pool for each app in ``programs``."""
         for name in programs - self._apps.keys():
-            self._apps[name] = WorkerPool(name, self._clock, self._tell)
+            self._apps[name] = WorkerPool(name, self._clock, self._send)
         for name in self._apps.keys() - programs:
             del self._apps[name]
 
-    def learn(self, update: Update) -> None:
+    def update(self, update: Update) -> None:
         """Apply the sections about workers."""
         for app, availability in update.changed.availability.items():
             if app in self._apps:
-                self._apps[app].learn(availability)
+                self._apps[app].update(availability)
         for number, state in update.changed.workers.items():
-            self._learn(number, state)
+            self._update_worker(number, state)
         for number, count in update.changed.loads.items():
             worker = self._workers.get(number)
             if worker is not None and worker.channel is not None:
@@ -387,14 +388,14 @@ class WorkerPools:
             if worker is not None:
                 worker.end()
 
-    def _learn(self, number: int, state: WorkerState) -> None:
+    def _update_worker(self, number: int, state: WorkerState) -> None:
         worker, pool = self._workers.get(number), self._apps.get(state.app)
         if worker is None:
             if pool is None:
                 return  # its app is being removed
-            worker = self._workers[number] = Worker(self._clock, pool, number, state, self._tell)
+            worker = self._workers[number] = Worker(self._clock, pool, number, state, self._send)
             pool.all.append(worker)
-        worker.learn(state)
+        worker.update(state)
 
     def open(self, number: int, sock: socket.socket) -> None:
         """Attach ``sock`` as the channel to a worker."""
@@ -404,10 +405,10 @@ class WorkerPools:
         else:
             worker.open(self._reactor, sock)
 
-    def tell_use(self) -> None:
+    def report_use(self) -> None:
         """Report changes in the workers' use to the service."""
         for worker in self._workers.values():
-            worker.tell_use()
+            worker.report_use()
 
     async def leave(self) -> None:
         """Return when workers have acknowledged their connections.
@@ -417,7 +418,7 @@ class WorkerPools:
         """
         deadline = self._clock.seconds() + SETTLE_SECONDS_MAX
         workers = self._workers.values()
-        while not all(one.settled for one in workers) and self._clock.seconds() < deadline:
+        while not all(worker.settled for worker in workers) and self._clock.seconds() < deadline:
             await deferLater(self._clock, SETTLE_PAUSE_SECONDS)
         for worker in workers:
             worker.leave()

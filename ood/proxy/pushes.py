@@ -28,16 +28,16 @@ class EdgePushes:
     :param targets: the webhooks' paths by app.
     """
 
-    def __init__(self, targets: Mapping[str, bytes], tell: Callable[[m.Push], None]) -> None:
+    def __init__(self, targets: Mapping[str, bytes], send: Callable[[m.Push], None]) -> None:
         self._targets = targets
-        self._tell = tell
+        self._send = send
         self._number = 0
         self._waiting: dict[int, Deferred[tuple[int, str]]] = {}
 
-    def learn_answer(self, told: m.Answered) -> None:
-        waiting = self._waiting.pop(told.number, None)
+    def on_answer(self, message: m.Answered) -> None:
+        waiting = self._waiting.pop(message.number, None)
         if waiting is not None:
-            waiting.callback((told.status, told.text))
+            waiting.callback((message.status, message.text))
 
     def knows(self, app: str, target: bytes) -> bool:
         """Whether ``target`` is the push webhook of ``app``."""
@@ -51,7 +51,7 @@ class EdgePushes:
         self._number += 1
         waiting: Deferred[tuple[int, str]] = Deferred()
         self._waiting[self._number] = waiting
-        self._tell(m.Push(self._number, app, fields, body))
+        self._send(m.Push(self._number, app, fields, body))
         return waiting
 
 
@@ -64,11 +64,11 @@ class PushHandler(Handler):
         self._app = app
         self._request = request
         self._body = bytearray()
-        self._over = False
+        self._finished = False
 
     def start(self) -> None:
         if self._request.method != b"POST" or self._request.length == 0:
-            text = "Here a forge tells of pushes: give it this address as a webhook."
+            text = "This address takes POST requests: add it to your forge as a push webhook."
             self._downstream.page(LocalReply(405, text, fields=b"Allow: POST\r\n"))
             return
         self._downstream.touch(limits.BODY_IDLE_SECONDS)
@@ -85,15 +85,15 @@ class PushHandler(Handler):
 
     def _answer(self, answer: tuple[int, str]) -> None:
         status, text = answer
-        if not self._over:
+        if not self._finished:
             self._downstream.page(LocalReply(int(status), text, raw=f"{text}\n".encode()))
 
     def body_failed(self, page: LocalReply) -> None:
         self._downstream.page(page)
 
     def client_failed(self) -> None:
-        self._over = True
+        self._finished = True
 
     def expired(self) -> None:
-        self._over = True
+        self._finished = True
         self._downstream.page(LocalReply(408, "Your request took too long to arrive."))

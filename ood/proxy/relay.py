@@ -45,7 +45,7 @@ class RequestRelay:
     def send(self, payload: bytes, *, waiting: bool) -> LocalReply | None:
         """Send a chunk; return an error page if the body is too large or too slow.
 
-        :param waiting: nothing else happens meanwhile.
+        :param waiting: whether the app is waiting for the body, so that the minimum rate applies.
         """
         refusal = self._rate.take(len(payload), self._context.live.now, waiting=waiting)
         if refusal is None:
@@ -111,7 +111,7 @@ class ResponseRelay(Handler):
         if not self._body.done and (self._sending is None or self._sending.done):
             self._downstream.watch()  # else the client is being read
 
-    def _go_on(self) -> None:
+    def _apply_back_pressure(self) -> None:
         downstream = self._downstream
         if downstream.broken:
             self.cancel()
@@ -143,11 +143,11 @@ class ResponseRelay(Handler):
             downstream.reply(head, payload)
         elif payload:
             downstream.data(payload)
-        self._go_on()
+        self._apply_back_pressure()
 
-    def _lose(self, why: str) -> None:
-        """Cut the response off, and blame the worker."""
-        self._upstream.blame(self._upstream.trouble or why)
+    def _fail_upstream(self, why: str) -> None:
+        """Abort the response and report the failure to the worker."""
+        self._upstream.report_failure(self._upstream.tls_error or why)
         self.cancel()
 
     # The upstream's events.
@@ -159,7 +159,7 @@ class ResponseRelay(Handler):
         try:
             payload, rest = self._body.feed(data)
         except MalformedError as error:
-            self._lose(error.why)
+            self._fail_upstream(error.why)
         else:
             self.pass_on(payload, rest)
 
@@ -169,10 +169,10 @@ class ResponseRelay(Handler):
             self._body.done = True
             self.pass_on(b"", b"")
         else:
-            self._lose("it closed the connection in the middle of a response")
+            self._fail_upstream("it closed the connection in the middle of a response")
 
     def upstream_failed(self) -> None:
-        self._lose("the connection failed")
+        self._fail_upstream("the connection failed")
 
     def upstream_drained(self) -> None:
         if self._sending is not None:

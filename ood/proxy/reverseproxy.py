@@ -14,7 +14,7 @@ from twisted.internet.task import deferLater
 
 from ood.errors import UnavailableError
 from ood.model.document import Document
-from ood.net.sifted import sifted
+from ood.net.bytesonly import as_bytes_only
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.dispatch import Dispatcher
@@ -33,7 +33,7 @@ class ReverseProxy(Service):
     It listens on the sockets that :meth:`listen` gets.
 
     :param open_files: this process's limit of descriptors, most of which are for clients.
-    :param number: of its edge.
+    :param number: its edge's number.
     :ivar peers: the other edges.
     """
 
@@ -44,7 +44,7 @@ class ReverseProxy(Service):
     ) -> None:
         self.context = context
         self.peers = Peers(reactor, context.clock, number, context.sites)
-        self._ceiling = max(open_files - limits.DESCRIPTORS_KEPT_BACK, open_files // 2)
+        self._ceiling = max(open_files - limits.RESERVED_DESCRIPTORS, open_files // 2)
         self._dispatcher = Dispatcher(context)
         self._tls = TlsAcceptor(context, self._dispatcher)
         self._cluster: MachineAcceptor | None = None
@@ -80,30 +80,32 @@ class ReverseProxy(Service):
         :raises ValueError: the certificate can't be used.
         """
         if self._cluster is None:
-            from ood.proxy.machines.cluster import MachineAcceptor  # noqa: PLC0415 - see there
+            from ood.proxy.machines.cluster import MachineAcceptor  # noqa: PLC0415 - clusters only
 
             self._cluster = MachineAcceptor(self.context, state.certificate)
-        self._cluster.learn(state)
+        self._cluster.update(state)
 
     def listen_for_machines(self, sock: socket.socket) -> None:
         """Take the requests that other machines pass on; call :meth:`join` first."""
-        assert self._cluster is not None, "who connects has to be known"
+        assert self._cluster is not None, "join() must be called first"
         entry = EntryPoint(sock.getsockname()[1], scheme=b"https")
         self._listen(sock, self._cluster.accepted, entry)
 
     def unlisten(self, port: int) -> None:
-        for listener in [one for one in self._listeners if one.entry.port == port]:
+        for listener in [listener for listener in self._listeners if listener.entry.port == port]:
             self._listeners.remove(listener)
             listener.stop()
         self._dispatcher.entries.pop(port, None)
 
     def _public(self) -> list[Listener]:
-        return [one for one in self._listeners if one.entry.port in self.context.ports]
+        return [
+            listener for listener in self._listeners if listener.entry.port in self.context.ports
+        ]
 
-    def rest(self) -> None:
+    def pause(self) -> None:
         """Pause accepting until :meth:`resume` or a short timeout, leaving visitors to others."""
         for listener in self._public():
-            listener.rest(limits.REST_SECONDS)
+            listener.pause(limits.PROBE_PAUSE_SECONDS)
 
     def resume(self) -> None:
         for listener in self._public():
@@ -117,7 +119,7 @@ class ReverseProxy(Service):
         :raises UnavailableError: a port doesn't answer.
         """
         probes = {}
-        for listener in [one for one in self._public() if not one.resting]:
+        for listener in [listener for listener in self._public() if not listener.paused]:
             with suppress(OSError):  # IPv6 may be there without an address for loopback
                 probes[listener.name] = listener.probe()
 
@@ -142,14 +144,16 @@ class ReverseProxy(Service):
         self._close_ports()
         clock = self.context.clock
         latest = clock.seconds() + limits.SETTLE_SECONDS
-        while self._awaited() and clock.seconds() < latest:
-            await deferLater(clock, limits.SETTLE_LOOK_SECONDS)
+        while self.pending_count and clock.seconds() < latest:
+            await deferLater(clock, limits.SETTLE_POLL_SECONDS)
 
-    def _awaited(self) -> int:
-        return self._dispatcher.awaited + len(self._tls.limiter)
+    @property
+    def pending_count(self) -> int:
+        """Number of connections whose first request hasn't arrived yet."""
+        return self._dispatcher.pending_count + len(self._tls.limiter)
 
     def _close_ports(self) -> None:
-        for port in {one.entry.port for one in self._listeners}:
+        for port in {listener.entry.port for listener in self._listeners}:
             self.unlisten(port)
 
     async def retire(self) -> None:
@@ -161,7 +165,7 @@ class ReverseProxy(Service):
 
         self._close_ports()
         self.context.draining = True
-        self.context.cached_sites.stop()  # the service no longer tells this edge what to clear
+        self.context.cached_sites.stop()  # the service no longer sends this edge invalidations
         self.context.cache.resize(0)
         for member in self.context.live:
             if isinstance(member, Http2Connection):
@@ -182,9 +186,9 @@ class ReverseProxy(Service):
         self._close_ports()
         self.context.draining = self.context.upstreams.draining = True
         self.context.https_policy.stop()
-        self._tls.turns.stop()
+        self._tls.handshake_queue.stop()
         if self._cluster is not None:
-            self._cluster.turns.stop()
+            self._cluster.handshake_queue.stop()
         return Deferred.fromCoroutine(self._drain())
 
     async def _drain(self) -> None:
@@ -207,11 +211,11 @@ class ReverseProxy(Service):
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:
         """Serve misrouted requests that a worker of ``app`` sends back."""
-        sock = sifted(sock)
-        present = {one for one in self._misrouted.get(app, ()) if not one.closed}
-        if self.context.draining or len(present) >= limits.MISROUTED_PER_APP_MAX:
+        sock = as_bytes_only(sock)
+        streams = {stream for stream in self._misrouted.get(app, ()) if not stream.closed}
+        if self.context.draining or len(streams) >= limits.MISROUTED_PER_APP_MAX:
             sock.close()
             return
         stream = HandedBackStream(self.context, sock, app, self._dispatcher.entry_of)
-        self._misrouted[app] = present | {stream}
+        self._misrouted[app] = streams | {stream}
         stream.resume_reading()

@@ -30,11 +30,11 @@ from ood.proxy.state import COMMON, NO_FILES, SiteFiles
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class RuleEngine:
-    """Shared state of all sites, beside their routes.
+    """The rules of all sites, and the state that they share.
 
     :ivar client_cas: the CAs of the certificates that clients need, by app.
-    :ivar watchful: some peers' connections must not be handed off, or begin with the PROXY
-        protocol.  If False, no peer's address has to be looked up.
+    :ivar behind_proxy: whether any trusted proxies or PROXY protocol peers are configured. If not,
+        peers' addresses needn't be looked up.
     """
 
     log = Logger()
@@ -48,12 +48,12 @@ class RuleEngine:
         self._sites: Mapping[str, SiteRules] = {}
         self._verdicts = PasswordCache(secrets.token_bytes(32))
         self._trusted = among(())
-        self._greeting = among(())
-        self.watchful = False
+        self._proxy_protocol_peers = among(())
+        self.behind_proxy = False
         self._holding: dict[str, set[Deferred[None]]] = {}
         self._checks = DeferredSemaphore(limits.PASSWORD_THREADS)
         self._checking: Counter[bytes] = Counter()
-        self._warning = Throttle(clock, limits.GREETING_WARNING_SECONDS)
+        self._warning = Throttle(clock, limits.PROXY_HEADER_WARNING_SECONDS)
         self._files: Mapping[str, SiteFiles] = {}
         self.client_cas: dict[str | None, bytes] = {}
 
@@ -63,8 +63,8 @@ class RuleEngine:
         """Apply ``document``; requests that waited for the end of maintenance continue."""
         settings = document.settings
         self._trusted = among(settings.trusted_proxies)
-        self._greeting = among(settings.proxy_protocol)
-        self.watchful = bool(settings.trusted_proxies or settings.proxy_protocol)
+        self._proxy_protocol_peers = among(settings.proxy_protocol)
+        self.behind_proxy = bool(settings.trusted_proxies or settings.proxy_protocol)
         self._sites = {name: self._rules(name, app) for name, app in document.apps.items()}
         for name in list(self._holding):
             app = document.apps.get(name)
@@ -80,7 +80,9 @@ class RuleEngine:
     def use_files(self, files: Mapping[str, SiteFiles]) -> None:
         """Use the contents of the sites' files, by app."""
         self._files = files
-        self.client_cas = {app: one.client_ca for app, one in self._files.items() if one.client_ca}
+        self.client_cas = {
+            app: site.client_ca for app, site in self._files.items() if site.client_ca
+        }
         common = self._files.get(COMMON, NO_FILES).error_pages
         for name, site in self._sites.items():
             own = self._files.get(name, NO_FILES)
@@ -93,15 +95,15 @@ class RuleEngine:
         site = self._sites.get(app)
         return site is not None and site.every_request
 
-    def greets(self, address: str) -> bool:
+    def expects_proxy_header(self, address: str) -> bool:
         """Whether a peer's connections begin with the PROXY protocol."""
-        return self._greeting.find(address) is not None
+        return self._proxy_protocol_peers.find(address) is not None
 
     def trusts(self, address: str) -> bool:
         """Whether a peer is a proxy whose data about clients is trusted."""
         return self._trusted.find(address) is not None
 
-    def ungreeted(self, address: str, why: str) -> None:
+    def log_bad_proxy_header(self, address: str, why: str) -> None:
         """Log that a peer did not begin with the PROXY protocol."""
         if self._warning.allows():
             self.log.warn(
@@ -119,41 +121,45 @@ class RuleEngine:
 
     def decide(self, app: str, request: Request, peer: Peer, *, again: bool = False) -> Verdict:
         site = self._sites.get(app)
-        verdict = RoutedRequest(app, request, peer) if site is None else site.at_once(request, peer)
+        verdict = (
+            RoutedRequest(app, request, peer)
+            if site is None
+            else site.decide_uniform(request, peer)
+        )
         if verdict is not None:
             return verdict
         now = self._clock.seconds()
-        moment = RuleContext(now, self._verdicts, secrets.token_hex, again)
-        return decide(self._sites, app, request, peer, moment)
+        context = RuleContext(now, self._verdicts, secrets.token_hex, again)
+        return decide(self._sites, app, request, peer, context)
 
-    def dressed(self, page: LocalReply, app: str) -> LocalReply:
-        """Apply a site's style to a page of ood; ``app`` may be empty."""
+    def customize_page(self, page: LocalReply, app: str) -> LocalReply:
+        """Apply a site's error page and headers to a local reply; ``app`` may be empty."""
         site = self._sites.get(app)
         if site is not None:
-            return site.dressed(page)
+            return site.customize_page(page)
         common = self._files.get(COMMON, NO_FILES).error_pages
         html = common.get(page.name or str(page.status), b"")
         return msgspec.structs.replace(page, html=html) if html else page
 
     # For requests that have to wait.
 
-    def held(self, app: str) -> Deferred[None] | None:
+    def wait_for_maintenance(self, app: str) -> Deferred[None] | None:
         """Return a Deferred for the end of an app's maintenance; None if too many wait."""
         waiting = self._holding.setdefault(app, set())
         if len(waiting) >= limits.HELD_PER_APP_MAX:
             return None
-        one: Deferred[None] = Deferred()
-        waiting.add(one)
+        released: Deferred[None] = Deferred()
+        waiting.add(released)
 
         def gone(result: object) -> object:
-            waiting.discard(one)
+            waiting.discard(released)
             if not waiting and self._holding.get(app) is waiting:
                 del self._holding[app]
             return result
 
-        return one.addBoth(gone)
+        return released.addBoth(gone)
 
-    def checked(self, check: PasswordCheck, address: str) -> Deferred[None] | None:
+    def check_password(self, check: PasswordCheck, address: str) -> Deferred[None] | None:
         """Return a Deferred for the end of a password check; None if there are too many."""
         client = client_key(address)
         if self._checking[client] >= limits.PASSWORDS_PER_CLIENT_MAX:

@@ -23,7 +23,13 @@ from ood.proxy.core.rules.basicauth import (
     without_credentials,
 )
 from ood.proxy.core.rules.bypath import ByExtension, ByPath
-from ood.proxy.core.rules.headers import FieldChange, Fresh, HeaderChange, PathRestore, named
+from ood.proxy.core.rules.headers import (
+    FieldChange,
+    Fresh,
+    HeaderChange,
+    PathRestore,
+    with_request_id,
+)
 from ood.proxy.core.rules.networks import AccessRules, RateLimit, among
 from ood.proxy.core.rules.paths import ListedRedirects, Redirects, Rewrites, RouteMatch, Routes
 from ood.proxy.core.rules.preflight import (
@@ -67,10 +73,10 @@ Verdict = RoutedRequest | LocalReply | Hold | Pending
 
 
 class RuleContext(msgspec.Struct, frozen=True):
-    """Context of decisions, beside rules and request.
+    """Inputs of a decision other than the rules and the request.
 
     :ivar now: the clock's seconds.
-    :ivar again: the same request was decided before, and waited; it counts once.
+    :ivar again: the request is being re-evaluated after a wait, so it isn't rate-limited twice.
     """
 
     now: float
@@ -87,7 +93,7 @@ class SiteRules:
     :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
     :ivar response_seconds: timeout for the beginning of the app's response.
     :ivar listed: redirects read from a file.
-    :ivar error_pages: HTML of the site's own by status, or ``maintenance``.
+    :ivar error_pages: the site's own pages by status, or ``maintenance``.
     """
 
     def __init__(self, name: str, app: App, before: SiteRules | None = None) -> None:
@@ -115,7 +121,7 @@ class SiteRules:
         self._by_path = ByPath(self.below.items(), self)
         self.response_seconds = app.response_timeout / 1000 if app.response_timeout else math.inf
         fields = app.request_headers
-        self._request_change = FieldChange(fields, kin=True) if fields else None
+        self._request_change = FieldChange(fields, underscores=True) if fields else None
         self._paths = bool(
             app.routes
             or app.redirects
@@ -140,8 +146,10 @@ class SiteRules:
         if not self.app.rules:
             return found
         earlier = {} if before is None else before.below
-        for path in sorted((one for one in self.app.rules if one[0] == "/"), key=len):
-            up = [one for one in found if is_below(path.encode(), one.rstrip("/").encode())]
+        for path in sorted((prefix for prefix in self.app.rules if prefix[0] == "/"), key=len):
+            up = [
+                prefix for prefix in found if is_below(path.encode(), prefix.rstrip("/").encode())
+            ]
             above = found[up[-1]] if up else self
             app = above.app.with_rule(self.app.rules[path])
             shares = _limit(app) == _limit(above.app)
@@ -149,8 +157,8 @@ class SiteRules:
         return found
 
     def use_files(self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None) -> None:
-        for one in (self, *self.below.values()):
-            one.error_pages, one.listed = error_pages, listed
+        for rules in (self, *self.below.values()):
+            rules.error_pages, rules.listed = error_pages, listed
 
     def at(self, *paths: UrlPath) -> tuple[SiteRules, ...]:
         """Return the rules for a path, then those for its other readings, used only to deny access.
@@ -161,30 +169,30 @@ class SiteRules:
 
     # Access control, which also applies to requests that another app's routes forward here.
 
-    def admit(self, peer: Peer, moment: RuleContext) -> LocalReply | Hold | None:
+    def admit(self, peer: Peer, context: RuleContext) -> LocalReply | Hold | None:
         """Return the response that refuses a client, if it has no access."""
-        known = peer.address != NO_ADDRESS
-        if known and self._access is not None and not self._access.enters(peer.address):
-            return self.dressed(localreply.forbidden())
+        has_address = peer.address != NO_ADDRESS
+        if has_address and self._access is not None and not self._access.allows(peer.address):
+            return self.customize_page(localreply.forbidden())
         if self.app.client_ca and not peer.local and peer.certified != self.name:
             asked = peer.certified == UNCERTIFIED + self.name
-            return self.dressed(localreply.no_client_certificate(asked=asked))
-        if self._by_address and not (known and peer.sender in ("", self.name)):
+            return self.customize_page(localreply.no_client_certificate(asked=asked))
+        if self._by_address and not (has_address and peer.sender in ("", self.name)):
             return localreply.misdirected()  # don't trust another site's report of the client
-        if self._rate is not None and not moment.again and not self._unlimited.find(peer.address):
-            late = self._rate.take(peer.address, moment.now)
+        if self._rate is not None and not context.again and not self._unlimited.find(peer.address):
+            late = self._rate.take(peer.address, context.now)
             if late:
-                return self.dressed(localreply.rate_limited(math.ceil(late)))
+                return self.customize_page(localreply.rate_limited(math.ceil(late)))
         maintenance = self.app.maintenance
         if maintenance is None or self._bypass.find(peer.address):
             return None
-        page = self.dressed(localreply.maintenance(maintenance.message, RETRY_SECONDS))
+        page = self.customize_page(localreply.maintenance(maintenance.message, RETRY_SECONDS))
         if maintenance.hold:
             return Hold(self.name, maintenance.hold / 1000, page)
         return page
 
-    def unlock(
-        self, request: Request, readings: tuple[bytes, ...], moment: RuleContext
+    def authenticate(
+        self, request: Request, readings: tuple[bytes, ...], context: RuleContext
     ) -> tuple[str, LocalReply | Pending | None]:
         """Return the authenticated user, and the refusal or pending password check, if any.
 
@@ -194,13 +202,13 @@ class SiteRules:
             return "", None
         if is_preflight(request):
             return "", None
-        page = self.dressed(localreply.unauthorized(self.name))
+        page = self.customize_page(localreply.unauthorized(self.name))
         given = credentials(request.fields)
         if given is None:
             return "", page
-        verdict = self._basic_auth.check(given, moment.verdicts)
+        verdict = self._basic_auth.check(given, context.verdicts)
         if isinstance(verdict, PasswordCheck):
-            return "", Pending(verdict, self.dressed(localreply.busy()))
+            return "", Pending(verdict, self.customize_page(localreply.busy()))
         return (given.user, None) if verdict else ("", page)
 
     def body_limit(self, request: Request) -> LocalReply | None:
@@ -208,7 +216,7 @@ class SiteRules:
         longest = self.app.body_limit
         if longest is None or request.length <= longest:
             return None
-        return self.dressed(localreply.too_large(longest))
+        return self.customize_page(localreply.too_large(longest))
 
     # Changes of admitted requests.
 
@@ -219,9 +227,9 @@ class SiteRules:
         try:
             return read_target(request.target)
         except ValueError as error:
-            return self.dressed(localreply.malformed(400, str(error)))
+            return self.customize_page(localreply.malformed(400, str(error)))
 
-    def away(self, request: Request, peer: Peer, path: UrlPath) -> LocalReply | None:
+    def redirect(self, request: Request, peer: Peer, path: UrlPath) -> LocalReply | None:
         """Return the redirect for a request, if there is one."""
         asked = request.host, peer.scheme, path
         found = None if self._redirects is None else self._redirects.find(*asked)
@@ -230,31 +238,33 @@ class SiteRules:
         if found is None:
             return None
         if found[0] == GONE:
-            return self.dressed(localreply.gone())
-        return self.dressed(localreply.redirect(*found, lasting=found[0] in LASTING_STATUSES))
+            return self.customize_page(localreply.gone())
+        return self.customize_page(
+            localreply.redirect(*found, cacheable=found[0] in LASTING_STATUSES)
+        )
 
     def rewritten(self, path: UrlPath) -> UrlPath:
         """Return the rewritten path, or ``path`` itself if no rule matches."""
         target = None if self._rewrites is None else self._rewrites.apply(path)
         return path if target is None else read_target(target)
 
-    def placed(self, path: UrlPath) -> RouteMatch:
+    def route_of(self, path: UrlPath) -> RouteMatch:
         """Return the app and target that ``path`` is routed to."""
         found = None if self._routes is None else self._routes.find(path)
         return RouteMatch(self.name, path.sent + path.rest) if found is None else found
 
-    def sent(self, request: Request, target: bytes, peer: Peer, moment: RuleContext) -> Request:
+    def sent(self, request: Request, target: bytes, peer: Peer, context: RuleContext) -> Request:
         """Return the request as the app sees it."""
         fields = request.fields
         if self.app.request_id:
-            fields = named(fields, trusted=peer.told, fresh=moment.fresh)
+            fields = with_request_id(fields, trusted=peer.from_proxy, fresh=context.fresh)
         if self._request_change is not None:
             fields = self._request_change.apply(fields)
         if fields is request.fields and target == request.target:
             return request
         return request.changed(target=target, fields=fields)
 
-    def at_once(self, request: Request, peer: Peer) -> RoutedRequest | LocalReply | None:
+    def decide_uniform(self, request: Request, peer: Peer) -> RoutedRequest | LocalReply | None:
         """Return the verdict if the site's rules are the same for all requests; else None."""
         if not self.every_request:
             return RoutedRequest(self.name, request, peer)
@@ -271,8 +281,8 @@ class SiteRules:
             self.name,
         )
 
-    def dressed(self, page: LocalReply) -> LocalReply:
-        """Apply the site's style to a page of ood."""
+    def customize_page(self, page: LocalReply) -> LocalReply:
+        """Apply the site's error page and headers to a local reply."""
         html = self.error_pages.get(page.name or str(page.status), b"")
         return msgspec.structs.replace(page, html=html, own_fields=self.app.headers)
 
@@ -292,61 +302,63 @@ def _limit(app: App) -> tuple[str | None, int | None]:
 
 
 def decide(
-    sites: Mapping[str, SiteRules], name: str, request: Request, peer: Peer, moment: RuleContext
+    sites: Mapping[str, SiteRules], name: str, request: Request, peer: Peer, context: RuleContext
 ) -> Verdict:
-    """Apply all rules of the app ``name``, where :meth:`SiteRules.at_once` has no verdict."""
+    """Apply all rules of an app for which :meth:`SiteRules.decide_uniform` has no verdict."""
     site = sites[name]
     path = site.path(request)
     if isinstance(path, LocalReply):
         return path
-    shown = site.rewritten(path)
-    paths = (path,) if shown is path else (path, shown)
+    rewritten = site.rewritten(path)
+    paths = (path,) if rewritten is path else (path, rewritten)
     parts = site.at(*paths)
     here = parts[0]
-    stop = _kept_out(parts, peer, moment) or here.away(request, peer, path)
+    stop = _access_refusal(parts, peer, context) or here.redirect(request, peer, path)
     if stop is not None:
         return stop
     readings = tuple(reading for one in paths for reading in one.wide)
-    user, refused = _unlocked(parts, request, readings, moment)
+    user, refused = _authenticate(parts, request, readings, context)
     if refused is not None:
         return refused
-    way = site.placed(shown)
-    if way.below == path.exact and _wants_page(request):
+    route = site.route_of(rewritten)
+    if route.below == path.exact and _wants_page(request):
         # Links in the page are relative to its directory, as the browser sees it.
-        return here.dressed(localreply.redirect(302, way.below + b"/" + path.rest))
-    app = way.app
+        return here.customize_page(localreply.redirect(302, route.below + b"/" + path.rest))
+    app = route.app
     longest, latest = here.app.body_limit, here.response_seconds
     buffered = here.app.request_buffering
     if app != name and app in sites:
-        there, user_there, kept_out = _entered(sites[app], request, way.target, peer, moment)
-        if kept_out is not None:
-            return kept_out
-        user = user or user_there
-        longest = min(
-            (one for one in (longest, there.app.body_limit) if one is not None), default=None
+        target_rules, target_user, refusal = _check_routed(
+            sites[app], request, route.target, peer, context
         )
-        latest = min(latest, there.response_seconds)
-        buffered |= there.app.request_buffering
+        if refusal is not None:
+            return refusal
+        user = user or target_user
+        longest = min(
+            (one for one in (longest, target_rules.app.body_limit) if one is not None), default=None
+        )
+        latest = min(latest, target_rules.response_seconds)
+        buffered |= target_rules.app.request_buffering
     if user:
         request = request.changed(fields=without_credentials(request.fields))
     protected = any(one.app.basic_auth for one in parts) or (
         app in sites and sites[app].app.basic_auth
     )
-    asking: tuple[ResponseChange, ...] = ()
+    preflight: tuple[ResponseChange, ...] = ()
     if is_preflight(request):
-        asking = (PreflightAnswer(),) if protected else ()
-        asking += (GrantedPreflight(),) if grants_preflights(here.app.headers) else ()
-    restored = (PathRestore(way.below, request.host or b""),) if way.restore else ()
+        preflight = (PreflightAnswer(),) if protected else ()
+        preflight += (GrantedPreflight(),) if grants_preflights(here.app.headers) else ()
+    restored = (PathRestore(route.below, request.host or b""),) if route.restore else ()
     return RoutedRequest(
         app,
-        site.sent(request, way.target, peer, moment),
-        msgspec.structs.replace(peer, prefix=peer.prefix + way.below) if way.below else peer,
-        changes=(*asking, *restored, *here.changes, *site.by_extension.find(path.exact)),
+        site.sent(request, route.target, peer, context),
+        msgspec.structs.replace(peer, prefix=peer.prefix + route.below) if route.below else peer,
+        changes=(*preflight, *restored, *here.changes, *site.by_extension.find(path.exact)),
         body_bytes_max=longest,
         response_seconds=latest,
         buffered=buffered,
         site=name,
-        below=way.below,
+        below=route.below,
         user=user,
     )
 
@@ -355,46 +367,46 @@ def _wants_page(request: Request) -> bool:
     return request.method in (b"GET", b"HEAD") and b"text/html" in accepted(request.fields)
 
 
-def _kept_out(
-    parts: tuple[SiteRules, ...], peer: Peer, moment: RuleContext
+def _access_refusal(
+    parts: tuple[SiteRules, ...], peer: Peer, context: RuleContext
 ) -> LocalReply | Hold | None:
     """Return the response that refuses a client, if it has no access."""
-    for one in parts:
-        stop = one.admit(peer, moment)
+    for rules in parts:
+        stop = rules.admit(peer, context)
         if stop is not None:
             return stop
     return None
 
 
-def _unlocked(
+def _authenticate(
     parts: tuple[SiteRules, ...],
     request: Request,
     readings: tuple[bytes, ...],
-    moment: RuleContext,
+    context: RuleContext,
 ) -> tuple[str, LocalReply | Pending | None]:
     """Return the user that ood authenticated, and the refusal, if any."""
     user = ""
-    for one in parts:
-        found, closed = one.unlock(request, readings, moment)
-        if closed is not None:
-            return "", closed
+    for rules in parts:
+        found, refusal = rules.authenticate(request, readings, context)
+        if refusal is not None:
+            return "", refusal
         user = user or found
     return user, parts[0].body_limit(request)
 
 
-def _entered(
-    site: SiteRules, request: Request, target: bytes, peer: Peer, moment: RuleContext
+def _check_routed(
+    site: SiteRules, request: Request, target: bytes, peer: Peer, context: RuleContext
 ) -> tuple[SiteRules, str, LocalReply | Hold | Pending | None]:
     """Apply the access control of an app reached through another app's route.
 
-    Return its rules for the path, and the result of :func:`_unlocked`.
+    Return its rules for the path, and the result of :func:`_authenticate`.
     """
     moved = request.changed(target=target)
     path = site.path(moved)
     if isinstance(path, LocalReply):
         return site, "", path
     parts = site.at(path)
-    stop = _kept_out(parts, peer, moment)
+    stop = _access_refusal(parts, peer, context)
     if stop is not None:
         return parts[0], "", stop
-    return parts[0], *_unlocked(parts, moved, path.wide, moment)
+    return parts[0], *_authenticate(parts, moved, path.wide, context)

@@ -189,7 +189,9 @@ class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
 
     def sections(self) -> set[str]:
         """Return the names of the sections that it changes."""
-        changed = {one for one in SECTIONS if getattr(self.changed, one) not in (None, {})}
+        changed = {
+            section for section in SECTIONS if getattr(self.changed, section) not in (None, {})
+        }
         return changed | {section for section, keys in self.removed.items() if keys}
 
 

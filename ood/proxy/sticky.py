@@ -40,7 +40,9 @@ class ByAddress:
             machine = self._machines.by_address(backends.name, self._address, tried)
             if machine is not None:
                 return machine
-        ready = [one for one in backends.workers() if one.accepting and one not in tried]
+        ready = [
+            worker for worker in backends.workers() if worker.accepting and worker not in tried
+        ]
         return by_key(ready, self._key) if ready else None
 
 
@@ -67,13 +69,13 @@ class ByCookie:
         """Return the worker that the cookie names, if there is one."""
         if not self._sent:
             return None
-        there = [one for one in backends.workers() if one not in tried]
-        found = cookie.find(self._secret, there, self._sent)
+        untried = [worker for worker in backends.workers() if worker not in tried]
+        found = cookie.find(self._secret, untried, self._sent)
         if found is None and self._machines is not None:
             return self._machines.by_cookie(backends.name, self._sent, tried)
         return found
 
-    def shown(self, response: Response, worker: Backend, now: float) -> Response:
+    def with_cookie(self, response: Response, worker: Backend, now: float) -> Response:
         """Set the cookie, unless the client has it already, or another machine has set its own."""
         if worker.elsewhere:
             return response

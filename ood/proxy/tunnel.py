@@ -39,7 +39,7 @@ class Tunnel(Handler):
             return
         if self._upstream.backlog > WRITE_HIGH_BYTES:
             self._downstream.pause_body()
-        self._moved()
+        self._note_progress()
 
     def body_ended(self, trailers: bytes) -> None:  # noqa: ARG002 a tunnel has none
         """Half-close the connection to the upstream."""
@@ -48,7 +48,7 @@ class Tunnel(Handler):
         self._half_closed()
 
     def client_flushed(self) -> None:
-        self._moved()
+        self._note_progress()
 
     def client_drained(self) -> None:
         if not self._upstream_ended:
@@ -67,7 +67,7 @@ class Tunnel(Handler):
             return
         if self._downstream.full:
             self._upstream.pause_reading()
-        self._moved()
+        self._note_progress()
 
     def upstream_ended(self) -> None:
         """Half-close the connection to the client."""
@@ -90,7 +90,7 @@ class Tunnel(Handler):
         """End the tunnel: a WebSocket would stay open, and clients reconnect."""
         self._close()
 
-    def _moved(self) -> None:
+    def _note_progress(self) -> None:
         if self._client_ended or self._upstream_ended:
             self._downstream.touch(limits.BODY_IDLE_SECONDS)
 
@@ -98,7 +98,7 @@ class Tunnel(Handler):
         if self._client_ended and self._upstream_ended:
             self._close()
         else:
-            self._moved()
+            self._note_progress()
 
     def _close(self) -> None:
         upstream = self._upstream

@@ -17,7 +17,7 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER, TICK_SECONDS, ConnectionRegistry
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import may_forward
-from ood.proxy.core.trust import told
+from ood.proxy.core.trust import explain_error
 from ood.traffic.traffic import MACHINE, PIPE, TCP
 
 if TYPE_CHECKING:
@@ -47,12 +47,12 @@ class UpstreamConnection(Stream):
     """One connection to a worker, used by one request after another.
 
     :ivar pipe: it is a unix pipe into the worker.
-    :ivar way: the value of ``via`` in access logs.
-    :ivar user: its present user; None while it is idle.
+    :ivar via: the value of ``via`` in access logs.
+    :ivar user: its current user; None while it is idle.
     :ivar head: a request's head, sent together with the following data.
-    :ivar used: how many requests it has served before the present one.
+    :ivar used: how many requests it has served before the current one.
     :ivar bound: whether it is pinned to a client that authenticated on it.
-    :ivar late: whether connecting timed out.
+    :ivar timed_out: whether connecting timed out.
     """
 
     __slots__ = (
@@ -65,11 +65,11 @@ class UpstreamConnection(Stream):
         "head",
         "idle_limit",
         "idle_since",
-        "late",
         "pipe",
+        "timed_out",
         "used",
         "user",
-        "way",
+        "via",
         "worker",
     )
 
@@ -85,11 +85,11 @@ class UpstreamConnection(Stream):
         self._poll.register(sock.fileno(), select.POLLIN)
         self.worker = upstream.worker
         self.pipe = upstream.pipe
-        self.way = MACHINE if upstream.worker.elsewhere else PIPE if upstream.pipe else TCP
+        self.via = MACHINE if upstream.worker.elsewhere else PIPE if upstream.pipe else TCP
         self.user: UpstreamUser | None = None
         self.head = b""
         self.used = 0
-        self.late = False
+        self.timed_out = False
         self.bound = False
         self.idle_since = 0.0
         self.idle_limit = limits.UPSTREAM_IDLE_SECONDS
@@ -131,7 +131,7 @@ class UpstreamConnection(Stream):
 
     def expired(self) -> None:
         """Abort connecting, or close an idle connection."""
-        user, self.late = self.user, self.connecting
+        user, self.timed_out = self.user, self.connecting
         self.close()
         if user is not None:
             user.upstream_failed()
@@ -152,19 +152,19 @@ class UpstreamConnection(Stream):
         return b"http" if self._handshake is None else b"https"
 
     @property
-    def trouble(self) -> str:
+    def tls_error(self) -> str:
         """Human-readable TLS error; empty if there is none."""
         if (
-            self.late
+            self.timed_out
             and self._unfinished_handshake is not None
             and self._unfinished_handshake.begun
         ):
             return f"its TLS handshake took longer than {limits.UPSTREAM_HANDSHAKE_SECONDS:g} s"
         if self.error is None or self.error.errno != errno.EPROTO:
             return ""
-        return told(str(self.error.strerror))
+        return explain_error(str(self.error.strerror))
 
-    def blame(self, why: str) -> None:
+    def report_failure(self, why: str) -> None:
         """Notify the worker that a request is lost."""
         self.worker.failed(why)
 
@@ -234,7 +234,7 @@ class UpstreamConnection(Stream):
             self.drop()
         elif not self.bound:
             self.release(response.idle_timeout)
-        elif not downstream.peer.told and downstream.bind(self):
+        elif not downstream.peer.from_proxy and downstream.bind(self):
             self.wait(response.idle_timeout, challenged=response.status == 401)
         else:
             self.drop()
@@ -244,7 +244,7 @@ class UpstreamConnection(Stream):
 
         :param idle_timeout: seconds after which the upstream closes it, if it said so.
         """
-        self._rest(idle_timeout)
+        self._become_idle(idle_timeout)
         self._upstreams.released(self, self._connections)
 
     def wait(self, idle_timeout: int | None, *, challenged: bool) -> None:
@@ -253,11 +253,11 @@ class UpstreamConnection(Stream):
         :param idle_timeout: as in :meth:`release`; None: until the upstream closes it.
         :param challenged: the client has not logged in yet, and may never do so.
         """
-        self._rest(idle_timeout)
+        self._become_idle(idle_timeout)
         if idle_timeout is not None or challenged:
             self.deadline = self._upstreams.idle_deadline(self)
 
-    def _rest(self, idle_timeout: int | None) -> None:
+    def _become_idle(self, idle_timeout: int | None) -> None:
         self.user = None
         if self._handshake is not None and not self.used:
             self._handshake.keep()
@@ -272,7 +272,7 @@ class AppConnections:
     """The connections to one app's workers. Each worker counts its own busy connections.
 
     :ivar grpc: for requests that need HTTP/2.
-    :ivar http2: some speak HTTP/2 and take several requests at a time.
+    :ivar http2: whether any of them speaks HTTP/2, which the fast path can't use.
     :ivar idle: idle connections by worker, most recently used last.
     :ivar next_probe: when to open a connection even though idle ones exist.
     """
@@ -317,23 +317,23 @@ class UpstreamPool:
         """Return a connection to a worker of ``app``; None if there is none.
 
         :param worker: the worker to connect to; None is the least busy one.
-        :param fresh: do not take one that was used before.
+        :param fresh: prefer a new connection to an idle one.
         :param grpc: it is for a request that needs HTTP/2.
-        :param once: it is for a request that may not be repeatable.
+        :param once: the request can't be retried, so avoid connections that may be about to close.
         """
         apps = self._grpc if grpc else self._apps
         if worker is not None and worker.elsewhere:
             apps, grpc = self._machines, False  # they always use HTTP/1.1
-        present = apps.get(app)
-        if present is None:
-            present = apps[app] = AppConnections(grpc=grpc)
+        connections = apps.get(app)
+        if connections is None:
+            connections = apps[app] = AppConnections(grpc=grpc)
         if worker is not None:
-            found = None if fresh else self._idle(present, worker, once)
-            return found or self._connect(app, present, worker)
-        if fresh or self.live.now >= present.next_probe:
-            present.next_probe = self.live.now + limits.PROBE_SECONDS
-            return self._connect(app, present) or self._reuse(present, once)
-        return self._reuse(present, once) or self._connect(app, present)
+            found = None if fresh else self._idle(connections, worker, once)
+            return found or self._connect(app, connections, worker)
+        if fresh or self.live.now >= connections.next_probe:
+            connections.next_probe = self.live.now + limits.PROBE_SECONDS
+            return self._connect(app, connections) or self._reuse(connections, once)
+        return self._reuse(connections, once) or self._connect(app, connections)
 
     def idle(self, app: str, *, once: bool) -> UpstreamConnection | None:
         """Return an idle HTTP/1.1 connection; None if there is none.
@@ -342,33 +342,33 @@ class UpstreamPool:
 
         :param once: as in :meth:`take`.
         """
-        present = self._apps.get(app)
-        if present is None or present.http2 or self.live.now >= present.next_probe:
+        connections = self._apps.get(app)
+        if connections is None or connections.http2 or self.live.now >= connections.next_probe:
             return None
-        connection = self._reuse(present, once)
+        connection = self._reuse(connections, once)
         if connection is not None and connection.stale():
             connection.close()
             return None
         return connection
 
-    def _reuse(self, present: AppConnections, once: bool) -> UpstreamConnection | None:
+    def _reuse(self, connections: AppConnections, once: bool) -> UpstreamConnection | None:
         best: Backend | None = None
         leaving: Backend | None = None
-        for worker in present.idle:
+        for worker in connections.idle:
             if not worker.accepting:
                 leaving = worker
             elif best is None or worker.busy < best.busy:
                 best = worker
         if leaving is not None:
-            for connection in list(present.idle[leaving]):
+            for connection in list(connections.idle[leaving]):
                 connection.close()
-        return None if best is None else self._idle(present, best, once)
+        return None if best is None else self._idle(connections, best, once)
 
     def _idle(
-        self, present: AppConnections, worker: Backend, once: bool
+        self, connections: AppConnections, worker: Backend, once: bool
     ) -> UpstreamConnection | None:
         """Return the most recently used idle connection."""
-        idle = present.idle.get(worker)
+        idle = connections.idle.get(worker)
         while idle:
             connection = idle[-1]
             if connection.deadline > self.live.now and not (once and self._is_old(connection)):
@@ -385,9 +385,9 @@ class UpstreamPool:
         return not connection.pipe and idle_seconds >= limits.SAFE_IDLE_SECONDS
 
     def _connect(
-        self, app: str, present: AppConnections, wanted: Backend | None = None
+        self, app: str, connections: AppConnections, wanted: Backend | None = None
     ) -> UpstreamConnection | None:
-        if present.total >= limits.UPSTREAMS_PER_APP_MAX:
+        if connections.total >= limits.UPSTREAMS_PER_APP_MAX:
             return None
         if wanted is not None and wanted.elsewhere:
             upstream = cast("MachineBackend", wanted).connect()
@@ -395,24 +395,24 @@ class UpstreamPool:
             upstream = self._backends(app).connect(wanted)
         if upstream is None:
             return None
-        present.idle.setdefault(upstream.worker, [])
-        return self._open(upstream, present)
+        connections.idle.setdefault(upstream.worker, [])
+        return self._open(upstream, connections)
 
-    def _open(self, upstream: BackendConnection, present: AppConnections) -> UpstreamConnection:
+    def _open(self, upstream: BackendConnection, connections: AppConnections) -> UpstreamConnection:
         kind, http2 = UpstreamConnection, upstream.worker.http2
         if http2 is None:
-            http2 = present.grpc and not upstream.pipe
+            http2 = connections.grpc and not upstream.pipe
         if http2:
             from ood.proxy.http2.upstream import Http2Upstream  # noqa: PLC0415 - loads ngh2
 
-            kind, present.http2 = Http2Upstream, True
+            kind, connections.http2 = Http2Upstream, True
             if upstream.handshake is not None:
                 upstream.handshake.http2 = True
         elif upstream.worker.elsewhere:
-            from ood.proxy.machines.upstream import MachineUpstream  # noqa: PLC0415 - see there
+            from ood.proxy.machines.upstream import MachineUpstream  # noqa: PLC0415 - clusters only
 
             kind = MachineUpstream
-        connection = kind(self, present, upstream)
+        connection = kind(self, connections, upstream)
         if upstream.pipe:
             connection.resume_reading()
         else:
@@ -425,7 +425,7 @@ class UpstreamPool:
             connection.deadline = self.live.now + seconds
         upstream.worker.pipes += 1
         upstream.worker.busy += 1
-        present.total += 1
+        connections.total += 1
         self.live.add(connection)
         return connection
 
@@ -433,7 +433,7 @@ class UpstreamPool:
         """Pin a connection to its current client, which may have authenticated on it."""
         connection.bound = self.logins = True
 
-    def released(self, connection: UpstreamConnection, present: AppConnections) -> None:
+    def released(self, connection: UpstreamConnection, connections: AppConnections) -> None:
         """Take back a connection whose exchange is complete."""
         worker = connection.worker
         if self.draining or not worker.accepting:
@@ -442,22 +442,22 @@ class UpstreamPool:
         worker.busy -= 1
         connection.idle_since = self.live.now
         connection.deadline = self.idle_deadline(connection)
-        present.idle[worker].append(connection)
+        connections.idle[worker].append(connection)
 
     def idle_deadline(self, connection: UpstreamConnection) -> float:
         """Return the expiry time of a connection that becomes idle now."""
         # ``now`` is up to one tick behind when it is compared: be early rather than late
         return self.live.now + connection.idle_limit - TICK_SECONDS
 
-    def gone(self, connection: UpstreamConnection, present: AppConnections) -> None:
+    def gone(self, connection: UpstreamConnection, connections: AppConnections) -> None:
         self.live.discard(connection)
         worker = connection.worker
-        idle = present.idle[worker]
-        present.total -= 1
+        idle = connections.idle[worker]
+        connections.total -= 1
         worker.pipes -= 1
         if connection in idle:
             idle.remove(connection)
         else:
             worker.busy -= 1
         if not worker.busy and not idle:
-            del present.idle[worker]
+            del connections.idle[worker]

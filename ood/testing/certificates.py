@@ -95,7 +95,7 @@ class FakeCertificates:
         wild = f"*.{server_name.partition('.')[2]}"
         return self._by_name.get(server_name) or self._by_name.get(wild)
 
-    def sought(self, server_name: str) -> None:
+    def when_ready(self, server_name: str) -> None:
         """Return None: all certificates are known."""
 
     def challenge(self, server_name: str) -> Certificate | None:

@@ -33,15 +33,15 @@ class AccessLog:
     """The access log of one app.
 
     :ivar lost: number of lines lost since the service's start.
-    :param wants: called when the buffer gets its first line.
+    :param on_first_line: called when the buffer gets its first line.
     """
 
-    def __init__(self, app: str, file: LogFile, wants: Callable[[AccessLog], None]) -> None:
+    def __init__(self, app: str, file: LogFile, on_first_line: Callable[[AccessLog], None]) -> None:
         self.app = app
         self.file = file
         self.lost = 0
         self.followers: list[Follower] = []
-        self._wants = wants
+        self._on_first_line = on_first_line
         self._lines: list[bytes] = []
         self._bytes = 0
 
@@ -55,13 +55,13 @@ class AccessLog:
             self.lost += 1
             return
         if not self._lines:
-            self._wants(self)
+            self._on_first_line(self)
         self._lines.append(line)
         self._bytes += len(line)
         if self.followers:
-            shown = as_line(line[:-1], instance)
+            log_line = as_line(line[:-1], instance)
             for follower in list(self.followers):
-                follower(shown)
+                follower(log_line)
 
     def take(self) -> tuple[bytes, int]:
         """Return the buffer and its number of lines."""
@@ -117,12 +117,12 @@ class AccessLogs:
     def of(self, app: str) -> AccessLog:
         if app not in self._logs:
             file = LogFile(self._directory / app / DIRECTORY, wall_time, compress)
-            self._logs[app] = AccessLog(app, file, self._wants)
+            self._logs[app] = AccessLog(app, file, self._schedule_flush)
         return self._logs[app]
 
     # -- writing
 
-    def _wants(self, log: AccessLog) -> None:
+    def _schedule_flush(self, log: AccessLog) -> None:
         self._due.add(log)
         if self._timer is None:
             self._timer = self._clock.callLater(FLUSH_SECONDS, self._flush)

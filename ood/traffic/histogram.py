@@ -14,8 +14,8 @@ BUCKETS = len(BOUNDS_MS) + 1
 
 def added(histograms: Iterable[Sequence[int]]) -> list[int]:
     total = [0] * BUCKETS
-    for one in histograms:
-        for index, count in enumerate(one):
+    for histogram in histograms:
+        for index, count in enumerate(histogram):
             total[index] += count
     return total
 

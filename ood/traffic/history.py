@@ -28,14 +28,14 @@ BROKEN_SUFFIX = ".broken"
 """Suffix for unreadable files."""
 
 Usage = Callable[[str], tuple[float, int]]
-"""``usage(app)``: present processor use in percent and memory in bytes of its workers."""
+"""``usage(app)``: current CPU use in percent and memory in bytes of its workers."""
 
 
 @dataclass
 class _Counted:
     """An app's counts at the last record.
 
-    :ivar entry: the counted app: a new one may have the name of a deleted one.
+    :ivar entry: compared by identity, because a new app may reuse a deleted one's name.
     """
 
     entry: AppTraffic
@@ -71,13 +71,13 @@ class HistoryKeeper(Service):
         self._usage = usage
         self._in_thread = in_thread
         self._seconds = seconds
-        self._turn = DeferredLock()
+        self._lock = DeferredLock()
         self._pending = Pending()
         self._busy = False
         self._counted: dict[str, _Counted] = {}
         self._file: HistoryFile | None = None
         self._timer: IDelayedCall | None = None
-        self._fails = False
+        self._failing = False
 
     def startService(self) -> None:
         """Start recording at each full minute."""
@@ -119,17 +119,17 @@ class HistoryKeeper(Service):
             self._busy = False
 
     def _rows(self, begin: int) -> Iterator[Row | None]:
-        known = {one.entry: one for one in self._counted.values()}
+        previous = {counted.entry: counted for counted in self._counted.values()}
         apps = [entry for entry in self._traffic.every() if entry.app]
-        self._counted = {entry.app: known.get(entry) or _Counted(entry) for entry in apps}
-        return (self._row(one, begin) for one in [*self._counted.values()])
+        self._counted = {entry.app: previous.get(entry) or _Counted(entry) for entry in apps}
+        return (self._row(counted, begin) for counted in [*self._counted.values()])
 
     def _row(self, before: _Counted, begin: int) -> Row | None:
         """Return an app's row for the time since its last one; None if nothing happened."""
         entry = before.entry
         counts = entry.tallies.values()
-        errors = sum(one.classes[5] for one in counts)
-        now = _Counted(entry, errors, histogram.added(one.buckets for one in counts))
+        errors = sum(counted.classes[5] for counted in counts)
+        now = _Counted(entry, errors, histogram.added(counted.buckets for counted in counts))
         self._counted[entry.app] = now
         buckets = [new - old for new, old in zip(now.buckets, before.buckets, strict=True)]
         cpu, memory = self._usage(entry.app)
@@ -143,21 +143,21 @@ class HistoryKeeper(Service):
         apps = [*self._counted]
 
         def work() -> None:
-            file = self._opened()
+            file = self._database()
             file.add(rows)
             if now % QUARTER < MINUTE:
                 file.tidy(now, apps)
 
         try:
-            await self._turn.run(self._in_thread, work)
+            await self._lock.run(self._in_thread, work)
         except (OSError, sqlite3.Error) as error:
-            if not self._fails:
+            if not self._failing:
                 self.log.warn("the history of apps can't be written: {error}", error=error)
-            self._fails = True
+            self._failing = True
         else:
-            self._fails = False
+            self._failing = False
 
-    def _opened(self) -> HistoryFile:
+    def _database(self) -> HistoryFile:
         """Return the database; an unreadable one is renamed."""
         if self._file is None:
             try:
@@ -184,11 +184,11 @@ class HistoryKeeper(Service):
         begin = int(self._seconds()) // step * step - hours * 3600
 
         def work() -> History:
-            points = self._opened().read(app, begin, step)
+            points = self._database().read(app, begin, step)
             return History(step_seconds=step, points=tuple(points))
 
         try:
-            found: History = await self._turn.run(self._in_thread, work)
+            found: History = await self._lock.run(self._in_thread, work)
         except (OSError, sqlite3.Error) as error:
             raise UnavailableError(f"the history can't be read: {error}") from None
         return found

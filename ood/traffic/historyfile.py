@@ -57,7 +57,7 @@ Row = tuple[str, int, int, int, float | None, float | None, float, int]
 class HistoryFile:
     """The history of all apps.
 
-    :raises sqlite3.DatabaseError: the file is no database, or of a later version.
+    :raises sqlite3.DatabaseError: the file isn't a database, or has a newer schema.
     """
 
     def __init__(self, path: Path) -> None:

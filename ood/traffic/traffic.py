@@ -40,11 +40,11 @@ CLASSES: Final = 6
 """Number of counters for statuses, which are counted by their first digit, 1 to 5."""
 
 _BOUNDS_MS: Final = [float(bound) for bound in histogram.BOUNDS_MS]
-_TOLD = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
-_NAMED = re.compile(rb"\n(?i:x-request-id):[ \t]*([^\r]*)")
+_LOGGED_FIELDS = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
+_REQUEST_ID = re.compile(rb"\n(?i:x-request-id):[ \t]*([^\r]*)")
 
 
-class Lately(msgspec.Struct, frozen=True, kw_only=True):
+class RecentStats(msgspec.Struct, frozen=True, kw_only=True):
     """Statistics of the last :data:`WINDOW_SECONDS`.
 
     :ivar requests_per_second: responses.
@@ -144,11 +144,11 @@ class RequestCounts:
         return counts, self.classes[5] - errors
 
 
-def lately(tallies: Iterable[RequestCounts], now: float) -> Lately:
+def recent_stats(tallies: Iterable[RequestCounts], now: float) -> RecentStats:
     """Return the combined statistics of the last seconds."""
     windows = [tally.window(now) for tally in tallies]
     counts = histogram.added(buckets for buckets, _ in windows)
-    return Lately(
+    return RecentStats(
         requests_per_second=round(sum(counts) / WINDOW_SECONDS, 2),
         errors_per_second=round(sum(errors for _, errors in windows) / WINDOW_SECONDS, 2),
         p50_ms=_quantile(counts, 0.5),
@@ -196,11 +196,11 @@ class AppTraffic:
     def configure(self, form: str, log: AccessSink | None) -> None:
         self.form, self.log = form, log
 
-    def tally(self, way: str) -> RequestCounts:
+    def tally(self, via: str) -> RequestCounts:
         """Return the counts for a value of ``via``."""
-        tally = self.tallies.get(way)
+        tally = self.tallies.get(via)
         if tally is None:
-            tally = self.tallies[way] = RequestCounts()
+            tally = self.tallies[via] = RequestCounts()
         return tally
 
     def worker(self, instance: int) -> RequestCounts:
@@ -220,9 +220,9 @@ class AppTraffic:
         if self.log is not None:
             self.log.lost += lines
 
-    def lately(self, now: float) -> Lately:
+    def recent_stats(self, now: float) -> RecentStats:
         """Return its recent statistics, over all values of ``via``."""
-        return lately(self.tallies.values(), now)
+        return recent_stats(self.tallies.values(), now)
 
 
 class RequestHead(Protocol):
@@ -249,7 +249,7 @@ class OpenRequest:
     :ivar app: the app's name; empty without one.
     :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
     :ivar user: name given for the site's password.
-    :ivar way: the value of ``via``; empty until it is known.
+    :ivar via: the value of ``via``; empty until it is known.
     :ivar worker: the number of the worker that got the request.
     :ivar status: the response's status; 0 until it is known.
     :ivar size: bytes of the response's body.
@@ -270,7 +270,7 @@ class OpenRequest:
         "size",
         "status",
         "user",
-        "way",
+        "via",
         "worker",
     )
 
@@ -295,7 +295,7 @@ class OpenRequest:
         self._began: float = traffic.now()
         self.fields = head.fields
         self.user = ""
-        self.way = ""
+        self.via = ""
         self.worker: int | None = None
         self.status = 0
         self.size = 0
@@ -306,11 +306,11 @@ class OpenRequest:
         return self._entry.app
 
     def switched(self, size: int) -> None:
-        """Count a tunnel at its beginning: its duration doesn't depend on the app."""
+        """Count a tunnel when it opens, without a duration, which says nothing about the app."""
         self.status, self.size = 101, size
         self._entry.in_flight -= 1
-        if self.way != MACHINE:
-            self._entry.tally(self.way or PAGE).classes[1] += 1
+        if self.via != MACHINE:
+            self._entry.tally(self.via or PAGE).classes[1] += 1
 
     def end(self) -> None:
         """Count the request and write it to the access log, once."""
@@ -321,20 +321,22 @@ class OpenRequest:
         seconds = now - self._began
         if self.part is not None:
             self.size -= self.part.left
-        way, status = self.way or PAGE, self.status or CLIENT_LEFT
+        via, status = self.via or PAGE, self.status or CLIENT_LEFT
         if status != 101:
             entry.in_flight -= 1
-            if way != MACHINE:
-                entry.tally(way).count(now, status, seconds, self.size)
-            if way == TCP and self.worker is not None:
+            if via != MACHINE:
+                entry.tally(via).count(now, status, seconds, self.size)
+            if via == TCP and self.worker is not None:
                 entry.worker(self.worker).count(now, status, seconds, self.size)
         if entry.form != OFF and self._logged:
-            entry.write(self._record(way, status, seconds))
+            entry.write(self._record(via, status, seconds))
 
-    def _record(self, way: str, status: int, seconds: float) -> RequestRecord:
+    def _record(self, via: str, status: int, seconds: float) -> RequestRecord:
         head = self._head
-        told = {name.lower(): value for name, value in _TOLD.findall(b"\n" + head.fields)}
-        named = _NAMED.findall(b"\n" + self.fields)
+        logged_fields = {
+            name.lower(): value for name, value in _LOGGED_FIELDS.findall(b"\n" + head.fields)
+        }
+        request_ids = _REQUEST_ID.findall(b"\n" + self.fields)
         return RequestRecord(
             time=wall_time().timestamp(),
             client=self._client,
@@ -345,13 +347,13 @@ class OpenRequest:
             status=status,
             size=self.size,
             seconds=seconds,
-            referer=told.get(b"referer", b"").rstrip().decode("latin-1"),
-            agent=told.get(b"user-agent", b"").rstrip().decode("latin-1"),
+            referer=logged_fields.get(b"referer", b"").rstrip().decode("latin-1"),
+            agent=logged_fields.get(b"user-agent", b"").rstrip().decode("latin-1"),
             host=(head.host or b"").decode("latin-1"),
             app=self.app,
-            via=way,
-            worker=None if way == MACHINE else self.worker,
-            request_id=named[-1].rstrip().decode("latin-1") if named else "",
+            via=via,
+            worker=None if via == MACHINE else self.worker,
+            request_id=request_ids[-1].rstrip().decode("latin-1") if request_ids else "",
         )
 
 

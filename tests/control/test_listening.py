@@ -11,7 +11,7 @@ from ood.api.types import LOOPBACK
 from ood.control.listening import bind_ports
 from ood.errors import StartupError
 from ood.model.document import Settings
-from ood.net.socketowners import are_known
+from ood.net.socketowners import owners_supported
 from ood.net.systemd import SystemdNotifier
 
 STRANGER = 12_345
@@ -35,7 +35,7 @@ class TakenTests(SynchronousTestCase):
 
     def test_by_another_user(self) -> None:
         """No user can keep the sites from starting."""
-        if os.geteuid() != 0 or not are_known():
+        if os.geteuid() != 0 or not owners_supported():
             self.skipTest("needs root, and a kernel that tells who listens")
         os.fchown(self.other.fileno(), STRANGER, -1)
         self.assertNotIn(self.bind(), {0, self.other.getsockname()[1]})

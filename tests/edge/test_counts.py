@@ -16,7 +16,7 @@ from ood.edge.counts import EdgeCounts
 from ood.model.document import App, Document
 from ood.proxy import messages as m
 from ood.proxy.counters import ProxyCounters, TlsCounters
-from ood.proxy.counts import TELL_SECONDS, Reporter, totals_of
+from ood.proxy.counts import REPORT_SECONDS, Reporter, totals_of
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import Traffic
 
@@ -66,8 +66,8 @@ class CountsTests(SynchronousTestCase):
             edge.counters.proxied += 1
             edge.traffic.of(app).in_flight += 1
             if pause:
-                clock.advance(TELL_SECONDS)
-        clock.advance(TELL_SECONDS)
+                clock.advance(REPORT_SECONDS)
+        clock.advance(REPORT_SECONDS)
         self.assertEqual(sum(one.in_flight for one in traffic.every()), len(events))
         for number, edge in enumerate(edges, 1):
             edge.reporter.stop()
@@ -95,7 +95,7 @@ class CountsTests(SynchronousTestCase):
                 side.converge(Document(apps={"shop": App(port=3000)}))
             for _ in range(requests):
                 edge.traffic.of("shop").tally("pipe").count(clock.seconds(), 200, 0.02, 10)
-            clock.advance(TELL_SECONDS)
+            clock.advance(REPORT_SECONDS)
             self.assertEqual(traffic.of("shop").tallies["pipe"].classes[2], requests)
         edge.reporter.stop()
 

@@ -77,7 +77,7 @@ class ReceivedTests(EdgesCase):
         parts, edge = edges._parts, Mock(number=1)
         for app in ("../../etc/cron.d", "", "shop"):
             edges.received(edge, m.AccessLines(app, ((-1, b"line"),), 0))
-            edges.received(edge, m.Remark(app, "text"))
+            edges.received(edge, m.AppLogLine(app, "text"))
             edges.received(edge, m.Counted(m.Totals(), (m.AppCounts(app, 1, {}, {}),)))
         parts.remark.assert_called_once_with("shop", "text")
         parts.counts.take_lines.assert_called_once()

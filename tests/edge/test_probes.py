@@ -29,7 +29,7 @@ class Edge:
         self.hangs = False
         self.heard: list[str] = []
 
-    def ask(self, request: type[m.Rest] | type[m.Probe]) -> Deferred[None]:
+    def ask(self, request: type[m.Pause] | type[m.Probe]) -> Deferred[None]:
         self.heard.append(request.__name__)
         if self.hangs:
             return Deferred()
@@ -59,8 +59,8 @@ class EdgeProbesTests(SynchronousTestCase):
         """While one is asked the other takes no visitors."""
         self.look()
         first, second = self.edges
-        self.assertEqual(first.heard, ["Probe", "Rest", "Resume"])
-        self.assertEqual(second.heard, ["Rest", "Resume", "Probe"])
+        self.assertEqual(first.heard, ["Probe", "Pause", "Resume"])
+        self.assertEqual(second.heard, ["Pause", "Resume", "Probe"])
         self.assertTrue(first.served)
 
     def test_one_that_ceases_to_serve(self) -> None:

@@ -29,12 +29,12 @@ class AcceptorTests(SynchronousTestCase):
         self.clock = Clock()
         self.accepted: list[socket.socket] = []
 
-    def acceptor(self, sock: socket.socket) -> Acceptor:
+    def acceptor(self, sock: socket.socket, accepted: Any = None) -> Acceptor:
         sock.setblocking(False)
         sock.bind(("127.0.0.1", 0))
         sock.listen()
         reactor: Any = self
-        return Acceptor(reactor, self.clock, sock, self.accepted.append)
+        return Acceptor(reactor, self.clock, sock, accepted or self.accepted.append)
 
     def test_connections_are_given(self) -> None:
         """All that wait are taken in one turn."""
@@ -50,15 +50,16 @@ class AcceptorTests(SynchronousTestCase):
 
     def test_a_connection_that_fails(self) -> None:
         """An error in dealing with one costs that one; the next is taken."""
+        errors = [ValueError("on purpose")]
+
+        def fail_once(sock: socket.socket) -> None:
+            if errors:
+                raise errors.pop()
+            self.accepted.append(sock)
+
         listening = socket.socket()
-        acceptor = self.acceptor(listening)
+        acceptor = self.acceptor(listening, fail_once)
         self.addCleanup(acceptor.close)
-
-        def failing(sock: socket.socket) -> None:
-            acceptor._accepted = self.accepted.append
-            raise ValueError("on purpose")
-
-        acceptor._accepted = failing
         first, second = (socket.create_connection(listening.getsockname()) for _ in range(2))
         acceptor.doRead()
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)

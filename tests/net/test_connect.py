@@ -9,7 +9,7 @@ import socket
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net.connect import LOOPBACK, LOOPBACK_6, accepts, connect_local
-from ood.net.socketowners import are_known
+from ood.net.socketowners import owners_supported
 from tests.support.ipv6 import has_ipv6
 
 
@@ -32,7 +32,7 @@ class LocalTests(SynchronousTestCase):
 
     def test_another_user(self) -> None:
         """Who listens on the port of a program that has died doesn't get its visitors."""
-        if not are_known():
+        if not owners_supported():
             self.skipTest("this kernel doesn't tell who listens")
         user = os.geteuid() or 12_345
         with socket.socket() as listener:

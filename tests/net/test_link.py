@@ -31,12 +31,17 @@ class LinkTests(TestCase):
             Clock(),
             sock,
             decoder=decoder,  # type: ignore[arg-type]
-            received=lambda message, sock: self.came.append((message, sock)),
+            received=self.received,
             lost=lambda: self.ended.append(name),
         )
         made.start()
         self.addCleanup(made.close)
         return made
+
+    def received(self, message: m.ToEdge, sock: socket.socket | None) -> None:
+        if isinstance(message, m.Stop):
+            raise ValueError("on purpose")
+        self.came.append((message, sock))
 
     async def until(self, count: int) -> None:
         while len(self.came) + len(self.ended) < count:
@@ -49,15 +54,15 @@ class LinkTests(TestCase):
             with here, there:
                 here.send(b"%d" % number)
                 self.service.send(m.Adopt(number), there.fileno())
-            self.service.send(m.Rest(number))
+            self.service.send(m.Pause(number))
         files = SiteFiles({"503": bytes(range(256)) * 100_000})
         update = Update(EdgeState(files={"site": files}))
         self.service.send(update)
         await self.until(81)
         self.assertEqual(self.came[-1][0], update)
         for number in range(40):
-            (adopt, sock), (rest, none) = self.came[2 * number : 2 * number + 2]
-            self.assertEqual((adopt, rest, none), (m.Adopt(number), m.Rest(number), None))
+            (adopt, sock), (pause, none) = self.came[2 * number : 2 * number + 2]
+            self.assertEqual((adopt, pause, none), (m.Adopt(number), m.Pause(number), None))
             assert sock is not None
             with sock:
                 self.assertEqual(sock.recv(10), b"%d" % number)
@@ -71,15 +76,8 @@ class LinkTests(TestCase):
 
     async def test_a_failing_receiver(self) -> None:
         """What can't be dealt with is logged, and the next message comes all the same."""
-
-        def received(message: m.ToEdge, _sock: socket.socket | None) -> None:
-            if isinstance(message, m.Stop):
-                raise ValueError("no")
-            self.came.append((message, None))
-
-        self.edge._received = received
         self.service.send(m.Stop())
-        self.service.send(m.Rest(1))
+        self.service.send(m.Pause(1))
         await self.until(1)
-        self.assertEqual(self.came, [(m.Rest(1), None)])
+        self.assertEqual(self.came, [(m.Pause(1), None)])
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)

@@ -6,6 +6,7 @@ import fcntl
 import os
 import socket
 
+from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net import systemd
@@ -42,7 +43,7 @@ class SupervisorTests(SynchronousTestCase):
     def test_environment(self) -> None:
         """What is only for this process does not reach those that it starts."""
         with bind(LOOPBACK, 0, what="test") as sock:
-            self.passed(sock).release_rest()
+            self.passed(sock).release_unused()
         self.assertEqual(self.environ, {"PATH": "/bin"})
 
     def test_messages(self) -> None:
@@ -63,8 +64,11 @@ class SupervisorTests(SynchronousTestCase):
         self.assertIsNone(alone.take(LOOPBACK, 80))
 
     def test_gone(self) -> None:
-        """A systemd that does not listen is a remark in the log, and no more."""
-        SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path + "x"}, PID).ready()
+        """If systemd doesn't listen, a warning is logged."""
+        with capturedLogs() as events:
+            SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path + "x"}, PID).ready()
+        (event,) = events
+        self.assertEqual((event["log_level"], event["state"]), (LogLevel.warn, "READY=1"))
 
     def test_kept(self) -> None:
         """New public sockets are sent; the next process takes them, and binds nothing."""
@@ -93,7 +97,7 @@ class SupervisorTests(SynchronousTestCase):
             port = sock.getsockname()[1]
             known = self.passed(sock)
             self.assertIsNone(known.take(LOOPBACK, port + 1))
-            known.release_rest()
+            known.release_unused()
         self.assertEqual(self.systemd.hear(), ["FDSTOREREMOVE=1", f"FDNAME=ood-ipv4-{port}"])
         with socket.socket() as client:
             self.assertNotEqual(client.connect_ex((LOOPBACK, port)), 0)

@@ -106,7 +106,11 @@ class Edge:
 
     def adopt(self, app: str, sock: Any) -> None:
         self.adopted += 1
-        sock.heir = None if sock.heir is None else self._workers.worker(sock.heir.number)
+        sock.preferred_worker = (
+            None
+            if sock.preferred_worker is None
+            else self._workers.worker(sock.preferred_worker.number)
+        )
         self._give(sock)
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:

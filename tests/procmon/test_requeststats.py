@@ -18,7 +18,7 @@ from ood.procmon.core import join
 from ood.procmon.endpoints import requeststats
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
 from ood.traffic.access import AccessLogs
-from ood.traffic.traffic import HANDED, AppTraffic, lately
+from ood.traffic.traffic import HANDED, AppTraffic, recent_stats
 
 LINE = [1e12, "1.2.3.4", "GET", "/a\nb", "1.1", 200, 5, 1.5, "r", "u", "h", "7"]
 
@@ -43,7 +43,7 @@ class ToldTests(SynchronousTestCase):
         handed = self.traffic.tally(HANDED)
         self.assertEqual((handed.classes, handed.size), ([0, 0, 4, 0, 0, 1], 70))
         self.assertEqual(self.stats.tally.classes, [0, 0, 9, 0, 0, 1])
-        self.assertEqual(lately([self.stats.tally], 2.0).errors_per_second, 0.1)
+        self.assertEqual(recent_stats([self.stats.tally], 2.0).errors_per_second, 0.1)
 
     def test_nonsense(self) -> None:
         """Counts that go back take nothing away."""

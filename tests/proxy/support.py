@@ -23,6 +23,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.model.document import App, Document
 from ood.proxy import downstream
+from ood.proxy.listener import Listener
 from ood.testing.workerpool import FakeWorkerPool
 from tests.support.descriptors import all_closed
 from tests.support.ipv6 import bind_loopback, loopback, public_ports
@@ -188,7 +189,7 @@ class ProxyTestCase(TestCase):
             self.pool,
             http,
             lambda app, error: self.trouble.append(f"{app}: {error}"),
-            tell=lambda app, text: self.told.append(f"{app}: {text}"),
+            app_log=lambda app, text: self.told.append(f"{app}: {text}"),
         )
 
     def converge(self, *names: str, **ports: int) -> None:
@@ -219,6 +220,12 @@ class ProxyTestCase(TestCase):
         self.assertEqual(0, len(self.proxy.context.live))
         all_closed()
         await self.settle()  # backends learn of it
+
+    def listener(self) -> Listener:
+        """Return the IPv4 listener of the HTTP port."""
+        readers = self.proxy.context.reactor.getReaders()
+        listeners = {reader.name: reader for reader in readers if isinstance(reader, Listener)}
+        return listeners[f"port {self.port} (IPv4)"]
 
     async def client(self, port: int | None = None) -> Wire:
         port = port or self.port

@@ -18,9 +18,7 @@ GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 class ClientBoundTests(ProxyTestCase):
     def served(self) -> ClientConnection:
         """Return the one client that is being served."""
-        found = [
-            one for one in self.proxy.context.live._members if isinstance(one, ClientConnection)
-        ]
+        found = [one for one in self.proxy.context.live if isinstance(one, ClientConnection)]
         return found[0]
 
     async def flood(self, client: Wire, request: bytes) -> None:

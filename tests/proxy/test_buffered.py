@@ -77,7 +77,7 @@ class BufferedTests(RemoteTestCase):
         """When all bodies together are too long, the longest one is refused."""
         _, address = self.server()
         self.upstreams(address, request_buffering=True)
-        self.proxy.context.buffers = BufferBudget(self.clock, most=4)
+        self.proxy.context.buffers = BufferBudget(self.clock, limit=4)
         clients = [await self.client() for _ in range(3)]
         for client, length in zip(clients, (1, 2, 2), strict=True):
             client.send(CHUNKED + b"%d\r\n%b\r\n" % (length, b"a" * length))

@@ -6,7 +6,7 @@ from ood.model.document import App, Document
 from ood.proxy import limits
 from ood.proxy.cache.request import PIECE_BYTES
 from ood.proxy.core.caching.storing import OUTAGE_SECONDS
-from ood.proxy.http2.stream import UNSENT_HIGH_BYTES
+from ood.proxy.http2.stream import UNSENT_HIGH_BYTES, Http2Stream
 from tests.proxy.h2client import GET, Http2TestCase
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire
 
@@ -210,7 +210,7 @@ class WaitingTests(CacheTestCase):
         await slow.until(b"\r\n\r\n")
         second = await self.ask(get())
         await self.settle()
-        self.advance(limits.SHARED_ANSWER_SECONDS + 1)
+        self.advance(limits.CACHE_LOCK_SECONDS + 1)
         await self.answered(answer("one", MINUTE))
         self.assertIn(b"one", await second.response())
 
@@ -263,7 +263,7 @@ class StaleTests(CacheTestCase):
         self.app.backends.clear()
         self.wire.close()
         await self.settle()
-        self.advance(limits.REPEAT_PAUSE_SECONDS + 1)
+        self.advance(limits.RETRY_PAUSE_SECONDS + 1)
         self.assertIn(b"one", await client.response())
 
     async def test_errors(self) -> None:
@@ -279,7 +279,7 @@ class StaleTests(CacheTestCase):
         client = await self.ask(get())
         assert self.wire is not None
         await self.wire.until(b"\r\n\r\n")
-        self.advance(limits.STALE_PATIENCE_SECONDS + 1)
+        self.advance(limits.SERVE_STALE_AFTER_SECONDS + 1)
         self.assertIn(b"one", await client.response())
         self.wire.send(answer("two", MINUTE))
         await self.eventually(lambda: b"two" in [one.body for one in self.proxy.context.cache])
@@ -371,7 +371,7 @@ class Http2Tests(CacheTestCase, Http2TestCase):
         for _ in range(30):
             client.request(GET)
         await self.settle()
-        self.assertLessEqual(self.connection._unwatched, UNSENT_HIGH_BYTES)
-        self.assertGreater(len(self.connection._streams), 10)
+        watched = sum(isinstance(member, Http2Stream) for member in self.proxy.context.live)
+        self.assertLessEqual((30 - watched) * 10_000, 2 * UNSENT_HIGH_BYTES)  # sent, and queued
         self.advance(120)
         await self.eventually(lambda: client.over)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.model.document import App, Document
-from ood.proxy.core.compress import LEAST_BYTES, CompressedBody, Compression, coders
+from ood.proxy.core.compress import BYTES_MIN, CompressedBody, Compression, coders
 from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.heads import Request, Response, parse_request, parse_response
 from tests.proxy.support import ProxyTestCase
@@ -67,9 +67,9 @@ class DecisionTests(SynchronousTestCase):
         self.assertTrue(self.coded(response(HTML)))
         self.assertTrue(self.coded(response("Content-Type: application/json", length=None)))
         self.assertTrue(self.coded(response(HTML, status=404)))
-        self.assertTrue(self.coded(response(HTML, length=LEAST_BYTES)))
+        self.assertTrue(self.coded(response(HTML, length=BYTES_MIN)))
         for other in (
-            response(HTML, length=LEAST_BYTES - 1),
+            response(HTML, length=BYTES_MIN - 1),
             response(HTML, length=0),
             response("Content-Type: image/png"),
             response("X: y"),

@@ -7,7 +7,7 @@ import socket
 from twisted.internet import reactor
 
 from ood.errors import WorkerError
-from ood.proxy.external.backend import LOOP_SHOWN_SECONDS
+from ood.proxy.external.backend import LOOP_REPORTED_SECONDS
 from tests.proxy.external import GET, OK, POST, Backend, RemoteTestCase
 from tests.proxy.support import LOOPBACK, Server, Wire
 from tests.support.ports import free_port
@@ -43,7 +43,7 @@ class FailureTests(RemoteTestCase):
             [f"site: upstream {where} lost a request: it leads back to site"], self.lost
         )
         self.assertEqual((f"upstream {where} leads back to site",), self.external.status().trouble)
-        self.advance(LOOP_SHOWN_SECONDS)
+        self.advance(LOOP_REPORTED_SECONDS)
         self.assertEqual((), self.external.status().trouble)
 
     async def test_a_reused_connection(self) -> None:

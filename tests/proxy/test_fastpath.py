@@ -49,7 +49,7 @@ class BriefCase(ProxyTestCase):
 
     def briefs(self) -> int:
         """Return how many requests are being served briefly."""
-        return sum(isinstance(one, FastPath) for one in self.proxy.context.live._members)
+        return sum(isinstance(one, FastPath) for one in self.proxy.context.live)
 
     async def asked(self, wire: Wire, request: bytes = CLOSE) -> tuple[Wire, bytes]:
         """Send a request on a new connection; return that, and what the app gets."""
@@ -117,13 +117,13 @@ class BriefTests(BriefCase):
         request = parse_request(CLOSE)
         assert request is not None
         retries = self.proxy.context.retries
-        retries.ended_two("site", request)
-        self.assertFalse(retries.may("site", request))
+        retries.mark_poisoned("site", request)
+        self.assertFalse(retries.may_retry("site", request))
         client, _ = await self.asked(wire)
         self.assertEqual(1, self.briefs())
         wire.send(OK)
         await client.end()
-        self.assertTrue(retries.may("site", request))
+        self.assertTrue(retries.may_retry("site", request))
 
     async def test_others(self) -> None:
         """What needs more than that is not served so, though its connection ends, too."""
@@ -228,7 +228,7 @@ class GrownTests(BriefCase):
             else:
                 wire.close()
             await self.eventually(lambda: not self.briefs())
-            self.clock.advance(limits.REPEAT_PAUSE_SECONDS)
+            self.clock.advance(limits.RETRY_PAUSE_SECONDS)
             again = await self.backend.next()
             self.assertIn(b"GET /a?b HTTP/1.1\r\n", await again.until(b"\r\n\r\n"))
             again.send(OK)
@@ -242,7 +242,7 @@ class GrownTests(BriefCase):
         wire = await self.warm()
         client = await self.client()
         context = self.proxy.context
-        (idle,) = (one for one in context.live._members if isinstance(one, UpstreamConnection))
+        (idle,) = (one for one in context.live if isinstance(one, UpstreamConnection))
         context.reactor.removeReader(idle)
         wire.close()
         await self.settle()

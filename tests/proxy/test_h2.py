@@ -151,7 +151,7 @@ class EndTests(Http2TestCase):
         client = await self.h2()
         await self.settle()
         self.advance(76)
-        await client._until(lambda: client.gone is not None)
+        await self.eventually(lambda: client.gone is not None)
         self.assertEqual(client.gone, 0)
 
     async def test_rapid_reset(self) -> None:

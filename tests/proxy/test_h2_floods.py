@@ -33,7 +33,7 @@ class FramingTests(SynchronousTestCase):
         """Frames without end are none of a flood where requests or bodies come of them."""
         framing = FrameFlood(0)
         for _ in range(1000):
-            framing.worth += 1000
+            framing.credit += 1000
             self.assertFalse(framing.flood(1000, 0))
         self.assertFalse(framing.flood(FRAMING_BYTES_MAX, 0))
         self.assertTrue(framing.flood(1, 0))
@@ -54,7 +54,7 @@ class Holding:
 
     def reset(self) -> None:
         self.cut = True
-        self.buffers.holds(self, 0)
+        self.buffers.set_size(self, 0)
 
 
 class BufferBudgetTests(SynchronousTestCase):
@@ -62,16 +62,16 @@ class BufferBudgetTests(SynchronousTestCase):
         """The others stay, also if it is the one that just asked for more; nothing is forgotten."""
         buffers = BufferBudget(Clock(), 100)
         first, second, third = (Holding(buffers) for _ in range(3))
-        buffers.holds(first, 40)
-        buffers.holds(second, 50)
-        buffers.holds(third, 10)
+        buffers.set_size(first, 40)
+        buffers.set_size(second, 50)
+        buffers.set_size(third, 10)
         self.assertEqual(buffers.total, 100)
-        buffers.holds(third, 11)
+        buffers.set_size(third, 11)
         self.assertEqual([first.cut, second.cut, third.cut], [False, True, False])
         self.assertEqual(buffers.total, 51)
-        buffers.holds(first, 101)
+        buffers.set_size(first, 101)
         self.assertEqual((first.cut, buffers.total), (True, 11))
-        buffers.holds(third, 0)
+        buffers.set_size(third, 0)
         self.assertEqual(buffers.total, 0)
 
 

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.core.minrate import DIGESTING_SECONDS_MAX, WINDOW_SECONDS, ReadPatience
+from ood.proxy.core.minrate import DIGESTING_SECONDS_MAX, WINDOW_SECONDS, ReadDeadline
 from ood.proxy.http2.connection import Http2Connection
 from ood.proxy.http2.fast import FastSession
 from ood.proxy.http2.session import Http2Session
@@ -29,21 +29,21 @@ WINDOW_MAX = 2**31 - 1
 class AppetiteTests(SynchronousTestCase):
     def test_a_drip(self) -> None:
         """A byte now and then does not help."""
-        read_rate = ReadPatience(0)
+        read_rate = ReadDeadline(0)
         for second in range(int(WINDOW_SECONDS)):
             read_rate.took(1, second)
         self.assertLess(read_rate.until, WINDOW_SECONDS + 2)
 
     def test_a_steady_one(self) -> None:
         """Who takes enough for the time that passes may go on for ever."""
-        read_rate = ReadPatience(0)
+        read_rate = ReadDeadline(0)
         for second in range(0, 100_000, 40):
             self.assertGreater(read_rate.until, second)
             read_rate.took(40 * 101, second)
 
     def test_much_at_once(self) -> None:
         """It takes time to be read; but not for ever."""
-        read_rate = ReadPatience(0)
+        read_rate = ReadDeadline(0)
         read_rate.took(5_000_000, 0)
         self.assertGreater(read_rate.until, 240)
         read_rate.took(10**9, 0)
@@ -199,7 +199,7 @@ class NetworkTests(PaceTestCase):
         client = self.reader()
         number = client.ask()
         await self.answer(300_000)
-        self.connection._context.draining = True
+        self.proxy.context.draining = True
         self.connection.drain()
         await self.settle()
         for _ in range(5):

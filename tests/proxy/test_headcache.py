@@ -83,7 +83,7 @@ def request_of(heads: HeadCache | None, data: bytes) -> object:
         return error.status, error.why
     if found is None:
         return None
-    return found, heads.passed(found) if heads else forward.request_fields(found)
+    return found, heads.request_fields(found) if heads else forward.request_fields(found)
 
 
 def response_of(heads: HeadCache | None, data: bytes, *, to_head: bool) -> object:
@@ -97,7 +97,7 @@ def response_of(heads: HeadCache | None, data: bytes, *, to_head: bool) -> objec
         return error.status, error.why
     if found is None:
         return None
-    return found, heads.shown(found) if heads else forward.response_fields(found)
+    return found, heads.response_fields(found) if heads else forward.response_fields(found)
 
 
 def size(known: object) -> int:
@@ -149,7 +149,7 @@ class HeadsTests(SynchronousTestCase):
             found = parse_response(data, to_head=False)
             assert found is not None
             expected = field_list(found.status, forward.response_fields(found))
-            self.assertEqual(expected, heads.listed(found))
+            self.assertEqual(expected, heads.field_list(found))
 
     def test_known(self) -> None:
         """The same bytes are read once, until all is forgotten."""
@@ -174,8 +174,8 @@ class HeadsTests(SynchronousTestCase):
             )
             reply = heads.response(b"HTTP/1.1 200 OK\r\nX: %d\r\n\r\n" % number, to_head=False)
             assert request is not None and reply is not None
-            heads.passed(request)
-            heads.listed(reply)
+            heads.request_fields(request)
+            heads.field_list(reply)
             heads.stream_request((*GET, (b"x", b"%d" % number)), ended=True)
         for fields in STREAMS:
             stream_request_of(heads, fields, ended=True)
@@ -184,7 +184,7 @@ class HeadsTests(SynchronousTestCase):
             response_of(heads, data, to_head=False)
         long = parse_response(RESPONSES[7], to_head=False)
         assert long is not None
-        heads.listed(long)
+        heads.field_list(long)
         kept = [one for name in dir(heads) if isinstance(one := getattr(heads, name), dict)]
         self.assertTrue(kept)
         for one in kept:

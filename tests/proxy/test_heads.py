@@ -201,13 +201,13 @@ class RequestHeadTests(SynchronousTestCase):
 
     def test_a_told_peer(self) -> None:
         """A guard's word is read; a malformed one is not."""
-        told = forward.told_peer(request("X-Ood-Peer: ::1 12 443 https"))
+        told = forward.legacy_peer(request("X-Ood-Peer: ::1 12 443 https"))
         self.assertEqual(Peer("::1", 12, b"https", 443), told)
-        told = forward.told_peer(request("X-Ood-Peer: ::1 12 3000 local"))
+        told = forward.legacy_peer(request("X-Ood-Peer: ::1 12 3000 local"))
         self.assertEqual(Peer("::1", 12, b"http", 3000), told)
         for wrong in ("x 12 80", "::1 12", "::1 12 ftp", "::1 12 80https"):
-            self.assertIsNone(forward.told_peer(request(f"X-Ood-Peer: {wrong}")))
-        self.assertIsNone(forward.told_peer(request()))
+            self.assertIsNone(forward.legacy_peer(request(f"X-Ood-Peer: {wrong}")))
+        self.assertIsNone(forward.legacy_peer(request()))
 
 
 class ResponseTests(SynchronousTestCase):

@@ -159,16 +159,14 @@ class HalfOpenTests(ProxyTestCase):
     address = LOOPBACK
 
     async def opened(self, count: int) -> list[Wire]:
-        wires = [await self.client() for _ in range(count)]
-        for wire in wires:
-            wire.send(b"GET")
-            await self.seen()
+        """Return connections that have sent the start of a request, oldest first."""
+        wires = []
+        for _ in range(count):
+            wires.append(await self.client())
+            wires[-1].send(b"GET")
+            await self.eventually(lambda: self.proxy.context.counters.connections == len(wires))
+            await self.settle()
         return wires
-
-    async def seen(self) -> None:
-        """Wait until the last connection's first bytes were looked at."""
-        members = self.proxy.context.live._members
-        await self.eventually(lambda: bool(members) and all(one._peeked == 3 for one in members))
 
     async def test_too_many_of_one_client(self) -> None:
         """Beyond the cap a client's connections without a request are closed; requests are not."""
@@ -206,7 +204,7 @@ class HalfOpenTests(ProxyTestCase):
             wire.close()
             await wire.end()
         await self.eventually(lambda: not len(self.proxy.context.live))
-        self.assertEqual(0, len(self.proxy._dispatcher._limiter))
+        self.assertEqual(0, self.proxy.pending_count)
 
 
 class ExhaustionTests(ProxyTestCase):
@@ -238,7 +236,7 @@ class ExhaustionTests(ProxyTestCase):
         first = await self.client()
         await self.exchange(first, GET, OK)
         with socket.socket() as probe:
-            listener = self.proxy._listeners[0]
+            listener = self.listener()
             listener._ceiling = probe.fileno()
         late = [await self.client(), await self.client()]
         accepted = self.proxy.context.counters.connections
@@ -254,7 +252,7 @@ class ExhaustionTests(ProxyTestCase):
 
     async def test_a_long_shortage_is_told_now_and_then(self) -> None:
         """A listener that pauses again and again warns once a minute."""
-        listener = self.proxy._listeners[0]
+        listener = self.listener()
         with capturedLogs() as events:
             for number, seconds in enumerate((1, 1, limits.ACCEPT_WARNING_SECONDS, 1), 1):
                 listener._ceiling = 0
@@ -269,7 +267,7 @@ class ExhaustionTests(ProxyTestCase):
 
 class FlowTests(ProxyTestCase):
     def backlog(self) -> int:
-        return max(member.backlog for member in self.proxy.context.live._members)
+        return max(member.backlog for member in self.proxy.context.live)
 
     async def test_a_slow_reader(self) -> None:
         """A client that does not read stops the upstream; nothing piles up here."""
@@ -419,7 +417,7 @@ class DrainTests(ProxyTestCase):
         """Before all that, whoever connected already gets to send a request; nobody else does."""
         client = await self.client()
         client.send(GET[:-4])
-        await self.eventually(lambda: self.proxy._awaited() == 1)
+        await self.eventually(lambda: self.proxy.pending_count == 1)
         settled = Deferred.fromCoroutine(self.proxy.settle())
         with socket.socket() as sock:
             self.assertNotEqual(0, sock.connect_ex((LOOPBACK, self.port)))
@@ -441,7 +439,7 @@ class DrainTests(ProxyTestCase):
     async def test_who_says_nothing(self) -> None:
         """Connections on which nothing comes are waited for no longer than 2 s."""
         client = await self.client()
-        await self.eventually(lambda: self.proxy._awaited() == 1)
+        await self.eventually(lambda: self.proxy.pending_count == 1)
         settled = Deferred.fromCoroutine(self.proxy.settle())
         self.advance(1.75)
         self.assertNoResult(settled)

@@ -16,10 +16,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import UnavailableError
 from ood.interfaces import IBackends
 from ood.net.handoff import BLOCKED, REST_SECONDS
-from ood.net.ktls import sealed
+from ood.net.ktls import as_ktls
 from ood.net.returned import ReturnedSocket
 from ood.proxy import messages as m
-from ood.proxy.pool import DEAF_SECONDS, SETTLE_SECONDS_MAX, Worker, WorkerPools
+from ood.proxy.pool import REFUSED_RETRY_SECONDS, SETTLE_SECONDS_MAX, Worker, WorkerPools
 from ood.proxy.state import Availability, EdgeState, Update, WorkerState
 from tests.procmon.machine import Machine
 
@@ -70,15 +70,15 @@ class PoolTestCase(SynchronousTestCase):
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(self.listener.close)
 
-    def learn(self, **sections: Any) -> None:
-        self.pools.learn(Update(EdgeState(**sections)))
+    def update(self, **sections: Any) -> None:
+        self.pools.update(Update(EdgeState(**sections)))
 
     def forget(self, number: int) -> None:
-        self.pools.learn(Update(removed={"workers": (number,)}))
+        self.pools.update(Update(removed={"workers": (number,)}))
 
     def set(self, number: int, accepting: bool = True, **more: Any) -> None:
         """Have the service say how a worker is."""
-        self.learn(workers={number: WorkerState("site", number, accepting, server=0, **more)})
+        self.update(workers={number: WorkerState("site", number, accepting, server=0, **more)})
 
     def start(self, *numbers: int) -> list[Process]:
         """Start workers."""
@@ -129,7 +129,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual(busy.hear(), 1)
         busy.say("ack", 1)
         self.machine.pump()
-        self.learn(loads={1: 0, 2: 5})
+        self.update(loads={1: 0, 2: 5})
         self.hand_off()
         self.assertEqual((busy.hear(), other.hear()), (1, 0))
 
@@ -202,7 +202,7 @@ class HandOffTests(PoolTestCase):
         self.hand_off()
         full.say("nack", 1, full=True)
         self.machine.pump()
-        self.assertIn(m.Lacked(1), self.told)
+        self.assertIn(m.OutOfDescriptors(1), self.told)
         self.hand_off()
         self.assertEqual((full.hear(), other.hear()), (1, 2))
         self.clock.advance(REST_SECONDS)
@@ -232,15 +232,15 @@ class HandOffTests(PoolTestCase):
     def test_heir(self) -> None:
         """What a busy worker gives back goes to its heir, however many that one has."""
         busy, heir = self.start(1, 2)
-        self.learn(loads={2: 100})
+        self.update(loads={2: 100})
         for secure in (False, True):
             sock: Any = ReturnedSocket()
-            sock.heir = self.worker(2)
-            self.hand_off(sealed(sock) if secure else sock)
+            sock.preferred_worker = self.worker(2)
+            self.hand_off(as_ktls(sock) if secure else sock)
         self.assertEqual((busy.hear(), heir.hear()), (0, 2))
         self.set(2, accepting=False)
         sock = ReturnedSocket()
-        sock.heir = self.worker(2)
+        sock.preferred_worker = self.worker(2)
         self.hand_off(sock)
         self.assertEqual((busy.hear(), heir.hear()), (1, 0))
 
@@ -290,18 +290,18 @@ class AvailabilityTests(PoolTestCase):
 
     def test_obstacle(self) -> None:
         """Requests wait for an app until the service says that it is in vain."""
-        self.learn(availability={"site": Availability("", 10.0)})
+        self.update(availability={"site": Availability("", 10.0)})
         late, waiting = self.pool.when_available(), self.pool.when_available()
         late.addErrback(lambda _: None)
         self.assertNoResult(waiting)
-        self.learn(availability={"site": Availability("it fails", 10.0, 7)})
+        self.update(availability={"site": Availability("it fails", 10.0, 7)})
         refused = self.failureResultOf(waiting, UnavailableError).value
         self.assertEqual((refused.message, refused.retry_seconds), ("it fails", 7))
         self.failureResultOf(self.pool.when_available(), UnavailableError)
 
     def test_patience(self) -> None:
         """They don't wait for ever."""
-        self.learn(availability={"site": Availability("", 3.0)})
+        self.update(availability={"site": Availability("", 3.0)})
         waiting = self.pool.when_available()
         self.clock.advance(3)
         self.failureResultOf(waiting, UnavailableError)
@@ -319,7 +319,7 @@ class AvailabilityTests(PoolTestCase):
         waiting = self.pool.when_available()
         self.listener = socket.create_server(("127.0.0.1", port))
         self.addCleanup(self.listener.close)
-        self.clock.advance(DEAF_SECONDS)
+        self.clock.advance(REFUSED_RETRY_SECONDS)
         self.successResultOf(waiting)
 
     def test_fewest_pipes(self) -> None:
@@ -345,10 +345,10 @@ class AvailabilityTests(PoolTestCase):
         self.hand_off()
         self.set(1, accepting=False)
         self.assertEqual([one.number for one in self.pool.workers()], [2])
-        self.assertNotIn(m.Quiet(1), self.told)
+        self.assertNotIn(m.Drained(1), self.told)
         process.say("ack", 1)
         self.machine.pump()
-        self.assertEqual(self.told[-1], m.Quiet(1))
+        self.assertEqual(self.told[-1], m.Drained(1))
 
     def test_end(self) -> None:
         """A connection that a process has taken goes to nobody else when the edge ends."""

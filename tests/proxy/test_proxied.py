@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from ood.interfaces import Backend
-from ood.proxy.limits import REPEAT_PAUSE_SECONDS
+from ood.proxy.limits import RETRY_PAUSE_SECONDS
 from ood.testing.workerpool import FakeBackend
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Server, Wire
 
@@ -227,10 +227,10 @@ class UpstreamTests(ProxyTestCase):
     async def lose(self, wire: Wire) -> None:
         """End an upstream connection, and let pass what the proxy waits then."""
         wire.close()
-        due = self.clock.seconds() + REPEAT_PAUSE_SECONDS
+        due = self.clock.seconds() + RETRY_PAUSE_SECONDS
         calls = self.clock.getDelayedCalls
         await self.eventually(lambda: any(abs(one.getTime() - due) < 1e-6 for one in calls()))
-        self.clock.advance(REPEAT_PAUSE_SECONDS)
+        self.clock.advance(RETRY_PAUSE_SECONDS)
 
     async def test_a_close_at_reuse(self) -> None:
         """A kept-alive connection that closes just then costs a second try, not a 502."""

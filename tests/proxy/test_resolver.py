@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 from ood.errors import UnavailableError, WorkerError
 from ood.model.upstreams import parse_address
 from ood.proxy.external import backend
-from ood.proxy.external.resolver import Address, look_up
+from ood.proxy.external.resolver import Address, resolve_name
 from tests.proxy.external import GET, OK, RemoteTestCase
 
 
@@ -23,7 +23,7 @@ class Resolver:
         self.asked: list[str] = []
         self.answers: list[Deferred[tuple[Address, ...]]] = []
 
-    def look_up(self, _: object, place: Any) -> Deferred[tuple[Address, ...]]:
+    def resolve_name(self, _: object, place: Any) -> Deferred[tuple[Address, ...]]:
         self.asked.append(place.host)
         answer: Deferred[tuple[Address, ...]] = Deferred()
         self.answers.append(answer)
@@ -34,7 +34,7 @@ class NameTests(RemoteTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.resolver = Resolver()
-        self.patch(backend, "look_up", self.resolver.look_up)
+        self.patch(backend, "resolve_name", self.resolver.resolve_name)
 
     def found(self, address: str) -> tuple[Address, ...]:
         host, _, port = address.rpartition(":")
@@ -83,5 +83,5 @@ class NameTests(RemoteTestCase):
 class ResolvingTests(TestCase):
     async def test_localhost(self) -> None:
         """The system's resolver looks names up, in a thread."""
-        found = await look_up(reactor, parse_address("localhost:80"))
+        found = await resolve_name(reactor, parse_address("localhost:80"))
         self.assertIn(("127.0.0.1", 80), [one.where for one in found])

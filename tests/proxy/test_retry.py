@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.heads import Request, parse_request
-from ood.proxy.core.retry import DEADLY_MAX, RetryPolicy
+from ood.proxy.core.retry import POISONED_MAX, RetryPolicy
 
 
 def request(target: str = "/", method: str = "GET", fields: str = "") -> Request:
@@ -19,31 +19,31 @@ class RetryPolicyTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.retries = RetryPolicy()
 
-    def may(self, *arguments: str) -> bool:
-        return self.retries.may("shop", request(*arguments))
+    def may_retry(self, *arguments: str) -> bool:
+        return self.retries.may_retry("shop", request(*arguments))
 
     def test_harmless(self) -> None:
         """Only what does no harm the second time, and has no body that would be gone."""
-        self.assertTrue(self.may("/", "HEAD"))
-        self.assertFalse(self.may("/", "POST"))
-        self.assertFalse(self.may("/", "PUT", "Content-Length: 1\r\n"))
+        self.assertTrue(self.may_retry("/", "HEAD"))
+        self.assertFalse(self.may_retry("/", "POST"))
+        self.assertFalse(self.may_retry("/", "PUT", "Content-Length: 1\r\n"))
 
     def test_deadly(self) -> None:
         """What ended two is not repeated until it was answered; nothing else suffers."""
-        self.retries.ended_two("shop", request("/a?1"))
-        self.assertFalse(self.may("/a?1"))
+        self.retries.mark_poisoned("shop", request("/a?1"))
+        self.assertFalse(self.may_retry("/a?1"))
         for other in (("/a?2",), ("/a?1", "HEAD")):
-            self.assertTrue(self.may(*other))
-        self.assertTrue(self.retries.may("blog", request("/a?1")))
+            self.assertTrue(self.may_retry(*other))
+        self.assertTrue(self.retries.may_retry("blog", request("/a?1")))
         self.retries.answered("blog", request("/a?1"))
-        self.assertFalse(self.may("/a?1"))
+        self.assertFalse(self.may_retry("/a?1"))
         self.retries.answered("shop", request("/a?1"))
-        self.assertTrue(self.may("/a?1"))
+        self.assertTrue(self.may_retry("/a?1"))
 
     def test_bounded(self) -> None:
         """The oldest one is forgotten when there are many; one seen again is no old one."""
-        for number in range(DEADLY_MAX):
-            self.retries.ended_two("shop", request(f"/{number}"))
-        self.retries.ended_two("shop", request("/0"))
-        self.retries.ended_two("shop", request("/new"))
-        self.assertEqual([self.may(f"/{n}") for n in (0, 1, 2)], [False, True, False])
+        for number in range(POISONED_MAX):
+            self.retries.mark_poisoned("shop", request(f"/{number}"))
+        self.retries.mark_poisoned("shop", request("/0"))
+        self.retries.mark_poisoned("shop", request("/new"))
+        self.assertEqual([self.may_retry(f"/{n}") for n in (0, 1, 2)], [False, True, False])

@@ -86,17 +86,20 @@ class HoldTests(SitesTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_gone(self) -> None:
-        """Who goes away while waiting is forgotten."""
+        """A client that disconnects while it waits is forgotten, and frees its place."""
+        self.patch(limits, "HELD_PER_APP_MAX", 1)
         self.rules(maintenance=self.hold)
-        client = await self.client()
-        client.send(GET)
-        sites = self.proxy.context.sites
-        await self.eventually(lambda: bool(sites._holding))
-        client.abort()
-        await self.eventually(lambda: not sites._holding)
+        first, second = await self.client(), await self.client()
+        first.send(GET)
+        await self.settle()
+        first.abort()
+        await self.settle()
+        second.send(GET)
+        await self.settle()
+        self.assertEqual(b"", second.data)
         self.rules()
         await self.settle()
-        self.assertEqual(0, self.backend.count)
+        self.assertEqual(1, self.backend.count)
 
     async def test_bounded(self) -> None:
         """So many wait; the next one is answered at once."""
@@ -171,11 +174,15 @@ class PasswordTests(SitesTestCase):
         self.checks: list[Deferred[bool]] = []
         self.held = False
         self.calls = 0
-        self.proxy.context.sites._in_thread = self.in_thread
+        self.error: Exception | None = None
+        context = self.proxy.context
+        context.sites = RuleEngine(self.clock, context.background, self.in_thread)
         self.rules(basic_auth={"ann": make_hash(b"secret", b"0123456789abcdef")})
 
     def in_thread(self, function: Any) -> Deferred[bool]:
         self.calls += 1
+        if self.error is not None:
+            raise self.error
         done: Deferred[bool] = Deferred()
         done.addCallback(lambda _: function())
         if self.held:
@@ -248,16 +255,12 @@ class PasswordTests(SitesTestCase):
 
     async def test_a_check_that_fails(self) -> None:
         """A check that could not be made lets nobody in, and does not go on for ever."""
-        self.proxy.context.sites._in_thread = self.broken
+        self.error = MemoryError()
         client = await self.client()
         client.send(self.request("ann:secret"))
         self.assertIn(b" 503 ", await client.response())
         self.assertEqual(1, self.calls)
         self.assertEqual(1, len(self.flushLoggedErrors(MemoryError)))
-
-    def broken(self, _: Any) -> Deferred[bool]:
-        self.calls += 1
-        raise MemoryError
 
 
 class HandOffTests(SitesTestCase):

@@ -25,7 +25,7 @@ class SelfProbeTests(ProxyTestCase):
 
     async def test_a_visitor_from_its_port(self) -> None:
         """Whoever comes from there later is a visitor."""
-        listener, *_ = self.proxy._public()
+        listener = self.listener()
         client = None
         while client is None:
             probe = listener.probe()
@@ -45,7 +45,7 @@ class SelfProbeTests(ProxyTestCase):
 
     async def test_silent(self) -> None:
         """A port on which nobody accepts is named."""
-        listener, *_ = self.proxy._public()
+        listener = self.listener()
         self.proxy.context.reactor.removeReader(listener)
         probed = self.assertFailure(Deferred.fromCoroutine(self.proxy.probe()), UnavailableError)
         self.advance(limits.SELF_PROBE_SECONDS)
@@ -54,14 +54,14 @@ class SelfProbeTests(ProxyTestCase):
 
     async def test_few_descriptors(self) -> None:
         """A port that rests for lack of descriptors is not called silent."""
-        listener, *_ = self.proxy._public()
-        listener.rest(1)
+        listener = self.listener()
+        listener.pause(1)
         await self.proxy.probe()
 
     async def test_resting(self) -> None:
         """Visitors wait for a proxy that rests, until it resumes or has rested for long."""
-        for wake in (self.proxy.resume, lambda: self.advance(limits.REST_SECONDS)):
-            self.proxy.rest()
+        for wake in (self.proxy.resume, lambda: self.advance(limits.PROBE_PAUSE_SECONDS)):
+            self.proxy.pause()
             client = await self.client()
             client.send(GET)
             await self.settle()

@@ -101,7 +101,7 @@ class CookieTests(SynchronousTestCase):
         affinity = sticky.affinity(RoutedRequest("site", request, Peer("::1", 1, scheme, 443)))
         response = parse_response(OK, to_head=False)
         assert affinity is not None and response is not None
-        return affinity.shown(response, Backend("site", 0), 0).fields.decode()
+        return affinity.with_cookie(response, Backend("site", 0), 0).fields.decode()
 
 
 class StickyTestCase(ProxyTestCase):

@@ -42,7 +42,7 @@ class PoolEdge:
 
     def send(self, message: m.ToEdge, descriptor: int = -1) -> None:
         assert isinstance(message, Update)
-        self._pools.learn(message)
+        self._pools.update(message)
         for number in message.changed.workers if descriptor >= 0 else ():
             self._pools.open(number, socket.socket(fileno=os.dup(descriptor)))
 

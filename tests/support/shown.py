@@ -19,7 +19,7 @@ def told(part: CertificatesPart, now: Callable[[], datetime] = wall_time) -> Edg
     tokens, challenges = part.validations()
     state = EdgeState(**served(part), tokens=dict(tokens), challenges=dict(challenges))  # type: ignore[arg-type]
     known = EdgeCertificates(
-        state, lambda asked: known.learn_signed(m.Signed(asked.name, part.sign(asked.name))), now
+        state, lambda asked: known.on_signed(m.Signed(asked.name, part.sign(asked.name))), now
     )
     known.changed()
     return known
@@ -30,5 +30,5 @@ def shown(
 ) -> Certificate | None:
     """Return the certificate that visitors of ``name`` are shown."""
     known = told(part, now)
-    known.sought(name)
+    known.when_ready(name)
     return known.find(name)

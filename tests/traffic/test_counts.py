@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.traffic import histogram
-from ood.traffic.traffic import WINDOW_SECONDS, RequestCounts, lately
+from ood.traffic.traffic import WINDOW_SECONDS, RequestCounts, recent_stats
 
 DURATIONS = st.lists(st.floats(0, 20_000), min_size=1, max_size=200)
 
@@ -45,12 +45,12 @@ class TallyTests(SynchronousTestCase):
         tally = RequestCounts()
         for second in range(100):
             tally.count(float(second), 500 if second % 2 else 200, 0.003, 10)
-        recent = lately([tally], 99.0)
+        recent = recent_stats([tally], 99.0)
         self.assertEqual(recent.requests_per_second, 1.1)  # 89 to 99
         self.assertEqual(recent.errors_per_second, 0.6)
         assert recent.p50_ms is not None
         self.assertTrue(2.5 < recent.p50_ms < 5)
-        self.assertEqual(lately([tally], 99.0 + WINDOW_SECONDS + 0.1).p50_ms, None)
+        self.assertEqual(recent_stats([tally], 99.0 + WINDOW_SECONDS + 0.1).p50_ms, None)
         self.assertEqual(sum(tally.classes), 100)
         self.assertEqual(tally.size, 1000)
 
@@ -72,6 +72,6 @@ class TallyTests(SynchronousTestCase):
         one, two = RequestCounts(), RequestCounts()
         one.count(0.0, 200, 0.001, 0)
         two.add(0.0, [0, 0, 0, 0, 0, 3], [0] * 14 + [3], seconds=60.0, size=5)
-        recent = lately([one, two], 1.0)
+        recent = recent_stats([one, two], 1.0)
         self.assertEqual((recent.requests_per_second, recent.errors_per_second), (0.4, 0.3))
         self.assertEqual(recent.p99_ms, 10_000)

@@ -121,7 +121,7 @@ class HistoryTests(SynchronousTestCase):
     def test_removed_app(self) -> None:
         """What an app was like goes with it: another one of its name has a past of its own."""
         self.minute()
-        del self.traffic._apps["shop"]  # as a document without it does
+        self.traffic.converge(Document())
         for _ in range(15):
             self.clock.pump([60, *[0] * 5])
         self.assertEqual(self.history().points, ())

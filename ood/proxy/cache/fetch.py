@@ -15,12 +15,12 @@ from ood.proxy.cache.unattended import Unattended
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.fields import named
 from ood.proxy.core.caching.stored import Stored, selecting
-from ood.proxy.core.caching.storing import Arrival, Usage, usage
+from ood.proxy.core.caching.storing import Arrival, Freshness, freshness
 from ood.proxy.core.framing import UNTIL_CLOSE
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.downstream import Downstream, Handler, current_date, epoch_seconds
-from ood.proxy.static.handler import WAY as STATIC
+from ood.proxy.static.handler import VIA as STATIC
 from ood.traffic.traffic import OpenRequest
 
 if TYPE_CHECKING:
@@ -52,21 +52,21 @@ class Fetch(Handler):
     """
 
     __slots__ = (
-        "_asked_at",
+        "_created",
         "_due",
         "_entry",
         "_flight",
+        "_freshness",
         "_head",
-        "_made",
         "_parts",
-        "_patience",
         "_refresh",
         "_request",
+        "_requested_at",
         "_size",
-        "_usage",
-        "counted",
+        "_stale_deadline",
         "handler",
         "peer",
+        "stats",
     )
 
     def __init__(
@@ -82,41 +82,43 @@ class Fetch(Handler):
         self._entry = entry
         self._flight = flight
         self._refresh = refresh
-        self._asked_at = now = request.context.clock.seconds()
+        self._requested_at = now = request.context.clock.seconds()
         self._due = math.inf
-        self._patience = math.inf
-        if entry is not None and reuse.helps(entry.stored, now, answered=False):
-            self._patience = now + limits.STALE_PATIENCE_SECONDS
+        self._stale_deadline = math.inf
+        if entry is not None and reuse.may_serve_stale(entry.stored, now, answered=False):
+            self._stale_deadline = now + limits.SERVE_STALE_AFTER_SECONDS
         self._head: Response | None = None
-        self._usage: Usage | None = None
-        self._made = 0.0
+        self._freshness: Freshness | None = None
+        self._created = 0.0
         self._parts: list[bytes] = []
         self._size = 0
         self.handler: Handler | None = None
-        self.counted: OpenRequest | None = client.counted
+        self.stats: OpenRequest | None = client.stats
         self.peer = client.peer
 
     def start(self) -> None:
         request, entry = self._request, self._entry
-        routed, asked = request.routed, request.asked
+        routed, original = request.routed, request.original
         if entry is not None and request.get:
             conditions = reuse.conditions(entry.stored, request.fields)
             if conditions:
                 head = routed.request
                 head = head.changed(fields=reuse.with_conditions(head.fields, conditions))
                 routed = msgspec.structs.replace(routed, request=head)
-                asked = asked.changed(fields=reuse.with_conditions(asked.fields, conditions))
+                original = original.changed(
+                    fields=reuse.with_conditions(original.fields, conditions)
+                )
         self._downstream.handler = self
-        self.handler = handler = request.forwarding(request.context, self, routed, asked)
+        self.handler = handler = request.forwarding(request.context, self, routed, original)
         handler.start()
 
-    def _land(self, failure: LocalReply | None = None) -> None:
+    def _end_flight(self, failure: LocalReply | None = None) -> None:
         """Wake the requests that wait for the response."""
         flight, self._flight = self._flight, None
         if flight is not None:
-            self._request.context.cache.land(self._request.key, flight, failure)
+            self._request.context.cache.end_flight(self._request.key, flight, failure)
 
-    def _leave(self) -> Downstream:
+    def _detach_client(self) -> Downstream:
         """Detach the client and return it; the fetch continues."""
         client = self._downstream
         self._downstream = unattended = Unattended(self._request.context.live, self.peer)
@@ -146,86 +148,92 @@ class Fetch(Handler):
         """Forward the response, unless the stored one is still valid or can replace an error."""
         request, entry = self._request, self._entry
         now = request.context.clock.seconds()
-        self._patience = math.inf
+        self._stale_deadline = math.inf
         why = b"uri-miss"
-        verdict: Usage | str = ""
+        verdict: Freshness | str = ""
         if entry is not None:
-            if response.status == 304 and self._confirmed(entry.stored, response, now):
+            if response.status == 304 and self._revalidated(entry.stored, response, now):
                 return
             why = b"stale; fwd-status=%d" % response.status
-            if response.status in ERRORS and reuse.helps(entry.stored, now, answered=True):
-                request.answer(self._leave(), entry.stored, now, b"fwd=" + why)
+            if response.status in ERRORS and reuse.may_serve_stale(
+                entry.stored, now, answered=True
+            ):
+                request.answer(self._detach_client(), entry.stored, now, b"fwd=" + why)
                 verdict = "error"
         if not verdict:
-            verdict = self._judged(response, now)
+            verdict = self._freshness_or_reason(response, now)
         if isinstance(verdict, str):
             status = b"fwd=%b; detail=%b" % (why, verdict.encode("ascii"))
-            self._give_up(response, verdict, now)
+            self._skip_storing(response, verdict, now)
         else:
             status = b"fwd=%b; stored" % why
-            self._head, self._usage, self._made = response, verdict, now - verdict.age
-            self._keep(data)
+            self._head, self._freshness, self._created = response, verdict, now - verdict.age
+            self._append(data)
             if end:
                 self._store()
-        shown = response.changed(response.fields + b"Cache-Status: ood; %b\r\n" % status)
-        self._downstream.reply(shown, data, end=end, trailers=trailers)
+        outgoing = response.changed(response.fields + b"Cache-Status: ood; %b\r\n" % status)
+        self._downstream.reply(outgoing, data, end=end, trailers=trailers)
 
-    def _confirmed(self, stored: Stored, response: Response, now: float) -> bool:
+    def _revalidated(self, stored: Stored, response: Response, now: float) -> bool:
         """Send the stored response if the 304 validates it; return whether it was sent."""
         request = self._request
         context = request.context
-        fields = context.heads.shown(response)
+        fields = context.heads.response_fields(response)
         if not reuse.confirms(stored, named(fields), request.fields):
             return False
         merged = reuse.updated(stored.fields, fields)
         renewed = msgspec.structs.replace(stored, fields=merged)
-        verdict = self._usage_of(stored.status, merged, now)
+        verdict = self._freshness_of(stored.status, merged, now)
         if isinstance(verdict, str):
             context.cache.remove(request.key, now)
         else:
-            renewed = msgspec.structs.replace(renewed, usage=verdict, made=now - verdict.age)
-            context.cache.add(renewed, self._asked_at)
-        self._land()
+            renewed = msgspec.structs.replace(renewed, freshness=verdict, created=now - verdict.age)
+            context.cache.add(renewed, self._requested_at)
+        self._end_flight()
         request.answer(self._downstream, renewed, now, b"fwd=stale; fwd-status=304")
         return True
 
-    def _judged(self, response: Response, now: float) -> Usage | str:
+    def _freshness_or_reason(self, response: Response, now: float) -> Freshness | str:
         """Return how a response may be used, or why it is not stored."""
         if not self._request.get:
             return "method"
-        if self.counted is not None and self.counted.way == STATIC:
+        if self.stats is not None and self.stats.via == STATIC:
             return "file"
         if response.event_stream or response.length == UNTIL_CLOSE:
             return "endless"
         if not self._request.context.cache.has_space(response.length):
             return "too-long"
-        return self._usage_of(response.status, response.fields, now)
+        return self._freshness_of(response.status, response.fields, now)
 
-    def _usage_of(self, status: int, fields: bytes, now: float) -> Usage | str:
+    def _freshness_of(self, status: int, fields: bytes, now: float) -> Freshness | str:
         request = self._request
-        arrival = Arrival(epoch_seconds(), now - self._asked_at)
-        unsaid = request.context.cached_sites.unsaid.get(request.routed.app, 0.0)
-        return usage(status, request.fields, named(fields), arrival, unsaid=unsaid)
+        arrival = Arrival(epoch_seconds(), now - self._requested_at)
+        default_lifetime = request.context.cached_sites.default_lifetimes.get(
+            request.routed.app, 0.0
+        )
+        return freshness(
+            status, request.fields, named(fields), arrival, default_lifetime=default_lifetime
+        )
 
-    def _give_up(self, response: Response, why: str, now: float) -> None:
-        """Make other requests fetch for themselves."""
+    def _skip_storing(self, response: Response, why: str, now: float) -> None:
+        """End the flight without a stored response, so that waiters fetch for themselves."""
         request, status = self._request, response.status
         cache = request.context.cache
         if status == 304:
-            self._land()
+            self._end_flight()
             if self._entry is None:
                 self._refresh(request, None)  # the client has the page; others may need it
             return
         if request.get and status != 206:
             if self._flight is not None:
-                cache.unshared(request.key, now)
+                cache.mark_uncacheable(request.key, now)
             if why in WITHDRAWN and status not in ERRORS and request.simple:
                 cache.remove(request.key, now)
-        self._land()
+        self._end_flight()
 
     # Storing the response.
 
-    def _keep(self, data: bytes) -> None:
+    def _append(self, data: bytes) -> None:
         """Append a chunk to the body, unless that exceeds the size limit."""
         if self._head is None or not data:
             return
@@ -234,43 +242,43 @@ class Fetch(Handler):
         self._size += len(data)
         cache.incoming += len(data)
         if not cache.has_space(self._size):
-            self._forget_parts()
-            cache.unshared(key, self._request.context.clock.seconds())
-            self._land()
+            self._discard_body()
+            cache.mark_uncacheable(key, self._request.context.clock.seconds())
+            self._end_flight()
 
-    def _forget_parts(self) -> None:
+    def _discard_body(self) -> None:
         self._request.context.cache.incoming -= self._size
         self._head, self._parts, self._size = None, [], 0
 
     def _store(self) -> None:
-        response, found, request = self._head, self._usage, self._request
+        response, found, request = self._head, self._freshness, self._request
         if response is None or found is None:
             return
         body = b"".join(self._parts)
-        self._forget_parts()
-        told = named(response.fields)
-        fields = request.context.heads.shown(response)
-        if b"date" not in told:
+        self._discard_body()
+        response_fields = named(response.fields)
+        fields = request.context.heads.response_fields(response)
+        if b"date" not in response_fields:
             fields += b"Date: %b\r\n" % current_date()
         request.context.cache.add(
             Stored(
                 app=request.routed.app,
                 key=request.key,
-                path=request.asked.target.partition(b"?")[0],
-                selecting=selecting(told, request.fields, unsaid=found.unsaid),
+                path=request.original.target.partition(b"?")[0],
+                selecting=selecting(response_fields, request.fields, implicit=found.implicit),
                 status=response.status,
                 reason=response.reason,
                 fields=reuse.complete(fields, response.status, len(body)),
                 body=body,
-                made=self._made,
-                usage=found,
+                created=self._created,
+                freshness=found,
             ),
-            self._asked_at,
+            self._requested_at,
         )
-        self._land()
+        self._end_flight()
 
     def data(self, payload: bytes) -> None:
-        self._keep(payload)
+        self._append(payload)
         self._downstream.data(payload)
 
     def file(self, file: File, start: int, length: int) -> FilePart | None:
@@ -278,26 +286,26 @@ class Fetch(Handler):
         return self._downstream.file(file, start, length)
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
-        self._keep(payload)
+        self._append(payload)
         self._store()
         self._downstream.end(payload, trailers)
 
     def page(self, page: LocalReply) -> None:
         """Serve a stale page instead of an error if the app is unreachable."""
         request, entry, now = self._request, self._entry, self._request.context.clock.seconds()
-        self._land(page if page.status in UNREACHABLE else None)
+        self._end_flight(page if page.status in UNREACHABLE else None)
         if (
             entry is not None
             and page.status in UNREACHABLE
-            and reuse.helps(entry.stored, now, answered=False)
+            and reuse.may_serve_stale(entry.stored, now, answered=False)
         ):
             request.answer(self._downstream, entry.stored, now, b"fwd=stale; detail=unreachable")
         else:
             self._downstream.page(page)
 
     def abort(self) -> None:
-        self._forget_parts()
-        self._land()
+        self._discard_body()
+        self._end_flight()
         self._downstream.abort()
 
     def bind(self, upstream: UpstreamConnection) -> bool:
@@ -328,14 +336,14 @@ class Fetch(Handler):
         """Set the exchange's deadline; the timeout for serving stale may expire first."""
         now = self._request.context.live.now
         self._due = now + seconds
-        self._downstream.touch(min(seconds, max(0.0, self._patience - now)))
+        self._downstream.touch(min(seconds, max(0.0, self._stale_deadline - now)))
 
     def expired(self) -> None:
         """Serve the stale response if the app is slow; the new one is stored on arrival."""
         request, entry, now = self._request, self._entry, self._request.context.live.now
-        if entry is not None and now >= self._patience:
-            self._patience = math.inf
-            client = self._leave()
+        if entry is not None and now >= self._stale_deadline:
+            self._stale_deadline = math.inf
+            client = self._detach_client()
             self._downstream.touch(max(0.0, self._due - now))
             request.answer(client, entry.stored, now, b"hit; detail=slow")
         elif self.handler is not None:
@@ -353,12 +361,12 @@ class Fetch(Handler):
         """Continue the fetch if other requests are waiting for it."""
         flight, draining = self._flight, self._request.context.draining
         if flight is not None and flight.waiting and not draining:
-            self._leave()
+            self._detach_client()
             self._downstream.touch(max(0.0, self._due - self._request.context.live.now))
             self.client_drained()
             return
-        self._forget_parts()
-        self._land()
+        self._discard_body()
+        self._end_flight()
         if self.handler is not None:
             self.handler.client_failed()
 

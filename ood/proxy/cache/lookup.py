@@ -38,12 +38,12 @@ def serve_cached(
     context: ProxyContext,
     client: Downstream,
     routed: RoutedRequest,
-    asked: Request,
+    original: Request,
     forwarding: Forwarding,
 ) -> None:
     """Serve a request for an app that has caching enabled."""
     request = routed.request
-    parsed = context.cache.asked(asked.fields)
+    parsed = context.cache.parse_fields(original.fields)
     if (
         request.method not in READING
         or request.length
@@ -56,10 +56,10 @@ def serve_cached(
             changed = partial(_invalidate, context, routed)
             change = Invalidation(request.target, request.host or b"", changed)
             routed = msgspec.structs.replace(routed, changes=(change, *routed.changes))
-        client.handler = handler = forwarding(context, client, routed, asked)
+        client.handler = handler = forwarding(context, client, routed, original)
         handler.start()
         return
-    _look(CachedRequest(context, routed, asked, parsed, forwarding), client)
+    _look_up(CachedRequest(context, routed, original, parsed, forwarding), client)
 
 
 def _is_logged_in(client: Downstream, app: str) -> bool:
@@ -75,7 +75,7 @@ def _invalidate(context: ProxyContext, routed: RoutedRequest, target: bytes) -> 
     context.cache.remove(key, context.clock.seconds())
 
 
-def _look(request: CachedRequest, client: Downstream) -> None:
+def _look_up(request: CachedRequest, client: Downstream) -> None:
     context, entry = request.context, request.find()
     now = context.clock.seconds()
     if entry is None:
@@ -87,13 +87,14 @@ def _look(request: CachedRequest, client: Downstream) -> None:
         if state is State.FRESH:
             request.hit(client, entry, now)
             return
-        if state is State.RENEWED or (
-            reuse.helps(entry.stored, now, answered=False) and not _is_up(context, request)
+        if state is State.REVALIDATING or (
+            reuse.may_serve_stale(entry.stored, now, answered=False)
+            and not _is_up(context, request)
         ):
             refresh(request, entry)
             request.hit(client, entry, now)
             return
-    _ask(request, client, entry, now)
+    _fetch(request, client, entry, now)
 
 
 def _is_up(context: ProxyContext, request: CachedRequest) -> bool:
@@ -102,16 +103,16 @@ def _is_up(context: ProxyContext, request: CachedRequest) -> bool:
     return context.machines is not None or bool(context.apps.backends(app).workers())
 
 
-def _ask(request: CachedRequest, client: Downstream, entry: Entry | None, now: float) -> None:
+def _fetch(request: CachedRequest, client: Downstream, entry: Entry | None, now: float) -> None:
     """Forward the request to the app, or wait for the response to another client's."""
     cache, key = request.context.cache, request.key
     flight: Flight | None = None
-    if _is_shared(request, entry) and not cache.passes(key, now):
-        known = cache.flights.get(key)
-        if known is not None:
-            _wait(request, client, known)
+    if _is_shared(request, entry) and not cache.is_uncacheable(key, now):
+        running = cache.flights.get(key)
+        if running is not None:
+            _wait(request, client, running)
             return
-        flight = cache.took_off(key)
+        flight = cache.begin_flight(key)
     cache.use(request.routed.app).misses += 1
     Fetch(request, client, entry, flight, refresh).start()
 
@@ -119,7 +120,7 @@ def _ask(request: CachedRequest, client: Downstream, entry: Entry | None, now: f
 def _is_shared(request: CachedRequest, entry: Entry | None) -> bool:
     """Whether the response can probably be shared with other visitors."""
     if entry is not None:
-        return request.get and entry.stored.usage.lifetime > 0
+        return request.get and entry.stored.freshness.lifetime > 0
     return request.get and (request.simple or PERSONAL.isdisjoint(request.fields))
 
 
@@ -129,26 +130,26 @@ def _wait(request: CachedRequest, client: Downstream, flight: Flight) -> None:
     client.handler = handler = PausedRequest(
         client,
         ready,
-        seconds=limits.SHARED_ANSWER_SECONDS,
-        late=None,
-        go_on=partial(_go_on, request, client, flight),
+        seconds=limits.CACHE_LOCK_SECONDS,
+        timeout_page=None,
+        resume=partial(_after_wait, request, client, flight),
     )
     handler.start()
 
 
-def _go_on(request: CachedRequest, client: Downstream, flight: Flight) -> None:
+def _after_wait(request: CachedRequest, client: Downstream, flight: Flight) -> None:
     """Repeat the lookup after the awaited fetch has completed or failed."""
     context = request.context
-    if not flight.landed:  # timed out; later requests wait for this one instead
+    if not flight.done:  # timed out; later requests wait for this one instead
         context.cache.forget_flight(request.key, flight)
     elif flight.failure is not None:
         entry, now = request.find(), context.clock.seconds()
-        if entry is not None and reuse.helps(entry.stored, now, answered=False):
+        if entry is not None and reuse.may_serve_stale(entry.stored, now, answered=False):
             request.hit(client, entry, now)
         else:
             client.page(flight.failure)
         return
-    _look(request, client)
+    _look_up(request, client)
 
 
 def refresh(request: CachedRequest, entry: Entry | None) -> None:
@@ -157,12 +158,12 @@ def refresh(request: CachedRequest, entry: Entry | None) -> None:
     cache, key = context.cache, request.key
     if not request.get or context.draining or key in cache.flights:
         return
-    if cache.passes(key, context.clock.seconds()):
+    if cache.is_uncacheable(key, context.clock.seconds()):
         return
-    flight = cache.took_off(key)
+    flight = cache.begin_flight(key)
     head, peer = routed.request, routed.peer
-    counted = OpenRequest(context.traffic, routed.app, head, peer.address, "1.1", logged=False)
-    client = Unattended(context.live, peer, counted)
+    stats = OpenRequest(context.traffic, routed.app, head, peer.address, "1.1", logged=False)
+    client = Unattended(context.live, peer, stats)
     Fetch(request, client, entry, flight, refresh).start()
 
 
@@ -181,14 +182,14 @@ class Invalidation:
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         if 200 <= response.status < 400:
             self._changed(self._target)
-            told = named(response.fields)
+            fields = named(response.fields)
             for name in (b"location", b"content-location"):
-                target = self._own(told.get(name, b""))
+                target = self._same_host_target(fields.get(name, b""))
                 if target:
                     self._changed(target)
         return response, None
 
-    def _own(self, url: bytes) -> bytes:
+    def _same_host_target(self, url: bytes) -> bytes:
         """Return the target of a URL on the same host; empty for others."""
         if url[:1] == b"/" and url[1:2] != b"/":
             return url.partition(b"#")[0]

@@ -7,15 +7,15 @@ alternatives were measured, in microseconds per response:
 Size                        2,000 B  20,000 B  200,000 B
 ==========================  =======  ========  =========
 in the edge's own memory    0.1      0.1       0.1
-in memory that all share    0.8      2         21
-asked for at a neighbour    110      75        240
+in shared memory            0.8      2         21
+fetched from another edge   110      75        240
 copied to one more edge     2        2         98
 ==========================  =======  ========  =========
 
 Responses are read far more often than they are stored, and there are four edges at most by default.
 Asking a neighbour costs more than all the rest of a request. Shared memory would hold four times as
-much, but takes an allocator that survives the death of any edge in the midst of a write. With a
-copy each, the death of an edge costs nothing: all others can answer for an app that is down.
+much, but takes an allocator that survives the death of any edge in the middle of a write. With a
+copy each, losing an edge loses no responses, so the others can still cover for an app that is down.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ from ood.proxy.core.caching.stored import Stored
 
 MEMORY_SHARE: Final = 16
 """By default the caches share the machine's memory divided by this; apps need the rest."""
-GREETING_BYTES: Final = 1 << 20
+SYNC_BATCH_BYTES: Final = 1 << 20
 """Stored responses sent to a new edge at once; visitors' requests are served in between."""
-GREETING_SECONDS: Final = 0.02
+SYNC_PAUSE_SECONDS: Final = 0.02
 """Pause between those batches."""
 UNUSED_SECONDS: Final = 60.0
 """Minimum interval between copies of a response that is only served during an outage."""
-TOLD_MAX: Final = 4_096
+COPIED_MAX: Final = 4_096
 """Maximum number of such responses whose last copy time is remembered."""
 
 
@@ -49,10 +49,10 @@ class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False)
 
 
 class Kept(_Message, frozen=True):
-    """The sender stored a response that it requested from the app at ``asked_at``."""
+    """The sender stored a response that it requested from the app at ``requested_at``."""
 
     stored: Stored
-    asked_at: float
+    requested_at: float
 
 
 class Dropped(_Message, frozen=True):
@@ -62,13 +62,13 @@ class Dropped(_Message, frozen=True):
     now: float
 
 
-class TookOff(_Message, frozen=True):
+class FlightBegan(_Message, frozen=True):
     """The sender started a fetch; other edges may wait for the response."""
 
     key: bytes
 
 
-class Landed(_Message, frozen=True):
+class FlightEnded(_Message, frozen=True):
     """The fetch has completed or failed.
 
     :ivar shared: whether the response could be shared with other visitors.
@@ -78,8 +78,8 @@ class Landed(_Message, frozen=True):
     shared: bool
 
 
-_Told = Kept | Dropped | TookOff | Landed
-_DECODER: msgspec.msgpack.Decoder[_Told] = msgspec.msgpack.Decoder(_Told)
+_Event = Kept | Dropped | FlightBegan | FlightEnded
+_DECODER: msgspec.msgpack.Decoder[_Event] = msgspec.msgpack.Decoder(_Event)
 
 
 class CacheNeighbours:
@@ -95,8 +95,8 @@ class CacheNeighbours:
         self._clock = clock
         self._number = number
         self._cache = cache
-        self._links: dict[int, Link[_Told, _Told]] = {}
-        self._told: dict[bytes, float] = {}
+        self._links: dict[int, Link[_Event, _Event]] = {}
+        self._copied_at: dict[bytes, float] = {}
         self._size: int | None = None
         cache.neighbours = self
 
@@ -110,7 +110,7 @@ class CacheNeighbours:
 
     def add(self, number: int, sock: socket.socket) -> None:
         """Start sharing with the edge at the other end of ``sock``."""
-        link: Link[_Told, _Told] = Link(
+        link: Link[_Event, _Event] = Link(
             self._reactor,
             self._clock,
             sock,
@@ -123,16 +123,16 @@ class CacheNeighbours:
         link.start()
         self.resize(self._size)
         if eldest:
-            self._greet(link, iter([*self._cache]))
+            self._send_all(link, iter([*self._cache]))
 
-    def _greet(self, link: Link[_Told, _Told], left: Iterator[Stored]) -> None:
+    def _send_all(self, link: Link[_Event, _Event], left: Iterator[Stored]) -> None:
         """Send all stored responses to a new edge, in batches."""
         size = 0
         for stored in left:
-            link.send(Kept(stored, stored.made + stored.usage.age))
+            link.send(Kept(stored, stored.created + stored.freshness.age))
             size += stored.size
-            if size >= GREETING_BYTES:
-                self._clock.callLater(GREETING_SECONDS, self._greet, link, left)
+            if size >= SYNC_BATCH_BYTES:
+                self._clock.callLater(SYNC_PAUSE_SECONDS, self._send_all, link, left)
                 return
 
     def _lost(self, number: int) -> None:
@@ -140,7 +140,7 @@ class CacheNeighbours:
         self.resize(self._size)
         for key, flight in [*self._cache.flights.items()]:
             if flight.edge == number:
-                self._cache.land(key, flight)
+                self._cache.end_flight(key, flight)
 
     def stop(self) -> None:
         for link in self._links.values():
@@ -149,45 +149,45 @@ class CacheNeighbours:
 
     # Local events.
 
-    def _tell(self, message: _Told) -> None:
+    def _broadcast(self, message: _Event) -> None:
         for link in [*self._links.values()]:
             link.send(message)
 
-    def kept(self, stored: Stored, asked_at: float) -> None:
+    def kept(self, stored: Stored, requested_at: float) -> None:
         if not self._links:
             return
-        if stored.usage.lifetime <= 0:
-            if asked_at < self._told.get(stored.key, -UNUSED_SECONDS) + UNUSED_SECONDS:
+        if stored.freshness.lifetime <= 0:
+            if requested_at < self._copied_at.get(stored.key, -UNUSED_SECONDS) + UNUSED_SECONDS:
                 return
-            if len(self._told) >= TOLD_MAX:
-                self._told.clear()
-            self._told[stored.key] = asked_at
-        self._tell(Kept(stored, asked_at))
+            if len(self._copied_at) >= COPIED_MAX:
+                self._copied_at.clear()
+            self._copied_at[stored.key] = requested_at
+        self._broadcast(Kept(stored, requested_at))
 
     def dropped(self, key: bytes, now: float) -> None:
-        self._told.pop(key, None)
-        self._tell(Dropped(key, now))
+        self._copied_at.pop(key, None)
+        self._broadcast(Dropped(key, now))
 
-    def took_off(self, key: bytes) -> None:
-        self._tell(TookOff(key))
+    def flight_began(self, key: bytes) -> None:
+        self._broadcast(FlightBegan(key))
 
-    def landed(self, key: bytes, *, shared: bool) -> None:
-        self._tell(Landed(key, shared))
+    def flight_ended(self, key: bytes, *, shared: bool) -> None:
+        self._broadcast(FlightEnded(key, shared))
 
     # Events from other edges.
 
-    def _received(self, number: int, message: _Told) -> None:
+    def _received(self, number: int, message: _Event) -> None:
         cache = self._cache
         match message:
-            case Kept(stored=stored, asked_at=asked_at):
-                cache.put(stored, asked_at)
+            case Kept(stored=stored, requested_at=requested_at):
+                cache.put(stored, requested_at)
             case Dropped(key=key, now=now):
                 cache.drop(key, now)
-            case TookOff(key=key):
+            case FlightBegan(key=key):
                 cache.flights.setdefault(key, Flight(number))
-            case Landed(key=key, shared=shared):
+            case FlightEnded(key=key, shared=shared):
                 if not shared:
-                    cache.unshared(key, self._clock.seconds())
+                    cache.mark_uncacheable(key, self._clock.seconds())
                 flight = cache.flights.get(key)
                 if flight is not None and flight.edge == number:
-                    cache.land(key, flight)
+                    cache.end_flight(key, flight)

@@ -1,8 +1,8 @@
 """Recently sent responses, serialised and ready to be sent again.
 
 When a page attracts many visitors, most of them send the same request: their browsers are alike,
-and they have no cookies yet.  Rules and selection lead to the same answer each time, and take
-longer than receiving and sending.
+and they have no cookies yet.  Applying the rules and selecting a variant give the same result each
+time, and take longer than the I/O.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from ood.proxy.core.routed import RoutedRequest
     from ood.proxy.listener import EntryPoint
 
-ANSWERS_MAX: Final = 128
+RESPONSES_MAX: Final = 128
 """Maximum number of entries, which take eight megabytes at most."""
 BODY_BYTES_MAX: Final = 65_536
 """Longer bodies are sent in parts."""
@@ -34,7 +34,7 @@ SELECTING: Final = frozenset(
     (*IMPLIED, *PARTIAL, b"accept", b"accept-encoding", b"accept-language", b"origin")
 )
 """Request fields on which responses to similar requests may depend."""
-_TELLING: Final = re.compile(
+_RELEVANT_FIELDS: Final = re.compile(
     rb"\n(?i:(accept(?:-encoding|-language)?|origin|%b|%b|cookie|authorization|cache-control|range"
     rb"|if-[a-z-]*|forwarded|x[-_]forwarded[^:]*|x[-_]real[-_]ip)):([^\r]*)"
     % (b"|".join(PARTIAL), b"|".join(STEERING))
@@ -42,51 +42,51 @@ _TELLING: Final = re.compile(
 """Fields that can affect the response. Others, such as User-Agent, may differ between equivalent
 requests.
 """
-_Alike = tuple[bytes | None, bytes, bytes, bool, tuple[tuple[bytes, bytes], ...]]
+_Key = tuple[bytes | None, bytes, bytes, bool, tuple[tuple[bytes, bytes], ...]]
 
 
-class RepeatedAnswer:
+class RepeatedResponse:
     """:ivar request: what :class:`~ood.proxy.core.forward.HeadCache` returns for the same bytes.
     :ivar port: the local port of the request.
     :ivar entry: the stored response; the answer is valid as long as it is stored.
-    :ivar shown: the answer's head.
+    :ivar head: the answer's head.
     :ivar data: the whole answer in HTTP/1.1.
     :ivar hits: number of times it was repeated.
     """
 
-    __slots__ = ("data", "entry", "hits", "port", "request", "shown")
+    __slots__ = ("data", "entry", "head", "hits", "port", "request")
 
     def __init__(
-        self, request: Request, port: int, entry: Entry, shown: Response, data: bytes
+        self, request: Request, port: int, entry: Entry, head: Response, data: bytes
     ) -> None:
         self.request = request
         self.port = port
         self.entry = entry
-        self.shown = shown
+        self.head = head
         self.data = data
         self.hits = 0
 
 
-class RepeatedAnswers:
-    """:ivar known: the answers by the identity of their requests."""
+class RepeatedResponses:
+    """:ivar by_request: the responses by ``id()`` of their request."""
 
-    __slots__ = ("_alike", "_hosts", "known")
+    __slots__ = ("_by_key", "_hosts", "by_request")
 
     def __init__(self) -> None:
-        self.known: dict[int, RepeatedAnswer] = {}
-        self._alike: dict[_Alike, RepeatedAnswer] = {}
+        self.by_request: dict[int, RepeatedResponse] = {}
+        self._by_key: dict[_Key, RepeatedResponse] = {}
         self._hosts: set[bytes | None] = set()
 
-    def find(self, request: Request, entry_point: EntryPoint) -> RepeatedAnswer | None:
+    def find(self, request: Request, entry_point: EntryPoint) -> RepeatedResponse | None:
         """Return the previous response to this request, if any, and count the hit."""
-        found = self.known.get(id(request))
+        found = self.by_request.get(id(request))
         if (
             found is None
             and request.host in self._hosts  # other sites must not become slower
             and not request.length
             and not request.upgrade
         ):
-            found = self._alike.get(_alike(request))
+            found = self._by_key.get(_key_of(request))
         if found is None or found.entry.gone:
             return None
         if found.port != entry_point.port or entry_point.sender:
@@ -94,60 +94,61 @@ class RepeatedAnswers:
         found.hits += 1
         return found
 
-    def learn(
+    def remember(
         self,
         context: ProxyContext,
         routed: RoutedRequest,
-        asked: Request,
+        original: Request,
         entry: Entry,
-        shown: Response,
+        head: Response,
     ) -> None:
         """Remember a response, if it depends neither on the client nor on the time."""
-        stored, open_sites = entry.stored, context.cached_sites.open
-        before = self.known.get(id(asked))
+        stored, eligible = entry.stored, context.cached_sites.client_independent
+        before = self.by_request.get(id(original))
         if before is not None:
             if not before.entry.gone:
                 return
             _count(context, before)
-            del self.known[id(asked)]
+            del self.by_request[id(original)]
         if (
-            len(self.known) >= ANSWERS_MAX
+            len(self.by_request) >= RESPONSES_MAX
             or len(stored.body) > BODY_BYTES_MAX
-            or routed.app not in open_sites
-            or (routed.site or routed.app) not in open_sites
-            or stored.usage.lifetime - (context.clock.seconds() - stored.made) < FRESH_SECONDS
+            or routed.app not in eligible
+            or (routed.site or routed.app) not in eligible
+            or stored.freshness.lifetime - (context.clock.seconds() - stored.created)
+            < FRESH_SECONDS
             or context.draining
-            or context.sites.watchful
+            or context.sites.behind_proxy
             or context.upstreams.logins
             or context.traffic.of(routed.app).form != OFF  # the access log needs every request
         ):
             return
-        fields = context.heads.shown(shown)
-        close = not asked.keep_alive
-        head = forward.response_head(shown, chunked=False, close=close, fields=fields)
+        fields = context.heads.response_fields(head)
+        close = not original.keep_alive
+        encoded = forward.response_head(head, chunked=False, close=close, fields=fields)
         port = routed.peer.local_port
-        answer = RepeatedAnswer(asked, port, entry, shown, head + stored.body)
-        self.known[id(asked)] = answer
+        answer = RepeatedResponse(original, port, entry, head, encoded + stored.body)
+        self.by_request[id(original)] = answer
         if all(name in SELECTING for name, _ in stored.selecting):
-            self._alike[_alike(asked)] = answer
-            self._hosts.add(asked.host)
+            self._by_key[_key_of(original)] = answer
+            self._hosts.add(original.host)
 
     def forget(self, context: ProxyContext) -> None:
         """Drop all entries, and add their hits to the request counts."""
-        known, self.known = self.known, {}
-        self._alike.clear()
+        by_request, self.by_request = self.by_request, {}
+        self._by_key.clear()
         self._hosts.clear()
-        for one in known.values():
-            _count(context, one)
+        for answer in by_request.values():
+            _count(context, answer)
 
 
-def _alike(request: Request) -> _Alike:
+def _key_of(request: Request) -> _Key:
     """Return the key that requests with the same response share."""
-    telling = tuple(_TELLING.findall(b"\n" + request.fields))
-    return request.host, request.method, request.target, request.keep_alive, telling
+    relevant = tuple(_RELEVANT_FIELDS.findall(b"\n" + request.fields))
+    return request.host, request.method, request.target, request.keep_alive, relevant
 
 
-def _count(context: ProxyContext, answer: RepeatedAnswer) -> None:
+def _count(context: ProxyContext, answer: RepeatedResponse) -> None:
     """Add an entry's hits to the request counts."""
     stored, hits = answer.entry.stored, answer.hits
     if not hits:

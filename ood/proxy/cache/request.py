@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from ood.proxy import limits
-from ood.proxy.cache.store import Asked, Entry
+from ood.proxy.cache.store import Entry, ParsedFields
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.stored import Stored
@@ -27,32 +27,32 @@ PIECE_BYTES: Final = 65_536
 
 
 class CachedRequest:
-    """:ivar asked: the request as the client sent it, ``routed`` as the app sees it.
+    """:ivar original: the request as the client sent it; ``routed`` is what the app sees.
     :ivar fields: its fields by their names in lower case, without a password that ood checked.
     :ivar key: identifies the requested resource.
     :ivar simple: whether none of its fields affects how a stored response is used.
     """
 
-    __slots__ = ("asked", "context", "fields", "forwarding", "get", "key", "routed", "simple")
+    __slots__ = ("context", "fields", "forwarding", "get", "key", "original", "routed", "simple")
 
     def __init__(
         self,
         context: ProxyContext,
         routed: RoutedRequest,
-        asked: Request,
-        parsed: Asked,
+        original: Request,
+        parsed: ParsedFields,
         forwarding: Forwarding,
     ) -> None:
         self.context = context
         self.routed = routed
-        self.asked = asked
+        self.original = original
         self.forwarding = forwarding
         self.fields: Mapping[bytes, bytes] = parsed.fields
         self.simple = parsed.simple
         if routed.user:
             self.fields = {k: v for k, v in parsed.fields.items() if k != b"authorization"}
         self.key = context.cached_sites.key(routed)
-        self.get = asked.method == b"GET"
+        self.get = original.method == b"GET"
 
     def find(self) -> Entry | None:
         return self.context.cache.find(self.key, self.fields)
@@ -64,13 +64,13 @@ class CachedRequest:
         if not self.simple or not self.get:
             self.answer(client, stored, now, HIT)
             return
-        second = int(now - stored.made)
-        shown = entry.shown
-        if shown is None or second != entry.second:
-            shown, _, _ = reuse.answer(stored, self.fields, now, get=True, status=HIT)
-            entry.second, entry.shown = second, shown
-        context.repeated.learn(context, self.routed, self.asked, entry, shown)
-        StoredBody(client, stored.body, 0, len(stored.body)).send(shown)
+        second = int(now - stored.created)
+        head = entry.head
+        if head is None or second != entry.second:
+            head, _, _ = reuse.answer(stored, self.fields, now, get=True, status=HIT)
+            entry.second, entry.head = second, head
+        context.repeated.remember(context, self.routed, self.original, entry, head)
+        StoredBody(client, stored.body, 0, len(stored.body)).send(head)
 
     def answer(self, client: Downstream, stored: Stored, now: float, status: bytes) -> None:
         """Answer with a stored response, or with the part of it that the client needs.
@@ -87,8 +87,8 @@ class StoredBody(Handler):
     __slots__ = ("_body", "_end", "_position")
 
     def __init__(self, client: Downstream, body: bytes, begin: int, end: int) -> None:
-        if client.counted is not None:
-            client.counted.way = CACHE
+        if client.stats is not None:
+            client.stats.via = CACHE
         self._downstream = client
         self._body = body
         self._position = begin
@@ -98,16 +98,16 @@ class StoredBody(Handler):
         """Start sending; the client's next request may begin before this returns."""
         begin, end, body = self._position, self._end, self._body
         if end - begin <= PIECE_BYTES:
-            whole = begin == 0 and end == len(body)
-            self._downstream.reply(head, body if whole else body[begin:end], end=True)
+            complete = begin == 0 and end == len(body)
+            self._downstream.reply(head, body if complete else body[begin:end], end=True)
             return
         self._downstream.handler = self
         self._downstream.watch()
         self._position = begin + PIECE_BYTES
         self._downstream.reply(head, body[begin : self._position])
-        self._go_on()
+        self._send_more()
 
-    def _go_on(self) -> None:
+    def _send_more(self) -> None:
         client = self._downstream
         while not client.full:
             if client.broken:
@@ -126,4 +126,4 @@ class StoredBody(Handler):
         self._downstream.touch(limits.BODY_IDLE_SECONDS)
 
     def client_drained(self) -> None:
-        self._go_on()
+        self._send_more()

@@ -10,7 +10,7 @@ import msgspec
 
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
-from ood.proxy.core.forward import tells_of_clients
+from ood.proxy.core.forward import keeps_forwarding_fields
 from ood.proxy.core.routed import RoutedRequest
 
 STEERING: Final = frozenset(
@@ -22,7 +22,7 @@ STEERING: Final = frozenset(
 them. An attacker could use them to have a useless page stored for others.
 """
 
-OPEN: Final = frozenset(
+CLIENT_INDEPENDENT: Final = frozenset(
     ("cache", "compress", "headers", "requestHeaders", "bodyLimit", "responseTimeout", "frontend")
 )
 """Keys that force proxying but don't make responses depend on the client."""
@@ -31,30 +31,34 @@ OPEN: Final = frozenset(
 class CachedSites:
     """The apps whose responses are stored.
 
-    :ivar unsaid: by app, the lifetime in seconds of responses that don't specify any.
-    :ivar open: the apps without rules that depend on the client.
+    :ivar default_lifetimes: by app, the lifetime in seconds of responses that don't specify any.
+    :ivar client_independent: the apps without rules that depend on the client.
     """
 
     def __init__(self) -> None:
-        self.unsaid: dict[str, float] = {}
-        self.open: frozenset[str] = frozenset()
-        self._marks: dict[str, bytes] = {}
+        self.default_lifetimes: dict[str, float] = {}
+        self.client_independent: frozenset[str] = frozenset()
+        self._fingerprints: dict[str, bytes] = {}
         self._stopped = False
 
     def converge(self, document: Document) -> None:
         apps = document.apps.items()
-        self.unsaid = {
+        self.default_lifetimes = {
             name: _seconds(app)
             for name, app in apps
             if app.cache and app.running and app.type != STATIC  # files are read as fast as memory
         }
-        self.open = frozenset(name for name, app in apps if OPEN.issuperset(app.proxied_because()))
+        self.client_independent = frozenset(
+            name for name, app in apps if CLIENT_INDEPENDENT.issuperset(app.proxied_because())
+        )
         if self._stopped:
-            self.unsaid = {}
-        self._marks = {name: _mark(name, app) for name, app in apps} if self.unsaid else {}
+            self.default_lifetimes = {}
+        self._fingerprints = (
+            {name: _fingerprint(name, app) for name, app in apps} if self.default_lifetimes else {}
+        )
 
     def stop(self) -> None:
-        self._stopped, self.unsaid = True, {}
+        self._stopped, self.default_lifetimes = True, {}
 
     def key(self, routed: RoutedRequest) -> bytes:
         """Return the request's primary cache key; Vary selects among the responses under it.
@@ -63,8 +67,8 @@ class CachedSites:
         """
         request, peer = routed.request, routed.peer
         return b"%b%b %b %d %b %b %b %b" % (
-            self._marks.get(routed.site, b""),
-            self._marks.get(routed.app, b""),
+            self._fingerprints.get(routed.site, b""),
+            self._fingerprints.get(routed.app, b""),
             peer.scheme,
             peer.local_port,
             request.host or b"",
@@ -80,7 +84,7 @@ def _seconds(app: App) -> float:
     return 0.0 if getattr(app, "cache") is True else app.cache / 1000  # noqa: B009
 
 
-def _mark(name: str, app: App) -> bytes:
+def _fingerprint(name: str, app: App) -> bytes:
     """Return a fingerprint of a site's name and the settings that affect its responses.
 
     It is the same in all processes.
@@ -89,6 +93,6 @@ def _mark(name: str, app: App) -> bytes:
     return b"%b %x " % (name.encode(), zlib.crc32(msgspec.msgpack.encode(shaping)))
 
 
-def is_steered(routed: RoutedRequest, asked: Mapping[bytes, bytes]) -> bool:
+def is_steered(routed: RoutedRequest, fields: Mapping[bytes, bytes]) -> bool:
     """Whether a request has fields that affect the response but aren't in the cache key."""
-    return not STEERING.isdisjoint(asked) or tells_of_clients(routed.request, routed.peer)
+    return not STEERING.isdisjoint(fields) or keeps_forwarding_fields(routed.request, routed.peer)

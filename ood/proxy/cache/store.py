@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 
 from ood.model.urlpath import is_below
 from ood.proxy.core.caching.fields import named
-from ood.proxy.core.caching.reuse import fitting
+from ood.proxy.core.caching.reuse import select_variant
 from ood.proxy.core.caching.stored import Stored
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
@@ -24,29 +24,29 @@ SHARE_MAX: Final = 16
 """A response may take at most the cache's size divided by this."""
 DROPPED_MAX: Final = 4_096
 """Number of URLs whose time of invalidation is remembered."""
-PASSED_SECONDS: Final = 10.0
+UNCACHEABLE_SECONDS: Final = 10.0
 """How long request coalescing stays off after a response that couldn't be shared."""
-PASSED_MAX: Final = 4_096
+UNCACHEABLE_MAX: Final = 4_096
 """Maximum number of such requests to remember."""
-ASKED_MAX: Final = 256
+PARSED_MAX: Final = 256
 """Maximum number of parsed request heads to cache; many clients send the same fields."""
 
 
 class Flight:
-    """A request to the app whose response others wait for.
+    """A fetch in progress, onto which requests for the same key are coalesced.
 
     :ivar edge: number of the other edge that sent it; 0 for this one.
     :ivar waiting: fire when the response has arrived.
-    :ivar landed: whether the response has arrived, or failed.
+    :ivar done: whether the response has arrived, or failed.
     :ivar failure: ood's error page, if the app couldn't be reached.
     """
 
-    __slots__ = ("edge", "failure", "landed", "waiting")
+    __slots__ = ("done", "edge", "failure", "waiting")
 
     def __init__(self, edge: int = 0) -> None:
         self.edge = edge
         self.waiting: list[Deferred[None]] = []
-        self.landed = False
+        self.done = False
         self.failure: LocalReply | None = None
 
 
@@ -55,16 +55,16 @@ class Entry:
 
     :ivar used: whether it was requested since the last eviction sweep.
     :ivar gone: whether it was removed.
-    :ivar second: the second for which the Age in ``shown`` is correct.
+    :ivar second: the second for which the Age in ``head`` is correct.
     """
 
-    __slots__ = ("gone", "second", "shown", "stored", "used")
+    __slots__ = ("gone", "head", "second", "stored", "used")
 
     def __init__(self, stored: Stored) -> None:
         self.stored = stored
         self.used = self.gone = False
         self.second = -1
-        self.shown: Response | None = None
+        self.head: Response | None = None
 
 
 class AppUse:
@@ -80,7 +80,7 @@ class AppUse:
         self.hits = self.misses = self.entries = self.size = 0
 
 
-class Asked:
+class ParsedFields:
     """A request's fields.
 
     :ivar fields: by their names in lower case.
@@ -119,8 +119,8 @@ class CacheStore:
         self.uses: dict[str, AppUse] = {}
         self.neighbours: CacheNeighbours | None = None
         self._entries: dict[bytes, list[Entry]] = {}
-        self._asked: dict[bytes, Asked] = {}
-        self._passed: dict[bytes, float] = {}
+        self._parsed: dict[bytes, ParsedFields] = {}
+        self._uncacheable: dict[bytes, float] = {}
         self._dropped: dict[bytes, float] = {}
         self._dropped_before = -math.inf
         self._cleared: dict[str, float] = {}
@@ -136,25 +136,25 @@ class CacheStore:
             found = self.uses[app] = AppUse()
         return found
 
-    def asked(self, fields: bytes) -> Asked:
+    def parse_fields(self, fields: bytes) -> ParsedFields:
         """Return a request's fields, parsed."""
-        found = self._asked.get(fields)
+        found = self._parsed.get(fields)
         if found is None:
-            if len(self._asked) >= ASKED_MAX:
-                self._asked.clear()
-            found = self._asked[fields] = Asked(named(fields))
+            if len(self._parsed) >= PARSED_MAX:
+                self._parsed.clear()
+            found = self._parsed[fields] = ParsedFields(named(fields))
         return found
 
-    def forget_asked(self) -> None:
+    def forget_parsed_fields(self) -> None:
         """Forget requests' fields, which may include passwords."""
-        self._asked.clear()
+        self._parsed.clear()
 
-    def find(self, key: bytes, asked: Mapping[bytes, bytes]) -> Entry | None:
+    def find(self, key: bytes, fields: Mapping[bytes, bytes]) -> Entry | None:
         """Return the stored response to a request, fresh or not."""
         entries = self._entries.get(key)
         if entries is None:
             return None
-        found = fitting([one.stored for one in entries], asked)
+        found = select_variant([entry.stored for entry in entries], fields)
         for entry in entries:
             if entry.stored is found:
                 entry.used = True
@@ -163,10 +163,10 @@ class CacheStore:
 
     # Changes.
 
-    def add(self, stored: Stored, asked_at: float) -> None:
+    def add(self, stored: Stored, requested_at: float) -> None:
         """Store a response here and in all other edges; see :meth:`put`."""
-        if self.put(stored, asked_at) and self.neighbours is not None:
-            self.neighbours.kept(stored, asked_at)
+        if self.put(stored, requested_at) and self.neighbours is not None:
+            self.neighbours.kept(stored, requested_at)
 
     def remove(self, key: bytes, now: float) -> None:
         """Invalidate the responses for a URL in all edges."""
@@ -174,29 +174,29 @@ class CacheStore:
         if self.neighbours is not None:
             self.neighbours.dropped(key, now)
 
-    def put(self, stored: Stored, asked_at: float) -> bool:
+    def put(self, stored: Stored, requested_at: float) -> bool:
         """Store a response, unless a change since its request may have made it outdated.
 
-        :param asked_at: time of the request to the app.
+        :param requested_at: time of the request to the app.
         """
-        if not self._is_current(stored, asked_at) or stored.size * SHARE_MAX > self.size_max:
+        if not self._is_current(stored, requested_at) or stored.size * SHARE_MAX > self.size_max:
             return False
         before = self._entries.pop(stored.key, [])
-        entries = [one for one in before if one.stored.selecting != stored.selecting]
-        for one in before:
-            if one.stored.selecting == stored.selecting:
-                self._remove(one)
+        entries = [entry for entry in before if entry.stored.selecting != stored.selecting]
+        for entry in before:
+            if entry.stored.selecting == stored.selecting:
+                self._remove(entry)
         while len(entries) >= VARIANTS_MAX:
             self._remove(entries.pop())
         self._entries[stored.key] = [Entry(stored), *entries]
         self._count(stored, 1)
-        self._passed.pop(stored.key, None)
+        self._uncacheable.pop(stored.key, None)
         self._shrink()
         return True
 
-    def _is_current(self, stored: Stored, asked_at: float) -> bool:
+    def _is_current(self, stored: Stored, requested_at: float) -> bool:
         changed = self._dropped.get(stored.key, self._dropped_before)
-        return asked_at > max(changed, self._cleared.get(stored.app, -math.inf))
+        return requested_at > max(changed, self._cleared.get(stored.app, -math.inf))
 
     def _count(self, stored: Stored, sign: int) -> None:
         use, size = self.use(stored.app), stored.size
@@ -213,19 +213,19 @@ class CacheStore:
         while self.size > self.size_max and self._entries:
             key = next(iter(self._entries))
             entries = self._entries.pop(key)
-            kept = [one for one in entries if one.used]
-            for one in entries:
-                if one.used:
-                    one.used = False
+            kept = [entry for entry in entries if entry.used]
+            for entry in entries:
+                if entry.used:
+                    entry.used = False
                 else:
-                    self._remove(one)
+                    self._remove(entry)
             if kept:
                 self._entries[key] = kept
 
     def drop(self, key: bytes, now: float) -> None:
         """Invalidate the responses for a URL in this edge only."""
-        for one in self._entries.pop(key, []):
-            self._remove(one)
+        for entry in self._entries.pop(key, []):
+            self._remove(entry)
         self._dropped.pop(key, None)
         self._dropped[key] = now
         if len(self._dropped) > DROPPED_MAX:
@@ -243,8 +243,8 @@ class CacheStore:
             stored = entries[0].stored
             if stored.app == app and (not path or is_below(stored.path, path)):
                 found += len(entries)
-                for one in self._entries.pop(key):
-                    self._remove(one)
+                for entry in self._entries.pop(key):
+                    self._remove(entry)
         return found
 
     def has_space(self, size: int) -> bool:
@@ -257,22 +257,22 @@ class CacheStore:
 
     # Requests in flight.
 
-    def passes(self, key: bytes, now: float) -> bool:
+    def is_uncacheable(self, key: bytes, now: float) -> bool:
         """Whether the response for ``key`` is probably private, and so not worth waiting for."""
-        until = self._passed.get(key)
+        until = self._uncacheable.get(key)
         return until is not None and now < until
 
-    def unshared(self, key: bytes, now: float) -> None:
-        self._passed.pop(key, None)
-        if len(self._passed) >= PASSED_MAX:
-            del self._passed[next(iter(self._passed))]
-        self._passed[key] = now + PASSED_SECONDS
+    def mark_uncacheable(self, key: bytes, now: float) -> None:
+        self._uncacheable.pop(key, None)
+        if len(self._uncacheable) >= UNCACHEABLE_MAX:
+            del self._uncacheable[next(iter(self._uncacheable))]
+        self._uncacheable[key] = now + UNCACHEABLE_SECONDS
 
-    def took_off(self, key: bytes) -> Flight:
+    def begin_flight(self, key: bytes) -> Flight:
         """Make further requests wait for the response to this one."""
         flight = self.flights[key] = Flight()
         if self.neighbours is not None:
-            self.neighbours.took_off(key)
+            self.neighbours.flight_began(key)
         return flight
 
     def forget_flight(self, key: bytes, flight: Flight) -> None:
@@ -280,15 +280,15 @@ class CacheStore:
         if self.flights.get(key) is flight:
             del self.flights[key]
 
-    def land(self, key: bytes, flight: Flight, failure: LocalReply | None = None) -> None:
+    def end_flight(self, key: bytes, flight: Flight, failure: LocalReply | None = None) -> None:
         """Wake the requests that waited for a response.
 
         :param failure: the error page for them, if the app couldn't be reached.
         """
         self.forget_flight(key, flight)
-        flight.landed, flight.failure = True, failure
+        flight.done, flight.failure = True, failure
         if self.neighbours is not None and not flight.edge:
-            self.neighbours.landed(key, shared=key not in self._passed)
+            self.neighbours.flight_ended(key, shared=key not in self._uncacheable)
         waiting, flight.waiting = flight.waiting, []
-        for one in waiting:
-            one.callback(None)
+        for waiter in waiting:
+            waiter.callback(None)

@@ -21,28 +21,28 @@ class Unattended:
     """A :class:`~ood.proxy.downstream.Downstream` without a client, which accepts all data
     immediately.
 
-    :param counted: counts a request of ood itself; None if it was counted for its client.
+    :param stats: counts a request of ood itself; None if it was counted for its client.
     """
 
-    __slots__ = ("_live", "broken", "counted", "deadline", "full", "handler", "peer", "version")
+    __slots__ = ("_live", "broken", "deadline", "full", "handler", "peer", "stats", "version")
 
     def __init__(
-        self, live: ConnectionRegistry, peer: Peer, counted: OpenRequest | None = None
+        self, live: ConnectionRegistry, peer: Peer, stats: OpenRequest | None = None
     ) -> None:
         self._live = live
         self.peer = peer
-        self.counted = counted
+        self.stats = stats
         self.handler: Handler | None = None
         self.deadline = NEVER
         self.version = "1.1"
         self.full = self.broken = False
         live.add(self)
 
-    def _over(self) -> None:
+    def _finish(self) -> None:
         self.handler = None
         self._live.discard(self)
-        if self.counted is not None:
-            self.counted.end()
+        if self.stats is not None:
+            self.stats.end()
 
     # The response.
 
@@ -51,8 +51,8 @@ class Unattended:
     def reply(
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
     ) -> None:
-        if self.counted is not None:
-            self.counted.status, self.counted.size = response.status, len(data)
+        if self.stats is not None:
+            self.stats.status, self.stats.size = response.status, len(data)
         if end:
             self.end(b"", trailers)
 
@@ -62,15 +62,15 @@ class Unattended:
         return None
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:  # noqa: ARG002
-        self._over()
+        self._finish()
 
     def page(self, page: LocalReply) -> None:
-        if self.counted is not None:
-            self.counted.status = page.status
-        self._over()
+        if self.stats is not None:
+            self.stats.status = page.status
+        self._finish()
 
     def abort(self) -> None:
-        self._over()
+        self._finish()
 
     # No authentication, tunnel or request body.
 

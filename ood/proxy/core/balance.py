@@ -28,10 +28,10 @@ W = TypeVar("W", bound=Weighted)
 def round_robin(servers: Sequence[S]) -> S:
     """Smooth weighted round robin."""
     total = 0
-    for one in servers:
-        one.turn += one.weight
-        total += one.weight
-    best = max(servers, key=lambda one: one.turn)
+    for server in servers:
+        server.turn += server.weight
+        total += server.weight
+    best = max(servers, key=lambda server: server.turn)
     best.turn -= total
     return best
 
@@ -42,9 +42,9 @@ def least_busy(servers: Sequence[S]) -> S:
     The new request counts, too, but an idle server always precedes a busy one of more weight: if
     requests come one by one, each server gets its share.
     """
-    load = [(one.busy + 1) / one.weight if one.busy else 0.0 for one in servers]
+    load = [(server.busy + 1) / server.weight if server.busy else 0.0 for server in servers]
     least = min(load)
-    equals = [one for one, found in zip(servers, load, strict=True) if found == least]
+    equals = [server for server, found in zip(servers, load, strict=True) if found == least]
     return equals[0] if len(equals) == 1 else round_robin(equals)
 
 
@@ -57,9 +57,9 @@ def of_two(servers: Sequence[S], chance: float, second: float) -> S:
     :param chance: a random number from 0 to 1.
     :param second: a second random number.
     """
-    one = at_random(servers, chance)
-    other = at_random([it for it in servers if it is not one], second)
-    return other if other.busy * one.weight < one.busy * other.weight else one
+    first = at_random(servers, chance)
+    other = at_random([server for server in servers if server is not first], second)
+    return other if other.busy * first.weight < first.busy * other.weight else first
 
 
 def at_random(servers: Sequence[S], chance: float) -> S:
@@ -67,11 +67,11 @@ def at_random(servers: Sequence[S], chance: float) -> S:
 
     :param chance: a random number from 0 to 1.
     """
-    left = chance * sum(one.weight for one in servers)
-    for one in servers:
-        left -= one.weight
+    left = chance * sum(server.weight for server in servers)
+    for server in servers:
+        left -= server.weight
         if left < 0:
-            return one
+            return server
     return servers[-1]
 
 
@@ -80,7 +80,7 @@ def by_key(servers: Sequence[W], key: bytes) -> W:
 
     When a server is removed only its own keys move, and they move back when it returns.
     """
-    return servers[0] if len(servers) == 1 else max(servers, key=lambda one: _score(one, key))
+    return servers[0] if len(servers) == 1 else max(servers, key=lambda server: _score(server, key))
 
 
 def _score(server: Weighted, key: bytes) -> float:

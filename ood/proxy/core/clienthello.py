@@ -82,12 +82,12 @@ def _join_records(data: bytes) -> bytes | None:
     while len(data) >= at + _RECORD_HEADER_BYTES:
         length = int.from_bytes(data[at + 3 : at + 5], "big")
         if data[at] != HANDSHAKE or data[at + 1] != 3 or not 0 < length <= _RECORD_BYTES_MAX:
-            raise HelloError(DECODE_ERROR, "this is no TLS record of a handshake")
+            raise HelloError(DECODE_ERROR, "not a TLS handshake record")
         at += _RECORD_HEADER_BYTES
         message += data[at : at + length]
         at += length
         if message[:1] not in (b"", bytes([_CLIENT_HELLO])):
-            raise HelloError(DECODE_ERROR, "the first message is no hello")
+            raise HelloError(DECODE_ERROR, "the first message is not a ClientHello")
         end = 4 + int.from_bytes(message[1:4], "big")
         if len(message) >= 4 and end > HELLO_BYTES_MAX:
             raise HelloError(DECODE_ERROR, "the first message is too long")
@@ -173,12 +173,12 @@ def _server_name(body: bytes) -> str:
     if listed != len(body) - 2 or size != len(body) - 5:
         raise HelloError(DECODE_ERROR, "the name's length is wrong")
     if kind != 0:
-        raise HelloError(DECODE_ERROR, "the name is not a host's")
+        raise HelloError(DECODE_ERROR, "the name's type is not host_name")
     name = body[5:].lower().removesuffix(b".")
     if _ADDRESS.fullmatch(name):
         return ""  # RFC 6066 3 forbids it, but some clients send it: it names no host
     if len(name) > _NAME_BYTES_MAX or not _NAME.fullmatch(name):
-        raise HelloError(UNRECOGNIZED_NAME, "the name is no host's")
+        raise HelloError(UNRECOGNIZED_NAME, "the name is not a valid host name")
     return name.decode("ascii")
 
 

@@ -13,7 +13,7 @@ from ood.proxy.core.grammar import collect
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import BodyFilter
 
-LEAST_BYTES = 1024
+BYTES_MIN = 1024
 """Minimum size worth compressing: a shorter body fits in the first packet anyway."""
 GZIP_LEVEL = 4
 """Half the time of level 6 for a few percent more; other connections wait meanwhile."""
@@ -23,9 +23,11 @@ ZSTD_LEVEL = 3
 """zstd's own default: faster than both."""
 
 _GZIP_WINDOW = 16 + 15
-_ASKED = re.compile(rb"\n(?i:accept-encoding):[ \t]*([^\r]*)")
-_TOLD = re.compile(rb"\n((?i:content-(?:type|encoding)|cache-control|vary))(?=:):[ \t]*([^\r]*)")
-_UNTRUE = re.compile(
+_ACCEPT_ENCODING = re.compile(rb"\n(?i:accept-encoding):[ \t]*([^\r]*)")
+_CONTENT_FIELDS = re.compile(
+    rb"\n((?i:content-(?:type|encoding)|cache-control|vary))(?=:):[ \t]*([^\r]*)"
+)
+_IDENTITY_ONLY_FIELDS = re.compile(
     rb"\n(?i:content-(?:length|md5|digest)|digest|repr-digest|accept-ranges):[^\n]*(?=\n)"
 )
 _STRONG_TAG = re.compile(rb'\n((?i:etag):[ \t]*)"([^"\r]*)"')
@@ -116,29 +118,29 @@ class Compression:
     """Compresses the response to a request, if worthwhile."""
 
     def __init__(self, request: Request) -> None:
-        values = _ASKED.findall(b"\n" + request.fields)
-        self._asked = b",".join(values) if values else None
+        values = _ACCEPT_ENCODING.findall(b"\n" + request.fields)
+        self._accept_encoding = b",".join(values) if values else None
         self._head = request.method == b"HEAD"
         self._marked = _marked(request.fields) if _MARK in request.fields else frozenset()
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         """Return the response with its coding, and the encoder of its body."""
         if response.status == 304 and self._marked:
-            return response.changed(self._again(response.fields)), None
-        told = collect(_TOLD.findall(b"\n" + response.fields))
-        if not _may_be_coded(told):
+            return response.changed(self._restore_etag(response.fields)), None
+        content_fields = collect(_CONTENT_FIELDS.findall(b"\n" + response.fields))
+        if not _may_compress(content_fields):
             return response, None
-        fields = response.fields + _vary(told.get(b"vary", b""))
+        fields = response.fields + _vary(content_fields.get(b"vary", b""))
         coding = self._coding(response)
         if not coding:
             return response.changed(fields), None
-        fields = _STRONG_TAG.sub(_TAG_OF_CODED, _UNTRUE.sub(b"", b"\n" + fields))[1:]
+        fields = _STRONG_TAG.sub(_TAG_OF_CODED, _IDENTITY_ONLY_FIELDS.sub(b"", b"\n" + fields))[1:]
         fields += b"Content-Encoding: %b\r\n" % coding.encode("ascii")
         changed = response.changed(fields, length=CHUNKED)
         at_once = response.event_stream or response.length < 0
         return changed, CompressedBody(coders()[coding](), at_once=at_once)
 
-    def _again(self, fields: bytes) -> bytes:
+    def _restore_etag(self, fields: bytes) -> bytes:
         """Return the fields of a 304 with the client's ETag, if that is ours."""
         found = _STRONG_TAG.search(b"\n" + fields)
         if found is None or b'"%b"' % found[2] not in self._marked:
@@ -148,9 +150,9 @@ class Compression:
     def _coding(self, response: Response) -> str:
         """Return the coding for this body; empty for none."""
         status, length = response.status, response.length
-        if self._head or status in {204, 206, 304} or 0 <= length < LEAST_BYTES:
+        if self._head or status in {204, 206, 304} or 0 <= length < BYTES_MIN:
             return ""
-        return next(iter(ranked(self._asked, tuple(coders()))), "")
+        return next(iter(ranked(self._accept_encoding, tuple(coders()))), "")
 
 
 def own_tags(request: Request) -> Request:
@@ -169,12 +171,12 @@ def _marked(fields: bytes) -> frozenset[bytes]:
     return frozenset(tag + b'"' for tag in _MARKED_TAG.findall(conditions))
 
 
-def _may_be_coded(told: dict[bytes, bytes]) -> bool:
+def _may_compress(content_fields: dict[bytes, bytes]) -> bool:
     """Whether a response may and should be compressed."""
     return (
-        compressible(told.get(b"content-type", b"").decode("latin-1"))
-        and told.get(b"content-encoding", b"identity").strip().lower() == b"identity"
-        and not _NO_TRANSFORM.search(told.get(b"cache-control", b""))
+        compressible(content_fields.get(b"content-type", b"").decode("latin-1"))
+        and content_fields.get(b"content-encoding", b"identity").strip().lower() == b"identity"
+        and not _NO_TRANSFORM.search(content_fields.get(b"cache-control", b""))
     )
 
 

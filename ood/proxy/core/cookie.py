@@ -20,7 +20,7 @@ PART_BYTES = 9
 """Size of each part: large enough to be unguessable; encodes to 12 characters."""
 
 _PART_CHARACTERS = PART_BYTES * 4 // 3
-_FETCHED_BY = re.compile(rb"\n(?i:sec-fetch-site):[ \t]*([a-z-]+)")
+_FETCH_SITE = re.compile(rb"\n(?i:sec-fetch-site):[ \t]*([a-z-]+)")
 _ORIGIN = re.compile(rb"\n(?i:origin):[ \t]*(?:[A-Za-z][A-Za-z0-9+.-]*://)?([^ \t\r]+)")
 NAMES_MAX = 1024
 """Maximum number of cached patterns, one for each app that others route to."""
@@ -89,9 +89,9 @@ def is_cross_site(fields: bytes, host: bytes) -> bool:
     Browsers that don't say so, such as Safari before 16.4, send the page's origin.
     """
     lines = b"\n" + fields
-    told = _FETCHED_BY.search(lines)
-    if told is not None:
-        return told[1] == b"cross-site"
+    fetch_site = _FETCH_SITE.search(lines)
+    if fetch_site is not None:
+        return fetch_site[1] == b"cross-site"
     origin = _ORIGIN.search(lines)
     return origin is not None and origin[1].lower() != host.lower()
 

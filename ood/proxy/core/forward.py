@@ -35,15 +35,15 @@ _HOP_BY_HOP = (
     rb"|[Tt](?i:e(?!:[ \t]*trailers[ \t]*\r)|ransfer[-_]encoding)|[Uu](?i:pgrade)"
     rb"|[Hh](?i:ost|ttp2[-_]settings)"
 )
-_TOLD = rb"forwarded[-_](?:for|proto|host|port|server|prefix)|real[-_]ip"
+_FORWARDING_NAMES = rb"forwarded[-_](?:for|proto|host|port|server|prefix)|real[-_]ip"
 _REQUEST_DROPPED = re.compile(
     rb"\n(?:%b|[Ff](?i:orwarded)|[Xx][-_](?i:%b|ood[-_][^:\n]*)):[^\n]*(?=\n)"
-    % (_HOP_BY_HOP, _TOLD)
+    % (_HOP_BY_HOP, _FORWARDING_NAMES)
 )
 _LOCAL_DROPPED = re.compile(rb"\n(?:%b|[Xx][-_](?i:ood[-_][^:\n]*)):[^\n]*(?=\n)" % _HOP_BY_HOP)
 _HOST_PORT = re.compile(rb":([0-9]{1,5})\Z")
 _DEFAULT_PORTS = {b"http": 80, b"https": 443}
-_PROXY_TELLS = re.compile(rb"\n(?i:forwarded|x[-_](?:%b)):" % _TOLD)
+_FORWARDING_FIELD = re.compile(rb"\n(?i:forwarded|x[-_](?:%b)):" % _FORWARDING_NAMES)
 _RESPONSE_DROPPED = re.compile(
     rb"\n(?:[Cc](?i:onnection)|[Kk](?i:eep-alive)|[Pp](?i:roxy-connection)"
     rb"|[Tt](?i:ransfer-encoding)|[Uu](?i:pgrade)|[Xx](?i:-ood-[^:\n]*)):[^\n]*(?=\n)"
@@ -82,14 +82,14 @@ class Peer(msgspec.Struct, frozen=True):
     :ivar port: the client's port.
     :ivar scheme: ``http`` or ``https``.
     :ivar local_port: the port on which the request came in.
-    :ivar told: whether a trusted proxy has reported it.
+    :ivar from_proxy: whether these values come from a trusted proxy's forwarding headers.
     :ivar host: the host that the client requested from that proxy; empty if unknown.
     :ivar local: whether a local client, such as another web server in front of the app, connected
         to the app's own port. Its forwarding headers are kept.
     :ivar prefix: the path prefix stripped by routes or by that proxy.
     :ivar sender: the app whose worker holds the visitor's connection and relayed the request; empty
         if the request arrived directly.
-    :ivar certified: the app for which the client has shown a certificate; see also
+    :ivar certified: the app for which the client presented a certificate; see also
         :data:`UNCERTIFIED`.
     """
 
@@ -97,7 +97,7 @@ class Peer(msgspec.Struct, frozen=True):
     port: int
     scheme: bytes
     local_port: int
-    told: bool = False
+    from_proxy: bool = False
     host: bytes = b""
     prefix: bytes = b""
     local: bool = False
@@ -117,11 +117,11 @@ def client_key(address: str) -> bytes:
 
 
 def forwarded_fields(peer: Peer, host: bytes) -> bytes:
-    """Return the fields that identify an app's client."""
+    """Return the forwarding fields that identify the client to the app."""
     address, port = peer.address.encode("latin-1"), peer.local_port
-    if not peer.told:  # a router may forward another port to ours: the host has the client's
-        asked = _HOST_PORT.search(host)
-        port = int(asked[1]) if asked else _DEFAULT_PORTS[peer.scheme]
+    if not peer.from_proxy:  # behind port forwarding, only Host has the client's port
+        host_port = _HOST_PORT.search(host)
+        port = int(host_port[1]) if host_port else _DEFAULT_PORTS[peer.scheme]
     node = b'"[%b]"' % address if b":" in address else address
     return (
         b"X-Forwarded-For: %b\r\nX-Forwarded-Proto: %b\r\nX-Forwarded-Host: %b\r\n"
@@ -136,13 +136,17 @@ def may_forward(request: Request) -> bool:
     return found is None or int(found[2]) > 0
 
 
-def _one_less(found: re.Match[bytes]) -> bytes:
+def _decrement(found: re.Match[bytes]) -> bytes:
     return b"%b%d" % (found[1], int(found[2]) - 1)
 
 
-def tells_of_clients(request: Request, peer: Peer) -> bool:
+def keeps_forwarding_fields(request: Request, peer: Peer) -> bool:
     """Whether a local web server is passing the client's identity on to the app."""
-    return peer.local and not peer.told and bool(_PROXY_TELLS.search(b"\n" + request.fields))
+    return (
+        peer.local
+        and not peer.from_proxy
+        and bool(_FORWARDING_FIELD.search(b"\n" + request.fields))
+    )
 
 
 def request_fields(request: Request) -> bytes:
@@ -161,19 +165,19 @@ def with_destination(
     :param own_host: the host for the upstream, if it isn't the client's.
     """
 
-    def known(found: re.Match[bytes]) -> bytes:
-        name, there, path = found.groups()
-        if there is not None and there.lower() != host.lower():
+    def rewrite(found: re.Match[bytes]) -> bytes:
+        name, authority, path = found.groups()
+        if authority is not None and authority.lower() != host.lower():
             return found[0]
         if peer.prefix and is_below(path, peer.prefix):
             path = path[len(peer.prefix) :] or b"/"
         return (
             name + path
-            if there is None
-            else b"%b%b://%b%b" % (name, scheme, own_host or there, path)
+            if authority is None
+            else b"%b%b://%b%b" % (name, scheme, own_host or authority, path)
         )
 
-    return _DESTINATION.sub(known, b"\n" + fields)[1:]
+    return _DESTINATION.sub(rewrite, b"\n" + fields)[1:]
 
 
 def request_head(
@@ -197,16 +201,16 @@ def request_head(
     :param own_host: the host for the upstream; empty for the client's.
     """
     host = request.host or b""
-    more = b"" if pipe and not peer.told else forwarded_fields(peer, peer.host or host)
-    if tells_of_clients(request, peer):
+    more = b"" if pipe and not peer.from_proxy else forwarded_fields(peer, peer.host or host)
+    if keeps_forwarding_fields(request, peer):
         fields, more = _drop(_LOCAL_DROPPED, request.fields), b""
     elif fields is None:
         fields = request_fields(request)
     if request.method in _WITH_DESTINATION:
-        spoken = peer.scheme if pipe else scheme
-        fields = with_destination(fields, host, peer, spoken, own_host)
+        upstream_scheme = peer.scheme if pipe else scheme
+        fields = with_destination(fields, host, peer, upstream_scheme, own_host)
     if request.method in _WITH_MAX_FORWARDS and not pipe:
-        fields = _MAX_FORWARDS.sub(_one_less, b"\n" + fields)[1:]
+        fields = _MAX_FORWARDS.sub(_decrement, b"\n" + fields)[1:]
     if peer.prefix:
         more += b"X-Forwarded-Prefix: %b\r\n" % peer.prefix
     if loop_mark:
@@ -256,13 +260,13 @@ def with_location(response: Response, own_host: bytes, request: Request, peer: P
     """
     host = peer.host or request.host or b""
 
-    def known(found: re.Match[bytes]) -> bytes:
-        name, there, rest = found.groups()
-        if there.lower() != own_host:
+    def rewrite(found: re.Match[bytes]) -> bytes:
+        name, authority, rest = found.groups()
+        if authority.lower() != own_host:
             return found[0]
         return b"%b%b://%b%b" % (name, peer.scheme, host, rest)
 
-    return response.changed(_LOCATION.sub(known, b"\n" + response.fields)[1:])
+    return response.changed(_LOCATION.sub(rewrite, b"\n" + response.fields)[1:])
 
 
 def response_head(
@@ -307,7 +311,7 @@ def last_chunks(payload: bytes, trailers: bytes) -> bytes:
     return (payload and encode_chunk(payload)) + encode_end(trailer_fields(trailers))
 
 
-def told_peer(request: Request) -> Peer | None:
+def legacy_peer(request: Request) -> Peer | None:
     """Parse a request's origin as sent by the guard of an older release."""
     match = _PEER.search(b"\n" + request.fields)
     if match is None:
@@ -331,23 +335,30 @@ class HeadCache:
     The caller of :meth:`forget` limits their lifetime, because they may include passwords.
     """
 
-    __slots__ = ("_listed", "_opened", "_passed", "_replies", "_requests", "_shown")
+    __slots__ = (
+        "_field_lists",
+        "_request_fields",
+        "_requests",
+        "_response_fields",
+        "_responses",
+        "_stream_requests",
+    )
 
     def __init__(self) -> None:
         self._requests: dict[bytes, Request] = {}
-        self._passed: dict[bytes, bytes] = {}
-        self._replies: dict[bytes, Response] = {}
-        self._shown: dict[bytes, bytes] = {}
-        self._opened: dict[tuple[tuple[Field, ...], bool], Request] = {}
-        self._listed: dict[tuple[int, bytes], Sequence[Field]] = {}
+        self._request_fields: dict[bytes, bytes] = {}
+        self._responses: dict[bytes, Response] = {}
+        self._response_fields: dict[bytes, bytes] = {}
+        self._stream_requests: dict[tuple[tuple[Field, ...], bool], Request] = {}
+        self._field_lists: dict[tuple[int, bytes], Sequence[Field]] = {}
 
     def forget(self) -> None:
         self._requests.clear()
-        self._passed.clear()
-        self._replies.clear()
-        self._shown.clear()
-        self._opened.clear()
-        self._listed.clear()
+        self._request_fields.clear()
+        self._responses.clear()
+        self._response_fields.clear()
+        self._stream_requests.clear()
+        self._field_lists.clear()
 
     def request(self, data: bytes, longest: int = HEAD_BYTES_MAX) -> Request | None:
         """Cached :func:`~ood.proxy.core.heads.parse_request`.
@@ -358,9 +369,9 @@ class HeadCache:
         end = data.find(b"\r\n\r\n", 0, CACHED_BYTES_MAX) + 4
         # Exclude the body: hashing it would take longer than everything else.
         head = data[:end]
-        known = requests.get(head)
-        if known is not None:
-            return known
+        cached = requests.get(head)
+        if cached is not None:
+            return cached
         request = parse_request(data, longest)
         if request is not None and request.end == end:
             if len(requests) >= CACHED_MAX:
@@ -368,17 +379,17 @@ class HeadCache:
             requests[head] = request
         return request
 
-    def passed(self, request: Request) -> bytes:
+    def request_fields(self, request: Request) -> bytes:
         """Cached :func:`request_fields`."""
         fields = request.fields
         if len(fields) > CACHED_BYTES_MAX:
             return request_fields(request)
-        known = self._passed.get(fields)
-        if known is None:
-            if len(self._passed) >= CACHED_MAX:
-                self._passed.clear()
-            known = self._passed[fields] = request_fields(request)
-        return known
+        cached = self._request_fields.get(fields)
+        if cached is None:
+            if len(self._request_fields) >= CACHED_MAX:
+                self._request_fields.clear()
+            cached = self._request_fields[fields] = request_fields(request)
+        return cached
 
     def response(self, data: bytes, *, to_head: bool) -> Response | None:
         """Cached :func:`~ood.proxy.core.heads.parse_response`.
@@ -389,26 +400,26 @@ class HeadCache:
         if to_head or not 3 < end <= CACHED_BYTES_MAX:
             return parse_response(data, to_head=to_head)
         head = data[:end]
-        known = self._replies.get(head)
-        if known is None:
-            known = parse_response(head, to_head=False)
-            assert known is not None
-            if len(self._replies) >= CACHED_MAX:
-                self._replies.clear()
-            self._replies[head] = known
-        return known
+        cached = self._responses.get(head)
+        if cached is None:
+            cached = parse_response(head, to_head=False)
+            assert cached is not None
+            if len(self._responses) >= CACHED_MAX:
+                self._responses.clear()
+            self._responses[head] = cached
+        return cached
 
-    def shown(self, response: Response) -> bytes:
+    def response_fields(self, response: Response) -> bytes:
         """Cached :func:`response_fields`."""
         fields = response.fields
         if response.status == 204 or len(fields) > CACHED_BYTES_MAX:
             return response_fields(response)
-        known = self._shown.get(fields)
-        if known is None:
-            if len(self._shown) >= CACHED_MAX:
-                self._shown.clear()
-            known = self._shown[fields] = response_fields(response)
-        return known
+        cached = self._response_fields.get(fields)
+        if cached is None:
+            if len(self._response_fields) >= CACHED_MAX:
+                self._response_fields.clear()
+            cached = self._response_fields[fields] = response_fields(response)
+        return cached
 
     # The same for HTTP/2.
 
@@ -420,28 +431,30 @@ class HeadCache:
         :raises StreamError: as there.
         :raises MalformedError: as there.
         """
-        asked = tuple(fields), ended
-        known = self._opened.get(asked)
-        if known is not None:
-            return known
+        cache_key = tuple(fields), ended
+        cached = self._stream_requests.get(cache_key)
+        if cached is not None:
+            return cached
         request = read_request(fields, ended=ended, key=key)
         if request.end <= CACHED_BYTES_MAX and not request.upgrade:
-            if len(self._opened) >= CACHED_MAX:
-                self._opened.clear()
-            self._opened[asked] = request
+            if len(self._stream_requests) >= CACHED_MAX:
+                self._stream_requests.clear()
+            self._stream_requests[cache_key] = request
         return request
 
-    def listed(self, response: Response) -> Sequence[Field]:
+    def field_list(self, response: Response) -> Sequence[Field]:
         """Cached :func:`~ood.proxy.core.h2.field_list` for a final response."""
-        fields = self.shown(response)
+        fields = self.response_fields(response)
         if len(fields) > CACHED_BYTES_MAX:
             return field_list(response.status, fields)
-        known = self._listed.get((response.status, fields))
-        if known is None:
-            if len(self._listed) >= CACHED_MAX:
-                self._listed.clear()
-            known = self._listed[response.status, fields] = field_list(response.status, fields)
-        return known
+        cached = self._field_lists.get((response.status, fields))
+        if cached is None:
+            if len(self._field_lists) >= CACHED_MAX:
+                self._field_lists.clear()
+            cached = self._field_lists[response.status, fields] = field_list(
+                response.status, fields
+            )
+        return cached
 
 
 def loop_mark(secret: bytes, app: str, address: str) -> bytes:

@@ -72,7 +72,7 @@ def collect(
 
 def tokens(value: bytes) -> list[bytes]:
     """Return the elements of a comma-separated list in lower case."""
-    return [part for part in (one.strip(b" \t") for one in value.lower().split(b",")) if part]
+    return [part for part in (item.strip(b" \t") for item in value.lower().split(b",")) if part]
 
 
 def binds_connection(value: bytes) -> bool:
@@ -93,7 +93,7 @@ def remove_named(fields: bytes, options: Iterable[bytes]) -> bytes:
     if not unwanted:
         return fields
     lines = fields.splitlines(keepends=True)
-    return b"".join([one for one in lines if one.partition(b":")[0].lower() not in unwanted])
+    return b"".join([line for line in lines if line.partition(b":")[0].lower() not in unwanted])
 
 
 def explain_fields(lines: bytes) -> str:

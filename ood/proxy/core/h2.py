@@ -46,13 +46,13 @@ def read_request(
     :raises StreamError: it violates HTTP/2.
     :raises MalformedError: it has to be answered with an error.
     """
-    pseudo, regular = _divided(fields)
+    pseudo, regular = _split_pseudo(fields)
     _check(pseudo, regular)
     host = _host(pseudo, regular)
     if pseudo[b":method"] == b"CONNECT":
         if pseudo.get(b":protocol") != b"websocket":
             raise no_tunnels()
-        method, extra = b"GET", _opening(regular, key())
+        method, extra = b"GET", _websocket_fields(regular, key())
     else:
         method, extra = pseudo[b":method"], _framing(regular, ended=ended)
     head = b"%b %b HTTP/1.1\r\nhost: %b\r\n%b%b\r\n" % (
@@ -68,7 +68,7 @@ def read_request(
     return request
 
 
-def _divided(fields: Sequence[Field]) -> tuple[dict[bytes, bytes], list[Field]]:
+def _split_pseudo(fields: Sequence[Field]) -> tuple[dict[bytes, bytes], list[Field]]:
     """Return pseudo-header fields by name, and the others, with the cookie's parts joined."""
     pseudo: dict[bytes, bytes] = {}
     regular: list[Field] = []
@@ -107,7 +107,7 @@ def _check(pseudo: dict[bytes, bytes], regular: list[Field]) -> None:
         raise StreamError("method, scheme or path is missing or wrong")
     path = pseudo[b":path"]
     if not _TARGET.fullmatch(path) or not (path[:1] == b"/" or path == b"*"):
-        raise StreamError("the path is none")
+        raise StreamError("the path is invalid")
     if not _METHOD.fullmatch(pseudo[b":method"]):
         raise StreamError("the method is not a word")
     if b":protocol" in pseudo and pseudo[b":method"] != b"CONNECT":
@@ -140,7 +140,7 @@ def _framing(regular: list[Field], *, ended: bool) -> bytes:
     return b"" if lengths else b"transfer-encoding: chunked\r\n"
 
 
-def _opening(regular: list[Field], key: bytes) -> bytes:
+def _websocket_fields(regular: list[Field], key: bytes) -> bytes:
     """Return the fields that open a WebSocket in HTTP/1.1."""
     regular[:] = [
         field for field in regular if field[0] not in (b"sec-websocket-key", b"content-length")
@@ -207,5 +207,5 @@ def trailer_lines(fields: Sequence[Field]) -> bytes:
     """
     names = b"".join([name + b"\n" for name, _ in fields])
     if not _NAMES.fullmatch(names) or any(_FORBIDDEN.search(value) for _, value in fields):
-        raise StreamError("the trailers hold what is not allowed")
+        raise StreamError("a trailer field is invalid")
     return b"".join([b"%b: %b\r\n" % field for field in fields])

@@ -287,7 +287,7 @@ def _explain_request(head: bytes) -> tuple[int, str]:
 class Preface(enum.Enum):
     """Opening bytes that aren't an HTTP/1.1 request."""
 
-    INCOMPLETE = "more must come to tell"
+    INCOMPLETE = "too short to classify"
     LONG = "a request whose head is longer than most apps take"
     TLS = "a TLS handshake"
     HTTP2 = "HTTP/2 with prior knowledge"

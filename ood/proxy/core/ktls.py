@@ -69,7 +69,7 @@ class KtlsKeys(msgspec.Struct, frozen=True):
 
     def __repr__(self) -> str:
         """Omit the keys."""
-        return "Keys()"
+        return "KtlsKeys(...)"
 
 
 def records(data: bytes) -> Iterator[tuple[int, bytes]]:
@@ -94,13 +94,13 @@ def tls13_keys(cipher: Cipher, secrets: Mapping[bytes, bytes], last_flight: byte
     """
     sent = sum(kind == _APPLICATION_DATA for kind, _ in records(last_flight))
 
-    def one(label: bytes, number: int) -> bytes:
+    def keys_for(label: bytes, number: int) -> bytes:
         secret = secrets[label]
         key = _expand_label(secret, b"key", cipher.key, cipher.digest)
         nonce = _expand_label(secret, b"iv", _NONCE_BYTES, cipher.digest)
         return _info(cipher, _TLS13, key, nonce, number)
 
-    return KtlsKeys(one(SERVER_SECRET, sent), one(CLIENT_SECRET, 0))
+    return KtlsKeys(keys_for(SERVER_SECRET, sent), keys_for(CLIENT_SECRET, 0))
 
 
 def tls12_keys(

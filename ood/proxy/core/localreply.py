@@ -29,7 +29,7 @@ small{{color:#666}}</style>
 {more}<hr><small>{status} &middot; ood</small>
 </html>
 """
-TITLES = {one.value: one.phrase for one in HTTPStatus} | {
+TITLES = {status.value: status.phrase for status in HTTPStatus} | {
     413: "Content Too Large",
     416: "Range Not Satisfiable",
 }
@@ -48,9 +48,11 @@ _TEXTS = {
 }
 """Advice for visitors, by error; other errors are faults of programs."""
 _HTML_ACCEPTED = re.compile(rb"(?:^|,)[ \t]*(?:text/(?:html|\*)|\*/\*)")
-_OURS_LASTING = frozenset(("content-type", "date", "retry-after", "location", "www-authenticate"))
+_PROTECTED_IF_CACHEABLE = frozenset(
+    ("content-type", "date", "retry-after", "location", "www-authenticate")
+)
 """Fields of a page that a site's own headers don't replace."""
-_OURS = _OURS_LASTING | {"cache-control"}
+_PROTECTED = _PROTECTED_IF_CACHEABLE | {"cache-control"}
 """Likewise for a page that must not be cached."""
 
 
@@ -67,7 +69,7 @@ class LocalReply(msgspec.Struct, frozen=True):
     :ivar html: the site's own page; empty for ood's.
     :ivar own_fields: fields that the site adds to all responses.
     :ivar raw: body for programs; empty for a page for people.
-    :ivar lasting: whether browsers and caches may store it.
+    :ivar cacheable: whether browsers and caches may store it.
     """
 
     status: int
@@ -81,7 +83,7 @@ class LocalReply(msgspec.Struct, frozen=True):
     html: bytes = b""
     own_fields: Mapping[str, str] = {}
     raw: bytes = b""
-    lasting: bool = False
+    cacheable: bool = False
 
 
 def explained(page: LocalReply, address: str, fields: bytes) -> LocalReply:
@@ -102,18 +104,18 @@ def asleep() -> LocalReply:
     return LocalReply(200, "This site is asleep. The next visitor wakes it.")
 
 
-def redirect(status: int, location: bytes, *, lasting: bool = False) -> LocalReply:
+def redirect(status: int, location: bytes, *, cacheable: bool = False) -> LocalReply:
     """Return a redirect response.
 
-    :param lasting: browsers may remember it.
+    :param cacheable: browsers may remember it.
     """
     where = location.decode("latin-1")
     field = b"Location: %b\r\n" % location
-    return LocalReply(status, f"This page is at {where}", fields=field, lasting=lasting)
+    return LocalReply(status, f"This page is at {where}", fields=field, cacheable=cacheable)
 
 
 def gone() -> LocalReply:
-    return LocalReply(410, "This page was removed.", lasting=True)
+    return LocalReply(410, "This page was removed.", cacheable=True)
 
 
 def key_authorization(value: bytes) -> LocalReply:
@@ -278,12 +280,14 @@ def parts(page: LocalReply, accept: bytes) -> tuple[bytes, bytes]:
     """Return the header fields of ``page``, each with its line end, and its body."""
     kind, body = _body(page, accept)
     text = f"Content-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
-    if not page.lasting:
+    if not page.cacheable:
         text += "Cache-Control: no-store\r\n"
     if page.retry_after:
         text += f"Retry-After: {page.retry_after}\r\n"
     for name, value in page.own_fields.items():
-        if value and name.lower() not in (_OURS_LASTING if page.lasting else _OURS):
+        if value and name.lower() not in (
+            _PROTECTED_IF_CACHEABLE if page.cacheable else _PROTECTED
+        ):
             text += f"{name}: {value}\r\n"
     return text.encode("latin-1") + page.fields, body
 
@@ -294,9 +298,9 @@ def _body(page: LocalReply, accept: bytes) -> tuple[str, bytes]:
         return "application/octet-stream", page.raw
     if page.html and (not accept or _HTML_ACCEPTED.search(accept)):
         return "text/html; charset=utf-8", page.html
-    more = [one for one in (page.reason, page.hint) if one] if page.shows_reason else []
+    more = [line for line in (page.reason, page.hint) if line] if page.shows_reason else []
     if b"text/html" in accept:
-        lines = "".join(f"<p><small>{escape(one)}</small></p>\n" for one in more)
+        lines = "".join(f"<p><small>{escape(line)}</small></p>\n" for line in more)
         text = _HTML.format(status=page.status, title=title, text=escape(page.text), more=lines)
         return "text/html; charset=utf-8", text.encode()
     if b"application/json" in accept:

@@ -24,9 +24,9 @@ FRAMING_BYTES_MAX = 262_144
 """Burst of overhead frames that an HTTP/2 client may send: 15,000 pings."""
 FRAMING_BYTES_PER_SECOND = 1_024
 """Sustained rate of overhead frames: 60 pings a second."""
-HEAD_WORTH_BYTES = 32_768
+HEAD_CREDIT_BYTES = 32_768
 """Overhead allowance for each request; no head is longer."""
-BODY_WORTH = 8
+BODY_CREDIT = 8
 """Overhead allowance per body byte in either direction: small frames pass, empty ones don't.
 """
 
@@ -37,21 +37,21 @@ class FrameFlood:
     Pings, settings, small window updates and empty frames cost us time and the client next to
     nothing; each library only counts some of them.
 
-    :ivar worth: allowance earned since the last call of :meth:`flood`.
+    :ivar credit: allowance earned since the last call of :meth:`flood`.
     """
 
-    __slots__ = ("_bytes", "_since", "worth")
+    __slots__ = ("_bytes", "_since", "credit")
 
     def __init__(self, now: float) -> None:
         self._bytes = 0.0
         self._since = now
-        self.worth = 0
+        self.credit = 0
 
     def flood(self, size: int, now: float) -> bool:
         """Count ``size`` received bytes; return whether the allowance is exceeded."""
-        reason = self.worth + (now - self._since) * FRAMING_BYTES_PER_SECOND
+        reason = self.credit + (now - self._since) * FRAMING_BYTES_PER_SECOND
         self._bytes = max(0.0, self._bytes + size - reason)
-        self._since, self.worth = now, 0
+        self._since, self.credit = now, 0
         return self._bytes > FRAMING_BYTES_MAX
 
 
@@ -87,8 +87,8 @@ class MinRate:
         return found < elapsed * BYTES_PER_SECOND_MIN
 
 
-class ReadPatience:
-    """Determines how long a client with a full window may be processing its data.
+class ReadDeadline:
+    """The deadline for a client with a full window, extended by the data that it has accepted.
 
     HTTP/2 has windows of megabytes, and slow clients only enlarge them after reading half of it.
 

@@ -26,7 +26,7 @@ _FIELD = re.compile(rb"\n(?i:x-ood-passed-on):[ \t]*([A-Za-z0-9_=-]+)[ \t]*\r\n"
 _DECLINED = b"X-Ood-Declined: 1\r\n"
 
 
-class _Told(msgspec.Struct, frozen=True, omit_defaults=True):
+class _Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     """The wire format; another version of ood may have fewer or more fields."""
 
     app: str
@@ -46,7 +46,7 @@ class _Told(msgspec.Struct, frozen=True, omit_defaults=True):
 def passed_on_head(routed: RoutedRequest) -> bytes:
     """Return the request's head for another machine."""
     peer = routed.peer
-    told = _Told(
+    envelope = _Envelope(
         app=routed.app,
         address=peer.address,
         port=peer.port,
@@ -55,12 +55,12 @@ def passed_on_head(routed: RoutedRequest) -> bytes:
         site=routed.site,
         below=routed.below,
         grpc=routed.request.grpc,
-        told=peer.told,
+        told=peer.from_proxy,
         host=peer.host.decode("latin-1"),
         prefix=peer.prefix.decode("latin-1"),
         local=peer.local,
     )
-    value = urlsafe_b64encode(msgspec.msgpack.encode(told))
+    value = urlsafe_b64encode(msgspec.msgpack.encode(envelope))
     return forward.unchanged_head(routed.request, b"X-Ood-Passed-On: %b\r\n" % value)
 
 
@@ -68,22 +68,24 @@ def read_passed_on(request: Request) -> RoutedRequest | None:
     """Return a request as another machine has routed it; None if its data is invalid."""
     found = _FIELD.findall(b"\n" + request.fields)
     try:
-        told = msgspec.msgpack.decode(urlsafe_b64decode(found[-1]), type=_Told)
+        envelope = msgspec.msgpack.decode(urlsafe_b64decode(found[-1]), type=_Envelope)
         peer = Peer(
-            told.address,
-            told.port,
-            told.scheme.encode("ascii"),
-            told.local_port,
-            told=told.told,
-            host=told.host.encode("latin-1"),
-            prefix=told.prefix.encode("latin-1"),
-            local=told.local,
+            envelope.address,
+            envelope.port,
+            envelope.scheme.encode("ascii"),
+            envelope.local_port,
+            from_proxy=envelope.told,
+            host=envelope.host.encode("latin-1"),
+            prefix=envelope.prefix.encode("latin-1"),
+            local=envelope.local,
         )
     except (IndexError, ValueError):
         return None
-    if told.grpc:  # it came over HTTP/2
+    if envelope.grpc:  # it came over HTTP/2
         request = replace(request, grpc=True)
-    return RoutedRequest(told.app, request, peer, site=told.site, below=told.below, passed_on=True)
+    return RoutedRequest(
+        envelope.app, request, peer, site=envelope.site, below=envelope.below, passed_on=True
+    )
 
 
 def declined(app: str) -> LocalReply:

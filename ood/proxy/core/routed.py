@@ -83,8 +83,8 @@ def changed(
 ) -> tuple[Response, list[BodyFilter]]:
     """Apply all changes; return the response and the filters for its body."""
     filters = []
-    for one in changes:
-        response, body_filter = one.change(response)
+    for change in changes:
+        response, body_filter = change.change(response)
         if body_filter is not None:
             filters.append(body_filter)
     return response, filters
@@ -92,9 +92,9 @@ def changed(
 
 def filtered(filters: Sequence[BodyFilter], payload: bytes, *, end: bool) -> bytes:
     """Pass a part of a body, which may be empty, through all filters."""
-    for one in filters:
+    for body_filter in filters:
         if payload:
-            payload = one.feed(payload)
+            payload = body_filter.feed(payload)
         if end:
-            payload += one.end()
+            payload += body_filter.end()
     return payload

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-NAMES_SHOWN = 4
+NAMES_LISTED = 4
 """Number of a certificate's names to show: some have a hundred."""
 OPENSSL = "TLS: "
 """Prefix of OpenSSL's messages."""
@@ -34,12 +34,12 @@ def mismatch(names: Sequence[str], wanted: str) -> str:
     """Return the error message for a host name mismatch."""
     if not names:
         return f"its certificate names no host, so it is not for {wanted}"
-    shown = ", ".join(names[:NAMES_SHOWN])
-    more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
-    return f"its certificate is for {shown}{more}, not for {wanted}"
+    listed = ", ".join(names[:NAMES_LISTED])
+    more = f" and {len(names) - NAMES_LISTED} more" if len(names) > NAMES_LISTED else ""
+    return f"its certificate is for {listed}{more}, not for {wanted}"
 
 
-def verdict(
+def explain_verify_error(
     number: int, text: str, depth: int, lifetime: tuple[datetime, datetime], ca_file: str
 ) -> str:
     """Explain why a certificate isn't trusted.
@@ -62,16 +62,16 @@ def verdict(
     return f"{whose} is not trusted: {text}"
 
 
-def meaning(reason: str) -> str:
+def explain_reason(reason: str) -> str:
     """Explain an OpenSSL message."""
     low = reason.lower()
-    for part, meant in _REASONS:
+    for part, explanation in _REASONS:
         if part in low:
-            return meant
+            return explanation
     return f"TLS failed: {reason}"
 
 
-def told(text: str) -> str:
+def explain_error(text: str) -> str:
     """Explain an error of a TLS connection, which may be OpenSSL's message."""
     reason = text.removeprefix(OPENSSL)
-    return text if reason == text else meaning(reason)
+    return text if reason == text else explain_reason(reason)

@@ -21,8 +21,8 @@ from ood.model.status import UpstreamStatus
 from ood.proxy import messages as m
 from ood.proxy.core.forward import loop_mark
 from ood.proxy.core.health import BackendHealth
-from ood.proxy.core.trust import told
-from ood.proxy.external.resolver import Address, begin, known, look_up
+from ood.proxy.core.trust import explain_error
+from ood.proxy.external.resolver import Address, begin, literal_addresses, resolve_name
 
 if TYPE_CHECKING:
     from ood.model import upstreams
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
 EVENT = "health"
 """Kind of the event published when an upstream goes down or recovers."""
-LOOK_UP_SECONDS = 30.0
+RESOLVE_SECONDS = 30.0
 """Interval of name resolution, as recommended by most cloud providers."""
 
 LOST_SECONDS = 10.0
 """Minimum interval between log messages about lost requests; one shows the reason."""
-LOOP_SHOWN_SECONDS = 60.0
+LOOP_REPORTED_SECONDS = 60.0
 """How long the status reports a request loop through a server."""
 
 
@@ -58,21 +58,21 @@ class ExternalBackend(Backend):
         self._clock = shared.clock
         tls = server.tls()
         self._tls = None if tls is None else shared.tls.upstream_tls(tls)
-        self._look_ups = Background()
+        self._lookups = Background()
         self._checks = Background()
         self._next = 0
         self._timer: IDelayedCall | None = None
         self.where = server.place()
         self.http2 = self.where.http2 or None
-        self.configured(instance, server)
-        self.addresses: tuple[Address, ...] = known(self.where)
+        self.configure(instance, server)
+        self.addresses: tuple[Address, ...] = literal_addresses(self.where)
         self.health = BackendHealth()
         self.requests = 0
         self.failures = 0
-        self._missed = False  # the log has reported it as unavailable
+        self._reported_down = False  # the log has reported it as unavailable
         self.loop_mark = loop_mark(shared.secret, owner.name, server.address)
         self._looped = -math.inf
-        self._told = Throttle(shared.clock, LOST_SECONDS)
+        self._log_throttle = Throttle(shared.clock, LOST_SECONDS)
 
     @property
     def place(self) -> bytes:
@@ -84,10 +84,10 @@ class ExternalBackend(Backend):
         """Human-readable health of the server."""
         if self.health.checked is None and not self.health.lost:
             return "launching"
-        well = self.health.usable(self._clock.seconds())
-        return "online" if self.addresses and well else "errored"
+        usable = self.health.usable(self._clock.seconds())
+        return "online" if self.addresses and usable else "errored"
 
-    def configured(self, instance: int, server: upstreams.Upstream) -> None:
+    def configure(self, instance: int, server: upstreams.Upstream) -> None:
         self.instance, self.server, self.weight = instance, server, server.weight
         self.host = server.host.encode("ascii")
 
@@ -96,27 +96,27 @@ class ExternalBackend(Backend):
     def answered(self) -> None:
         self.requests += 1
         if self.health.lost:
-            self._become(self.health.after_answer())
+            self._set_health(self.health.after_answer())
 
     def failed(self, why: str) -> None:
         """Record a failed connection or a lost request."""
         self.failures += 1
         app, now = self._owner.app, self._clock.seconds()
         seconds = app.fail_timeout / 1000
-        self._become(self.health.after_failure(why, now, app.max_fails, seconds))
-        if self.accepting and self._told.allows():  # else the log contains the reason
+        self._set_health(self.health.after_failure(why, now, app.max_fails, seconds))
+        if self.accepting and self._log_throttle.allows():  # else its ejection was logged
             self._log_lost(why)
 
     def lost(self, why: str) -> None:
         """Count and log a lost request; the server stays in use."""
         self.failures += 1
-        if self._told.allows():
+        if self._log_throttle.allows():
             self._log_lost(why)
 
     def _log_lost(self, why: str) -> None:
         """Log why clients see a 502 although the server works."""
         text = f"upstream {self.server.address} lost a request: {why}"
-        self._shared.tell(m.Remark(self.app, text))
+        self._shared.send(m.AppLogLine(self.app, text))
 
     def looped(self) -> None:
         """Record a request loop. A client can fake one, so the server stays in use."""
@@ -125,12 +125,12 @@ class ExternalBackend(Backend):
 
     def refuses_chunks(self) -> None:
         if not self.needs_length:
-            self._become(replace(self.health, needs_length=True))
+            self._set_health(replace(self.health, needs_length=True))
 
     @property
     def loops(self) -> bool:
         """Whether a request loop was detected recently."""
-        return self._clock.seconds() - self._looped < LOOP_SHOWN_SECONDS
+        return self._clock.seconds() - self._looped < LOOP_REPORTED_SECONDS
 
     def connect(self) -> BackendConnection | None:
         """Open a connection; return None, and count a failure, if that fails at once."""
@@ -160,20 +160,20 @@ class ExternalBackend(Backend):
         if self.addresses:
             self.start_checks()
         else:
-            self._look_ups.run("looking a name up", self._follow_name())
+            self._lookups.run("resolving a name", self._follow_name())
 
     async def _follow_name(self) -> None:
         """Resolve the server's name periodically; on failure, keep the last good addresses."""
         while True:
             before = self.addresses
-            self.addresses = await look_up(self._shared.reactor, self.where) or before
+            self.addresses = await resolve_name(self._shared.reactor, self.where) or before
             if not self.addresses:
                 self._checked(f"its name {self.where.host} can't be resolved")
             elif not before:
                 self.health = BackendHealth()
-                self.look()
+                self.update_accepting()
                 self.start_checks()
-            await deferLater(self._clock, LOOK_UP_SECONDS)
+            await deferLater(self._clock, RESOLVE_SECONDS)
 
     def start_checks(self) -> None:
         """Restart health checks with the app's current interval."""
@@ -218,36 +218,36 @@ class ExternalBackend(Backend):
 
     def _checked(self, failure: str | None) -> None:
         if failure is not None:
-            self._next += 1  # the next one goes to another address of the name
-        self._become(self.health.after_check(failure, self._owner.app.max_fails))
+            self._next += 1  # try the name's next address
+        self._set_health(self.health.after_check(failure, self._owner.app.max_fails))
 
-    def _become(self, health: BackendHealth) -> None:
+    def _set_health(self, health: BackendHealth) -> None:
         """Update the health; notify other edges if the server's availability changes."""
         before, self.health = self.health, health
         if _availability(before) != _availability(health):
-            self._shared.tell(m.ServerHealth(self.app, self.server.address, health))
-        self.look()
+            self._shared.send(m.ServerHealth(self.app, self.server.address, health))
+        self.update_accepting()
 
     # Derived state.
 
-    def look(self) -> None:
+    def update_accepting(self) -> None:
         """Update the server's availability and log any change; repeat when an ejection ends."""
         now, health = self._clock.seconds(), self.health
         self.accepting = bool(self.addresses) and self._owner.app.running and health.usable(now)
         self.needs_length = health.needs_length
         self._cancel_timer()
         if health.out_until > now:
-            self._timer = self._clock.callLater(health.out_until - now, self.look)
-        if self.accepting and self._missed:
-            self._missed = False
+            self._timer = self._clock.callLater(health.out_until - now, self.update_accepting)
+        if self.accepting and self._reported_down:
+            self._reported_down = False
             self._announce("gets requests again")
-        elif not self.accepting and health.reason and not self._missed:
-            self._missed = True
+        elif not self.accepting and health.reason and not self._reported_down:
+            self._reported_down = True
             self._announce(f"gets no requests: {health.reason}")
         self._owner.changed()
 
     def _announce(self, text: str) -> None:
-        self._shared.tell(m.Remark(self.app, f"upstream {self.server.address} {text}", EVENT))
+        self._shared.send(m.AppLogLine(self.app, f"upstream {self.server.address} {text}", EVENT))
 
     def _cancel_timer(self) -> None:
         if self._timer is not None and self._timer.active():
@@ -256,7 +256,7 @@ class ExternalBackend(Backend):
     def stop(self) -> None:
         self.accepting = False
         self._cancel_timer()
-        _ = self._look_ups.stop()
+        _ = self._lookups.stop()
         _ = self._checks.stop()
 
     def status(self) -> UpstreamStatus:
@@ -279,7 +279,7 @@ def _availability(health: BackendHealth) -> tuple[bool | None, float, bool]:
 def _why(lost: NoAnswerError) -> str:
     error = lost.error
     if error is not None and error.errno == errno.EPROTO:
-        return told(str(error.strerror))  # the TLS handshake failed
+        return explain_error(str(error.strerror))  # the TLS handshake failed
     if error is None or lost.reached:
         return str(lost)
     return f"it can't be reached: {error.strerror}"

@@ -49,32 +49,32 @@ class LoadBalancer:
 
     def converge(self, app: App) -> None:
         before, self.app = self.app, app
-        wanted = {one.address: one for one in app.upstreams} if app.running else {}
-        for address in [one for one in self._servers if one not in wanted]:
+        wanted = {server.address: server for server in app.upstreams} if app.running else {}
+        for address in [old for old in self._servers if old not in wanted]:
             self._servers.pop(address).stop()
         for instance, (address, server) in enumerate(wanted.items()):
-            present = self._servers.get(address)
-            if present is not None and present.server.tls() != server.tls():
-                present.stop()  # with its connections, which relied on other certificates
-                present = None
-            if present is None:
-                present = self._servers[address] = ExternalBackend(self, instance, server)
-                present.start()
-            elif before.health_interval != app.health_interval and present.addresses:
-                present.start_checks()
-            present.configured(instance, server)
-            present.look()
+            existing = self._servers.get(address)
+            if existing is not None and existing.server.tls() != server.tls():
+                existing.stop()  # its connections were verified with the old settings
+                existing = None
+            if existing is None:
+                existing = self._servers[address] = ExternalBackend(self, instance, server)
+                existing.start()
+            elif before.health_interval != app.health_interval and existing.addresses:
+                existing.start_checks()
+            existing.configure(instance, server)
+            existing.update_accepting()
         self._servers = {address: self._servers[address] for address in wanted}
         self.changed()
 
     def stop(self) -> None:
         self.converge(msgspec.structs.replace(self.app, running=False))
 
-    def learn(self, address: str, health: BackendHealth) -> None:
+    def update_health(self, address: str, health: BackendHealth) -> None:
         """Apply another edge's result of a health check."""
         if address in self._servers:
             self._servers[address].health = health
-            self._servers[address].look()
+            self._servers[address].update_accepting()
 
     # Called by the proxy.
 
@@ -94,12 +94,12 @@ class LoadBalancer:
         If all were taken out because of failed requests, and none by its checks, the requests may
         be the cause: all servers are tried again rather than none.
         """
-        there = [one for one in self._servers.values() if one.addresses]
-        left = [one for one in there if one not in tried] or there
-        ready = [one for one in left if one.accepting]
+        resolved = [server for server in self._servers.values() if server.addresses]
+        untried = [server for server in resolved if server not in tried] or resolved
+        ready = [server for server in untried if server.accepting]
         if not ready:
-            ready = [one for one in left if one.health.checked is not False]
-        return [one for one in ready if not one.server.backup] or ready
+            ready = [server for server in untried if server.health.checked is not False]
+        return [server for server in ready if not server.server.backup] or ready
 
     def choose(self, tried: Collection[Backend]) -> ExternalBackend | None:
         ready = self._candidates(tried)
@@ -118,7 +118,7 @@ class LoadBalancer:
     def when_available(self) -> Deferred[None]:
         if self._candidates(()):
             return succeed(None)
-        return self._waiting.wait() if self._unknown() else fail(self._unavailable())
+        return self._waiting.wait() if self._launching() else fail(self._unavailable())
 
     def _unavailable(self) -> UnavailableError:
         if not self.app.running:
@@ -130,16 +130,16 @@ class LoadBalancer:
 
     # Called by the controller.
 
-    def _unknown(self) -> bool:
-        return any(one.state == "launching" for one in self._servers.values())
+    def _launching(self) -> bool:
+        return any(server.state == "launching" for server in self._servers.values())
 
     @property
     def state(self) -> str:
         """Human-readable health of the app."""
         if not self.app.running:
             return "stopped"
-        states = {one.state for one in self._servers.values()}
-        return next(one for one in ("online", "launching", "errored") if one in states)
+        states = {state.state for state in self._servers.values()}
+        return next(state for state in ("online", "launching", "errored") if state in states)
 
     def when_settled(self) -> Deferred[None]:
         """Fire when each server was checked, or it is stopped; fail when no server answers."""
@@ -151,9 +151,9 @@ class LoadBalancer:
         """Release or refuse waiting requests, if the outcome is known."""
         if self._candidates(()):
             self._waiting.release()
-        elif not self._unknown():
+        elif not self._launching():
             self._waiting.refuse()
-        if not len(self._settling) or self._unknown():
+        if not len(self._settling) or self._launching():
             return
         if self.state == "errored":
             self._settling.fail(self._error())
@@ -161,10 +161,10 @@ class LoadBalancer:
             self._settling.release()
 
     def _error(self) -> WorkerError:
-        message = "; ".join(self.troubles()) or "it has no upstreams"
+        message = "; ".join(self.problems()) or "it has no upstreams"
         return WorkerError(f"{self.name}: {message}", f"ood status {quote(self.name)}")
 
-    def troubles(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[str, ...]:
         found = []
         for server in self._servers.values():
             where = server.server.address
@@ -183,8 +183,8 @@ class LoadBalancer:
             wanted=0,
             port=self.app.port,
             user="",
-            trouble=self.troubles(),
-            upstreams=tuple(one.status() for one in self._servers.values()),
+            trouble=self.problems(),
+            upstreams=tuple(server.status() for server in self._servers.values()),
         )
 
 
@@ -192,7 +192,7 @@ class ExternalApps(Service):
     """All apps of type proxy.
 
     :ivar reactor: for checks and name resolution.
-    :ivar tell: sends the service a message.
+    :ivar send: sends the service a message.
     :ivar secret: makes the marks that identify returning requests.
     :ivar opener: opens files and sockets for which this process lacks the rights.
     :ivar chance: returns a random number from 0 to 1.
@@ -203,7 +203,7 @@ class ExternalApps(Service):
         self,
         reactor: Any,
         clock: IReactorTime,
-        tell: Callable[[m.FromEdge], None],
+        send: Callable[[m.FromEdge], None],
         secret: bytes,
         *,
         opener: Opener | None = None,
@@ -211,7 +211,7 @@ class ExternalApps(Service):
     ) -> None:
         self.reactor = reactor
         self.clock = clock
-        self.tell = tell
+        self.send = send
         self.secret = secret
         self.opener = opener
         self.chance = chance
@@ -232,7 +232,7 @@ class ExternalApps(Service):
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
-        for one in self.apps.values():
-            one.stop()
+        for balancer in self.apps.values():
+            balancer.stop()
         self.tls.stop()
         return succeed(None)

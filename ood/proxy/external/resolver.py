@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 
 from ood.model.upstreams import UpstreamAddress
+from ood.net.bytesonly import as_bytes_only
 from ood.net.connect import connecting_socket
-from ood.net.sifted import sifted
 from ood.proxy.opener import Opener
 
 
@@ -39,10 +39,10 @@ def begin(address: Address, opener: Opener | None = None) -> socket.socket:
             raise
         sock = socket.socket(fileno=opener.unix_socket(address.where))
         sock.setblocking(False)
-    return sifted(sock) if address.family == socket.AF_UNIX else sock
+    return as_bytes_only(sock) if address.family == socket.AF_UNIX else sock
 
 
-def known(place: UpstreamAddress) -> tuple[Address, ...]:
+def literal_addresses(place: UpstreamAddress) -> tuple[Address, ...]:
     """Return the address of ``place`` if it needs no lookup; empty for a host name."""
     if place.path:
         return (Address(socket.AF_UNIX, place.path),)
@@ -56,7 +56,7 @@ def _address(host: str, port: int) -> Address:
     return Address(family, (host, port))
 
 
-def look_up(reactor: Any, place: UpstreamAddress) -> Deferred[tuple[Address, ...]]:
+def resolve_name(reactor: Any, place: UpstreamAddress) -> Deferred[tuple[Address, ...]]:
     """Resolve a name; fire with its addresses, or an empty tuple on failure."""
 
     def resolve() -> tuple[Address, ...]:
@@ -64,6 +64,6 @@ def look_up(reactor: Any, place: UpstreamAddress) -> Deferred[tuple[Address, ...
             found = socket.getaddrinfo(place.host, place.port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError):
             return ()
-        return tuple(dict.fromkeys(_address(str(one[4][0]), place.port) for one in found))
+        return tuple(dict.fromkeys(_address(str(info[4][0]), place.port) for info in found))
 
     return deferToThreadPool(reactor, reactor.getThreadPool(), resolve)

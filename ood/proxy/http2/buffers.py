@@ -23,31 +23,31 @@ class BufferBudget:
 
     Each has its own limit, but a client can have many.
 
-    :param most: limit in bytes.
-    :ivar total: present sum.
+    :param limit: limit in bytes.
+    :ivar total: current total in bytes.
     """
 
     log = Logger()
 
-    def __init__(self, clock: IReactorTime, most: int = limits.HELD_BYTES_MAX) -> None:
-        self._most = most
-        self._held: dict[BufferHolder, int] = {}
-        self._warning = Throttle(clock, limits.HELD_WARNING_SECONDS)
+    def __init__(self, clock: IReactorTime, limit: int = limits.BUFFER_BUDGET_BYTES) -> None:
+        self._limit = limit
+        self._sizes: dict[BufferHolder, int] = {}
+        self._warning = Throttle(clock, limits.BUFFER_WARNING_SECONDS)
         self.total = 0
 
-    def holds(self, holder: BufferHolder, size: int) -> None:
+    def set_size(self, holder: BufferHolder, size: int) -> None:
         """Record the size of a holder's buffers; this may reset it."""
-        self.total += size - self._held.get(holder, 0)
+        self.total += size - self._sizes.get(holder, 0)
         if size:
-            self._held[holder] = size
+            self._sizes[holder] = size
         else:
-            self._held.pop(holder, None)
-        while self.total > self._most:
-            self._relieve()
+            self._sizes.pop(holder, None)
+        while self.total > self._limit:
+            self._reset_largest()
 
-    def _relieve(self) -> None:
-        greatest = max(self._held, key=self._held.__getitem__)
-        size = self._held[greatest]
+    def _reset_largest(self) -> None:
+        largest = max(self._sizes, key=self._sizes.__getitem__)
+        size = self._sizes[largest]
         if self._warning.allows():
             self.log.warn(
                 "clients' data takes {total} bytes in buffers, which is too much: "
@@ -55,5 +55,5 @@ class BufferBudget:
                 total=self.total,
                 size=size,
             )
-        greatest.reset()
-        self.total -= self._held.pop(greatest, 0)  # even if it failed to report it
+        largest.reset()
+        self.total -= self._sizes.pop(largest, 0)  # even if it failed to report it

@@ -15,7 +15,7 @@ from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.h2 import StreamError
 from ood.proxy.core.h2frames import FrameReader
 from ood.proxy.core.heads import Request
-from ood.proxy.core.minrate import BODY_WORTH, HEAD_WORTH_BYTES, FrameFlood, ReadPatience
+from ood.proxy.core.minrate import BODY_CREDIT, HEAD_CREDIT_BYTES, FrameFlood, ReadDeadline
 from ood.proxy.handle import handle
 from ood.proxy.http2.session import (
     RESET_BURST,
@@ -46,26 +46,26 @@ class Http2Connection(ClientStream):
 
     :ivar session: encodes and decodes frames.
     :ivar read_rate: the client's reading rate over all streams.
-    :ivar framing: detects abuse.
-    :ivar keeps: whether a request's body is waiting for its app.
+    :ivar flood_guard: detects abuse.
+    :ivar has_pending_body: whether a request's body is waiting for its app.
     """
 
     __slots__ = (
+        "_buffered",
         "_dirty",
         "_ending",
         "_entry",
         "_frames",
-        "_held",
+        "_in_transit",
         "_repeated",
+        "_repeated_bytes",
         "_resets",
         "_resets_at",
         "_streams",
-        "_underway",
-        "_unwatched",
         "_waiting",
         "context",
-        "framing",
-        "keeps",
+        "flood_guard",
+        "has_pending_body",
         "peer",
         "read_rate",
         "session",
@@ -81,19 +81,19 @@ class Http2Connection(ClientStream):
         self._streams: dict[int, Http2Stream] = {}
         self._waiting: dict[int, Http2Stream] = {}
         self._repeated: dict[int, int] = {}  # sizes of answers
-        self._unwatched = 0  # their sum
+        self._repeated_bytes = 0  # their sum
         self._dirty = False
         self._ending = False
-        self._held = 0
+        self._buffered = 0
         self._frames = FrameReader()
-        self._underway = 0  # size of data for streams that no longer exist
-        self.keeps = False
+        self._in_transit = 0  # size of data for streams that no longer exist
+        self.has_pending_body = False
         self._resets = 0.0
         self._resets_at = context.live.now
         self.session = session
         self.context = context
-        self.read_rate = ReadPatience(context.live.now)
-        self.framing = FrameFlood(context.live.now)
+        self.read_rate = ReadDeadline(context.live.now)
+        self.flood_guard = FrameFlood(context.live.now)
         context.live.add(self)
 
     def start(self) -> None:
@@ -107,9 +107,9 @@ class Http2Connection(ClientStream):
         """Write queued data at the end of this turn."""
         if not self._dirty:
             self._dirty = True
-            self._arrange()
+            self._schedule_write()
 
-    def _arrange(self) -> None:
+    def _schedule_write(self) -> None:
         """Schedule a call of :meth:`doWrite`."""
         if not self._writing and not self.context.reactor.soon(self):
             self._start_writing()
@@ -131,7 +131,7 @@ class Http2Connection(ClientStream):
         if self._ending:
             return
         try:
-            self._take(self.session.receive(data))
+            self._handle_events(self.session.receive(data))
         except Http2Error:
             self._end()
             return
@@ -143,8 +143,8 @@ class Http2Connection(ClientStream):
             return
         if self._frames.late:
             self._count_late()
-        if self.framing.flood(len(data), self.live.now):
-            self._calm()
+        if self.flood_guard.flood(len(data), self.live.now):
+            self._enhance_your_calm()
         if not self.closed:
             self.schedule()
             if self.full:
@@ -155,9 +155,9 @@ class Http2Connection(ClientStream):
 
         The client can't have known of the reset; it sends at most the rest of its window.
         """
-        late, self._frames.late = min(self._frames.late, self._underway), 0
-        self._underway -= late
-        self.framing.worth += late * BODY_WORTH
+        late, self._frames.late = min(self._frames.late, self._in_transit), 0
+        self._in_transit -= late
+        self.flood_guard.credit += late * BODY_CREDIT
 
     def ended(self) -> None:
         """Close: a client that can't acknowledge anything can't be served."""
@@ -174,9 +174,9 @@ class Http2Connection(ClientStream):
         if not self.closed:
             super().doWrite()
         if self._dirty and not self.closed:  # flushing let streams queue more
-            self._arrange()
-        if self._held or self.keeps or self._waiting:
-            self._weigh()
+            self._schedule_write()
+        if self._buffered or self.has_pending_body or self._waiting:
+            self._report_buffers()
 
     def flushed(self) -> None:
         """Close the connection to a client that reads too slowly."""
@@ -190,18 +190,18 @@ class Http2Connection(ClientStream):
             if not self.closed:
                 self.resume_reading()
 
-    def _weigh(self) -> None:
+    def _report_buffers(self) -> None:
         """Report the size of this client's buffers, which may reset the connection."""
         if self.closed:
             return
-        streams = [stream.held for stream in self._streams.values()]
-        self.keeps = any(kept for _, kept in streams)
-        self._held = held = self.backlog + sum(unsent + kept for unsent, kept in streams)
-        self.context.buffers.holds(self, held)
+        streams = [stream.buffered for stream in self._streams.values()]
+        self.has_pending_body = any(kept for _, kept in streams)
+        self._buffered = buffered = self.backlog + sum(unsent + kept for unsent, kept in streams)
+        self.context.buffers.set_size(self, buffered)
 
     def gone(self) -> None:
         """End all requests after the connection was lost."""
-        self.context.buffers.holds(self, 0)
+        self.context.buffers.set_size(self, 0)
         self.live.discard(self)
         self._lose_streams()
 
@@ -218,7 +218,7 @@ class Http2Connection(ClientStream):
         data, events = self.session.take()
         if data:
             self.write(data)
-        self._take(events)
+        self._handle_events(events)
         if self.broken:
             self.close()
             return
@@ -228,7 +228,7 @@ class Http2Connection(ClientStream):
 
     # The session's events.
 
-    def _take(self, events: list[SessionEvent]) -> None:
+    def _handle_events(self, events: list[SessionEvent]) -> None:
         for event in events:
             if self.closed or self._ending:
                 return
@@ -243,7 +243,7 @@ class Http2Connection(ClientStream):
 
     def _begin(self, head: Head) -> None:
         number = head.stream
-        self.framing.worth += HEAD_WORTH_BYTES
+        self.flood_guard.credit += HEAD_CREDIT_BYTES
         try:
             request = self.context.heads.stream_request(head.fields, ended=head.ended, key=_key)
         except StreamError:
@@ -254,7 +254,7 @@ class Http2Connection(ClientStream):
             stream = self._stream(head, _HEAD_REFUSED if to_head else _REFUSED)
             stream.page(localreply.malformed(error.status, error.why))
             return
-        if self.context.repeated.known and head.ended and self._repeat(number, request):
+        if self.context.repeated.by_request and head.ended and self._repeat(number, request):
             return
         stream = self._stream(head, request)
         handle(self.context, stream, self._entry, request, self.peer)
@@ -264,16 +264,16 @@ class Http2Connection(ClientStream):
 
         Such a stream has no timeout, so few bytes may wait for the client's windows.
         """
-        known = self.context.repeated.find(request, self._entry)
-        if known is None:
+        cached = self.context.repeated.find(request, self._entry)
+        if cached is None:
             return False
-        body = known.entry.stored.body
-        if self._unwatched + len(body) > UNSENT_HIGH_BYTES:
-            known.hits -= 1
+        body = cached.entry.stored.body
+        if self._repeated_bytes + len(body) > UNSENT_HIGH_BYTES:
+            cached.hits -= 1
             return False
         self._repeated[number] = len(body)
-        self._unwatched += len(body)
-        fields = self.context.heads.listed(known.shown)
+        self._repeated_bytes += len(body)
+        fields = self.context.heads.field_list(cached.head)
         self.session.respond(number, fields, ended=not body)
         if body:
             self.session.send(number, body, ended=True)
@@ -288,7 +288,7 @@ class Http2Connection(ClientStream):
     def _body(self, event: Data | Trailers) -> None:
         stream = self._streams.get(event.stream)
         if isinstance(event, Data):
-            self.framing.worth += len(event.data) * BODY_WORTH
+            self.flood_guard.credit += len(event.data) * BODY_CREDIT
         if stream is None:
             if isinstance(event, Data):
                 self.consumed(event.stream, len(event.data))
@@ -299,15 +299,15 @@ class Http2Connection(ClientStream):
 
     def _closed(self, event: Closed) -> None:
         stream = self._streams.pop(event.stream, None)
-        self._unwatched -= self._repeated.pop(event.stream, 0)
+        self._repeated_bytes -= self._repeated.pop(event.stream, 0)
         self._waiting.pop(event.stream, None)
         if stream is not None:
             self.live.discard(stream)
             if not (stream.body_ended or event.by_peer):
-                self._underway += STREAM_WINDOW_BYTES
+                self._in_transit += STREAM_WINDOW_BYTES
             stream.lost()
         if event.code and self._too_many_resets():
-            self._calm()
+            self._enhance_your_calm()
         elif not self._streams:
             self.deadline = self.live.now + limits.KEEP_ALIVE_IDLE_SECONDS
             if self.context.draining:
@@ -353,7 +353,7 @@ class Http2Connection(ClientStream):
             return
         self.deadline = self.live.now + limits.LINGER_SECONDS
 
-    def patience(self, stream: Http2Stream) -> float:
+    def read_deadline(self, stream: Http2Stream) -> float:
         """Return the deadline for a client that reads nothing of a stream."""
         if not stream.unsent or self.session.room(stream.number) > 0:
             if self.backlog or self._writing:  # a slow network: the connection handles it
@@ -379,7 +379,7 @@ class Http2Connection(ClientStream):
             self.session.finish(0)
             self._end()
 
-    def _calm(self) -> None:
+    def _enhance_your_calm(self) -> None:
         """Close the connection to an abusive client."""
         self.session.finish(ENHANCE_YOUR_CALM)
         self._end()

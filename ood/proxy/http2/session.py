@@ -102,7 +102,7 @@ class Http2Session(Protocol):
     def receive(self, data: bytes) -> list[SessionEvent]:
         """Decode received data to events.
 
-        :raises SessionError: the connection can't continue.
+        :raises Http2Error: the connection can't continue.
         """
 
     def take(self) -> tuple[bytes, list[SessionEvent]]:

@@ -11,7 +11,7 @@ from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.h2 import Field, StreamError, accepts, field_list, trailer_lines, trailer_list
 from ood.proxy.core.heads import Request, Response, parse_response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.minrate import BODY_WORTH, ReadPatience
+from ood.proxy.core.minrate import BODY_CREDIT, ReadDeadline
 from ood.proxy.downstream import Handler, current_date
 from ood.traffic.traffic import PAGE, OpenRequest
 
@@ -41,22 +41,22 @@ class Http2Stream:
     """
 
     __slots__ = (
+        "_blocked",
         "_connection",
         "_ended",
-        "_held_up",
         "_left",
         "_paused",
         "_pending",
-        "_raw",
         "_request",
         "_trailers",
+        "_tunneling",
         "body_ended",
-        "counted",
         "deadline",
         "handler",
         "number",
         "peer",
         "read_rate",
+        "stats",
         "unsent",
     )
 
@@ -64,11 +64,11 @@ class Http2Stream:
         self, connection: Http2Connection, number: int, request: Request, *, ended: bool
     ) -> None:
         self.handler: Handler | None = None
-        self.counted: OpenRequest | None = None
+        self.stats: OpenRequest | None = None
         self.peer = connection.peer
         self.number = number
         self.unsent = 0
-        self.read_rate = ReadPatience(connection.live.now)
+        self.read_rate = ReadDeadline(connection.live.now)
         self.deadline = connection.live.now + limits.BODY_IDLE_SECONDS
         self._connection = connection
         self._request = request
@@ -77,9 +77,9 @@ class Http2Stream:
         self._trailers = b""
         self._pending = bytearray()
         self._paused = True
-        self._raw = False
+        self._tunneling = False
         self._ended = False
-        self._held_up = False
+        self._blocked = False
 
     @property
     def version(self) -> str:
@@ -92,7 +92,7 @@ class Http2Stream:
         return connection.full or connection.session.unsent(self.number) > UNSENT_HIGH_BYTES
 
     @property
-    def held(self) -> tuple[int, int]:
+    def buffered(self) -> tuple[int, int]:
         """Bytes buffered for the client, and bytes buffered for the app."""
         return self.unsent, len(self._pending)
 
@@ -111,19 +111,19 @@ class Http2Stream:
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
     ) -> None:
         """Send the head of the final response and the beginning of its body."""
-        if self.counted is not None:
-            self.counted.status, self.counted.size = response.status, len(data)
+        if self.stats is not None:
+            self.stats.status, self.stats.size = response.status, len(data)
         self._connection.context.counters.statuses[response.status] += 1
-        fields = self._connection.context.heads.listed(response)
+        fields = self._connection.context.heads.field_list(response)
         self._respond(fields, ended=end and not data and not trailers)
         if data or trailers:
             self._send(data, end=end, trailers=trailers)
         if end:
-            self._over()
+            self._finish_request()
 
     def data(self, payload: bytes) -> None:
-        if self.counted is not None:
-            self.counted.size += len(payload)
+        if self.stats is not None:
+            self.stats.size += len(payload)
         self._send(payload)
 
     def file(self, file: File, start: int, length: int) -> FilePart | None:  # noqa: ARG002
@@ -132,28 +132,28 @@ class Http2Stream:
 
     def end(self, payload: bytes = b"", trailers: bytes = b"") -> None:
         """End the body; in a tunnel, half-close the stream."""
-        if self.counted is not None:
-            self.counted.size += len(payload)
+        if self.stats is not None:
+            self.stats.size += len(payload)
         self._send(payload, end=True, trailers=trailers)
-        if not self._raw:
-            self._over()
+        if not self._tunneling:
+            self._finish_request()
 
     def page(self, page: LocalReply) -> None:
-        request, counted = self._request, self.counted
-        if counted is not None:
-            counted.way = PAGE
-            page = self._connection.context.own_page(page, counted.app, request, self.peer)
+        request, stats = self._request, self.stats
+        if stats is not None:
+            stats.via = PAGE
+            page = self._connection.context.finish_page(page, stats.app, request, self.peer)
         accept = localreply.accepted(request.fields)
         to_head = request.method == b"HEAD"
-        whole = localreply.render(
+        rendered = localreply.render(
             page, date=current_date(), accept=accept, to_head=to_head, close=False
         )
-        response = parse_response(whole, to_head=to_head)
+        response = parse_response(rendered, to_head=to_head)
         assert response is not None
-        self.reply(response, whole[response.end :], end=True)
+        self.reply(response, rendered[response.end :], end=True)
 
     def abort(self) -> None:
-        self._count()
+        self._record_stats()
         self._connection.session.reset(self.number, INTERNAL_ERROR)
         self._connection.schedule()
 
@@ -173,23 +173,23 @@ class Http2Stream:
         if end and (after or not payload):
             session.end(self.number, after)
         self._ended |= end
-        self._held_up = self.full
+        self._blocked = self.full
         self._connection.wrote(self)
 
-    def _over(self) -> None:
+    def _finish_request(self) -> None:
         """End the request; reset the stream if the client still sends its body."""
-        self._count()
+        self._record_stats()
         self._pending.clear()
         self.deadline = self._connection.live.now + limits.BODY_IDLE_SECONDS
         if not self.body_ended:
             self._connection.wrote(self)
 
-    def _count(self) -> None:
+    def _record_stats(self) -> None:
         """Record the finished request in the statistics."""
         self.handler = None
-        if self.counted is not None:
-            self.counted.end()
-            self.counted = None
+        if self.stats is not None:
+            self.stats.end()
+            self.stats = None
 
     # Connection-based authentication needs one request at a time, so browsers use HTTP/1.1.
 
@@ -207,12 +207,12 @@ class Http2Stream:
         """Accept a WebSocket, with 200 instead of HTTP/1.1's 101."""
         if not accepts(self._request, response):
             raise MalformedError(502, "its Sec-WebSocket-Accept does not match the key")
-        self._raw = self._paused = True
+        self._tunneling = self._paused = True
         self._connection.context.counters.statuses[101] += 1
-        if self.counted is not None:
-            self.counted.switched(len(data))
+        if self.stats is not None:
+            self.stats.switched(len(data))
         fields = field_list(200, forward.response_fields(response))
-        self._respond([one for one in fields if one[0] not in _FOR_HTTP1_ONLY], ended=False)
+        self._respond([field for field in fields if field[0] not in _FOR_HTTP1_ONLY], ended=False)
         if data:
             self._send(data)
 
@@ -220,7 +220,7 @@ class Http2Stream:
         """Close both directions once everything was sent."""
         if not self._ended:
             self._send(b"", end=True)
-        self._over()
+        self._finish_request()
 
     # Request body and timeouts.
 
@@ -251,7 +251,7 @@ class Http2Stream:
         handler = self.handler
         if handler is None or not self.body_ended or self._paused or self._pending:
             return  # while it is paused, not even the request's head may have been sent
-        if self._raw or self._request.length:
+        if self._tunneling or self._request.length:
             handler.body_ended(self._trailers)
 
     # Called by the connection.
@@ -268,7 +268,7 @@ class Http2Stream:
         elif self._paused:
             if data:
                 self._pending += data
-                self._connection.keeps = True
+                self._connection.has_pending_body = True
         else:
             self._pass_on(data)
         if ended:
@@ -299,7 +299,7 @@ class Http2Stream:
 
     def lost(self) -> None:
         handler = self.handler
-        self._count()
+        self._record_stats()
         self._pending.clear()
         if handler is not None:
             handler.client_failed()
@@ -312,8 +312,8 @@ class Http2Stream:
         if taken > 0:
             self.read_rate.took(taken, connection.live.now)
             connection.read_rate.took(taken, connection.live.now)
-            connection.framing.worth += taken * BODY_WORTH
-        if unsent and connection.patience(self) <= connection.live.now:
+            connection.flood_guard.credit += taken * BODY_CREDIT
+        if unsent and connection.read_deadline(self) <= connection.live.now:
             self._give_up()
             return False
         handler = self.handler
@@ -325,17 +325,17 @@ class Http2Stream:
             return False
         if taken > 0:
             handler.client_flushed()
-        if self._held_up and self.handler is not None and not self.full:
-            self._held_up = False
+        if self._blocked and self.handler is not None and not self.full:
+            self._blocked = False
             self.handler.client_drained()
-        return bool(self.unsent) or self._held_up
+        return bool(self.unsent) or self._blocked
 
     # Called at deadlines.
 
     def expired(self) -> None:
         """Notify the handler, or reset a stream that the client doesn't read."""
-        if self.unsent or self._held_up:
-            until = self._connection.patience(self)
+        if self.unsent or self._blocked:
+            until = self._connection.read_deadline(self)
             if until > self._connection.live.now:
                 self.deadline = until
             else:

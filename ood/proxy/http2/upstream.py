@@ -25,12 +25,12 @@ class Http2Upstream(UpstreamConnection):
     """
 
     __slots__ = (
+        "_blocked",
         "_body",
         "_chunked",
-        "_held_back",
-        "_over",
+        "_response_done",
         "_session",
-        "_speaks",
+        "_speaks_http2",
         "_stream",
         "_to_head",
     )
@@ -39,15 +39,15 @@ class Http2Upstream(UpstreamConnection):
         self, upstreams: UpstreamPool, connections: AppConnections, upstream: BackendConnection
     ) -> None:
         super().__init__(upstreams, connections, upstream)
-        self.pipe = False  # fields identify the client there, too: no guard reads X-Ood-Peer
+        self.pipe = False  # no guard reads X-Ood-Peer in HTTP/2, so send forwarding fields
         self._session = ClientSession()
         self._stream = 0
         self._body: Body = new_body(0)
         self._to_head = False
         self._chunked = False
-        self._over = True
-        self._held_back = False
-        self._speaks = bool(upstream.worker.http2)
+        self._response_done = True
+        self._blocked = False
+        self._speaks_http2 = bool(upstream.worker.http2)
 
     @property
     def unsent(self) -> int:
@@ -64,14 +64,14 @@ class Http2Upstream(UpstreamConnection):
         if data:
             self._send_body(data)
         self._flush()
-        self._held_back |= self.unsent > WRITE_HIGH_BYTES
+        self._blocked |= self.unsent > WRITE_HIGH_BYTES
 
     def _begin(self, head: bytes) -> None:
         request = parse_request(head, HEAD_BYTES_CEILING + _OWN_FIELDS_BYTES)
         assert request is not None
         self._body = new_body(request.length)
         self._to_head = request.method == b"HEAD"
-        self._over = False
+        self._response_done = False
         self._stream = self._session.request(request_list(request), ended=not request.length)
 
     def _send_body(self, data: bytes) -> None:
@@ -92,11 +92,11 @@ class Http2Upstream(UpstreamConnection):
     def drained(self) -> None:
         """Send waiting data, and let the user send more."""
         self._flush()
-        self._let_send()
+        self._resume_user()
 
-    def _let_send(self) -> None:
-        if self._held_back and self.unsent <= WRITE_LOW_BYTES:
-            self._held_back = False
+    def _resume_user(self) -> None:
+        if self._blocked and self.unsent <= WRITE_LOW_BYTES:
+            self._blocked = False
             super().drained()
 
     # From the app.
@@ -112,21 +112,21 @@ class Http2Upstream(UpstreamConnection):
             user.upstream_received(out)
         if self.user is not user or self.closed:
             return  # the answer has ended, and the connection may belong to another request by now
-        if lost and not self._over:
+        if lost and not self._response_done:
             user.upstream_ended()
         else:
-            self._let_send()
+            self._resume_user()
 
     def _read(self, data: bytes) -> tuple[bytes, bool]:
-        """Return a response in HTTP/1.1's format, and whether it is complete."""
-        self._speaks |= data[3:4] == _SETTINGS
+        """Return the data converted to HTTP/1.1, and whether the stream or connection has ended."""
+        self._speaks_http2 |= data[3:4] == _SETTINGS
         out: list[bytes] = []
         lost = False
         try:
             for event in self._session.receive(data):
                 if isinstance(event, Ended):
                     lost = True
-                elif event.stream == self._stream and not self._over:
+                elif event.stream == self._stream and not self._response_done:
                     lost |= isinstance(event, Closed)
                     out.append(self._translated(event))
         except (Http2Error, StreamError):
@@ -151,13 +151,13 @@ class Http2Upstream(UpstreamConnection):
         return lines + self._end() if head.ended else lines
 
     def _end(self, trailers: bytes = b"") -> bytes:
-        self._over = True
+        self._response_done = True
         return encode_end(trailers) if self._chunked else b""
 
-    def blame(self, why: str) -> None:
+    def report_failure(self, why: str) -> None:
         """Report the worker's failure, unless only the client's request required HTTP/2."""
-        if self._speaks:
-            super().blame(why)
+        if self._speaks_http2:
+            super().report_failure(why)
         else:
             self.worker.lost(f"gRPC needs HTTP/2: {why}")
 

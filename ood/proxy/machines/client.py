@@ -23,15 +23,15 @@ class MachineConnection(ClientConnection):
     send all of it elsewhere.
     """
 
-    __slots__ = ("_asked", "_last")
+    __slots__ = ("_body_requested", "_last")
 
     def __init__(self, context: ProxyContext, incoming: UnreadConnection) -> None:
         super().__init__(context, incoming)
         self._last = False
-        self._asked = False
+        self._body_requested = False
 
     def expire(self) -> None:
-        """Close after the present request, so that the peer has to authenticate again."""
+        """Close after the current request, so that the peer has to authenticate again."""
         self._last = True
         if self.request is None:
             self.finish()
@@ -46,10 +46,10 @@ class MachineConnection(ClientConnection):
         routed = read_passed_on(request)
         if routed is None:
             page = localreply.malformed(400, "it does not say whose request it is")
-            self._answer(page, request, close=True)
+            self._send_page(page, request, close=True)
             return
         self._open(routed.request)
-        self._asked = not request.length
+        self._body_requested = not request.length
         self._serve(routed)
 
     def _serve(self, routed: RoutedRequest) -> None:
@@ -59,7 +59,7 @@ class MachineConnection(ClientConnection):
             self.page(declined(app))
             return
         self.peer = peer = routed.peer
-        self.counted = OpenRequest(
+        self.stats = OpenRequest(
             context.traffic, app, request, peer.address, self.version, logged=False
         )
         if request.end > HEAD_BYTES_MAX and request.end > context.longest_head(app):
@@ -70,7 +70,7 @@ class MachineConnection(ClientConnection):
 
     def resume_body(self) -> None:
         """Ask the other machine for the body, on the first call."""
-        if not self._asked:
-            self._asked = True
+        if not self._body_requested:
+            self._body_requested = True
             self.write(BODY_WANTED_HEAD)
         super().resume_body()

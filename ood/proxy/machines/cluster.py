@@ -15,7 +15,7 @@ from ood.proxy.listener import UnreadConnection
 from ood.proxy.machines.client import MachineConnection
 from ood.proxy.machines.registry import Machines
 from ood.proxy.state import ClusterState, MachinesCertificate
-from ood.proxy.tls.contexts import HTTP1, common_context, show
+from ood.proxy.tls.contexts import HTTP1, common_context, use_certificate
 from ood.proxy.tls.handshake import TlsHandshake, TlsServer
 from ood.proxy.tls.socket import TlsSocket, as_raw
 from ood.proxy.tls.upstream import UpstreamTls, UpstreamTlsContexts, trust_only
@@ -39,18 +39,18 @@ class MachineAcceptor(TlsServer):
         context.machines = self._machines
         context.sticky.extend(self._machines, certificate.naming)
 
-    def learn(self, state: ClusterState) -> None:
+    def update(self, state: ClusterState) -> None:
         if state.certificate != self._certificate:
             self._use(state.certificate)
-        self._machines.learn(state.me, state.machines)
+        self._machines.update(state.me, state.machines)
 
     def _use(self, certificate: MachinesCertificate) -> None:
         """Change the certificate; machines have to authenticate again."""
         self._certificate = certificate
         self._settings = server_context(certificate)
-        for one in self.context.live:
-            if isinstance(one, MachineConnection):
-                one.expire()
+        for connection in self.context.live:
+            if isinstance(connection, MachineConnection):
+                connection.expire()
         self._machines.handshakes = MachineHandshakes(self.context.clock, certificate)
         self.context.sticky.extend(self._machines, certificate.naming)
 
@@ -79,7 +79,7 @@ class MachineHandshakes(UpstreamTlsContexts):
         context.set_alpn_protos([HTTP1])
         context.set_verify(SSL.VERIFY_PEER, _only_if_good)
         trust_only(context, [certificate.certificate_pem])
-        show(context, certificate.certificate_pem, certificate.key_pem)
+        use_certificate(context, certificate.certificate_pem, certificate.key_pem)
         self._machines: dict[str, UpstreamTls] = {}
 
     def context(self, tls: Tls) -> SSL.Context:  # noqa: ARG002 - the same for all
@@ -87,10 +87,10 @@ class MachineHandshakes(UpstreamTlsContexts):
 
     def __call__(self, machine: str) -> Handshake:
         """Return the handshake for a new connection to ``machine``."""
-        known = self._machines.get(machine)
-        if known is None:
-            known = self._machines[machine] = self.upstream_tls(Tls(SERVER_NAME))
-        return known.handshake()
+        tls = self._machines.get(machine)
+        if tls is None:
+            tls = self._machines[machine] = self.upstream_tls(Tls(SERVER_NAME))
+        return tls.handshake()
 
 
 def server_context(certificate: MachinesCertificate) -> SSL.Context:
@@ -103,7 +103,7 @@ def server_context(certificate: MachinesCertificate) -> SSL.Context:
     context.set_options(SSL.OP_NO_TICKET)  # connections are kept: few handshakes could be saved
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
     context.set_alpn_select_callback(lambda _connection, _offered: HTTP1)
-    show(context, certificate.certificate_pem, certificate.key_pem)
+    use_certificate(context, certificate.certificate_pem, certificate.key_pem)
     trust_only(context, [certificate.certificate_pem])
     context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, _only_if_good)
     return context

@@ -34,7 +34,7 @@ class MachineBackend(Backend):
     """Another machine, as a backend of one app.
 
     :ivar machine: the same for all apps.
-    :ivar until: it gets no request of the app before that, on the monotonic clock.
+    :ivar until: monotonic time until which it is avoided for this app.
     """
 
     def __init__(self, machine: Machine, app: str) -> None:
@@ -72,7 +72,7 @@ class MachineBackend(Backend):
 
 class Machine:
     """:ivar state: its last reported state.
-    :ivar until: it gets nothing before that, on the monotonic clock.
+    :ivar until: monotonic time until which it is avoided for all apps.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class Machine:
         self.state = state
         self.until = 0.0
 
-    def learn(self, state: MachineState) -> None:
+    def update(self, state: MachineState) -> None:
         if state != self.state:
             self.state = state
             self.until = 0.0
@@ -123,17 +123,17 @@ class Machines:
         self._waiting: dict[Deferred[None], str] = {}
         self._timer: IDelayedCall | None = None
 
-    def learn(self, me: str, machines: Mapping[str, MachineState]) -> None:
+    def update(self, me: str, machines: Mapping[str, MachineState]) -> None:
         """Update the machines of the cluster; ``me`` is this one."""
         self._me, self._here = me.encode(), machines.get(me)
         for name in self._others.keys() - machines.keys():
             del self._others[name]
         for name, state in machines.items():
             if name in self._others:
-                self._others[name].learn(state)
+                self._others[name].update(state)
             elif name != me:
                 self._others[name] = Machine(name, self._clock, state, self)
-        self.look()
+        self._resume_waiting()
 
     # -- choosing a worker
 
@@ -182,9 +182,9 @@ class Machines:
         waiting = here.when_available()
         if not waiting.called:
             self._waiting[waiting] = app
-            self._look_later()
+            self._schedule_check()
 
-        def over(result: object) -> object:
+        def finished(result: object) -> object:
             self._waiting.pop(waiting, None)
             if self._timer is not None and not self._waiting:
                 self._timer.cancel()
@@ -192,19 +192,19 @@ class Machines:
             gone = isinstance(result, Failure) and isinstance(result.value, CancelledError)
             return None if gone else result
 
-        return waiting.addBoth(over)
+        return waiting.addBoth(finished)
 
-    def _look_later(self) -> None:
+    def _schedule_check(self) -> None:
         """Schedule another check, because the end of a pause isn't reported."""
         if self._timer is None and self._waiting:
-            self._timer = self._clock.callLater(DECLINED_SECONDS, self._look_again)
+            self._timer = self._clock.callLater(DECLINED_SECONDS, self._check_again)
 
-    def _look_again(self) -> None:
+    def _check_again(self) -> None:
         self._timer = None
-        self.look()
-        self._look_later()
+        self._resume_waiting()
+        self._schedule_check()
 
-    def look(self) -> None:
+    def _resume_waiting(self) -> None:
         """Resume waiting requests whose app now has a machine."""
         for waiting, app in [*self._waiting.items()]:
             if waiting in self._waiting and self.have(app):

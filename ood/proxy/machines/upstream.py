@@ -11,7 +11,7 @@ from ood.proxy.upstream import UpstreamConnection
 
 SILENT_MILLISECONDS = 1500
 """Time without a TCP acknowledgement after which a connection is closed."""
-ASK_SECONDS = 1
+KEEPALIVE_SECONDS = 1
 """Idle time after which the kernel sends keepalive probes."""
 
 _VANISHED = frozenset((errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH))
@@ -30,8 +30,8 @@ class MachineUpstream(UpstreamConnection):
         """Enable detection of a lost machine."""
         sock = self.sock
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENT_MILLISECONDS)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, ASK_SECONDS)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, ASK_SECONDS)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_SECONDS)
         super().handshaking()
 
     def failed(self) -> None:
@@ -52,5 +52,5 @@ class MachineUpstream(UpstreamConnection):
     def _machine(self) -> MachineBackend:
         return cast(MachineBackend, self.worker)
 
-    def blame(self, why: str) -> None:
+    def report_failure(self, why: str) -> None:
         """Do nothing: a failed request says nothing about the machine."""

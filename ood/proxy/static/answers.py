@@ -32,7 +32,7 @@ SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
 CHARSET = "; charset=utf-8"
 """Added to text types that don't specify another encoding."""
 
-ASK_AGAIN = b"no-cache"
+REVALIDATE = b"no-cache"
 """Without Cache-Control, browsers keep pages for a tenth of their age and miss new releases.
 Revalidation costs only a short response.
 """
@@ -133,7 +133,7 @@ def answer_to(
     except OSError:
         return _NO_ROOT
     with root:
-        return _Search(request, site, root, now, below).look(place)
+        return _Search(request, site, root, now, below).find(place)
 
 
 def _preflight(request: Request) -> Answer:
@@ -157,7 +157,7 @@ class _Search(msgspec.Struct, frozen=True):
     now: float
     below: bytes
 
-    def look(self, place: StaticPath) -> Answer | LocalReply:
+    def find(self, place: StaticPath) -> Answer | LocalReply:
         path = place.path
         try:
             file = self.root.open(path)
@@ -174,7 +174,7 @@ class _Search(msgspec.Struct, frozen=True):
             return _UNREADABLE
         except OSError:
             return _NO_ROOT
-        return self._instead(place) if file is None else self._answer(path, file)
+        return self._fallback(place) if file is None else self._answer(path, file)
 
     def _directory(self, place: StaticPath) -> Answer | LocalReply:
         """Serve a directory requested without a slash; a page may have the same name."""
@@ -209,7 +209,7 @@ class _Search(msgspec.Struct, frozen=True):
                 return path, self.root.open(path)
         return paths[-1], self.root.open(paths[-1])
 
-    def _instead(self, place: StaticPath) -> Answer | LocalReply:
+    def _fallback(self, place: StaticPath) -> Answer | LocalReply:
         """Return the response for a missing file, which may be a client-side route."""
         page, fallback = self._page(place), self.site.fallback
         if page is not None:
@@ -225,7 +225,7 @@ class _Search(msgspec.Struct, frozen=True):
 
     def _answer(self, path: bytes, file: File) -> Answer:
         request, now = self.request, int(self.now)
-        asked = conditional.asked(request.fields)
+        conditions = conditional.asked(request.fields)
         kind = media.media_type(path)
         if kind.endswith(CHARSET):
             kind = kind.removesuffix(CHARSET)
@@ -234,13 +234,13 @@ class _Search(msgspec.Struct, frozen=True):
         varies = self.site.precompressed and compressible(kind)
         coding = ""
         if varies:
-            wanted = ranked(asked.get(b"accept-encoding"), tuple(SUFFIXES))
+            wanted = ranked(conditions.get(b"accept-encoding"), tuple(SUFFIXES))
             coding = self.root.variants(path, file, [(name, SUFFIXES[name]) for name in wanted])
         etag = conditional.entity_tag(file.version_ns, file.size, coding)
         # A time in the future would hide changes until then.
         modified = min(file.version_ns // 1_000_000_000, now)
         version = Version(etag, modified, file.size)
-        piece = conditional.decide(version, asked, get=request.method == b"GET")
+        piece = conditional.decide(version, conditions, get=request.method == b"GET")
         fields = [
             b"Date: %b\r\n" % conditional.http_date(now),
             *_content_fields(piece, version, kind, coding),
@@ -249,7 +249,7 @@ class _Search(msgspec.Struct, frozen=True):
             fields.append(
                 b"ETag: %b\r\nLast-Modified: %b\r\n" % (etag, conditional.http_date(modified))
             )
-            fields.append(b"Cache-Control: %b\r\n" % (self.site.cache_control or ASK_AGAIN))
+            fields.append(b"Cache-Control: %b\r\n" % (self.site.cache_control or REVALIDATE))
         if varies:
             fields.append(b"Vary: Accept-Encoding\r\n")
         length = 0 if request.method == b"HEAD" else piece.length

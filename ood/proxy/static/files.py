@@ -35,7 +35,7 @@ class File:
     :ivar descriptor: to read from; -1 once it is closed.
     :ivar size: its length in bytes when it was opened.
     :ivar modified_ns: its modification time.
-    :ivar version_ns: the same, or the time when it was put there if that is no real time.
+    :ivar version_ns: the same, or the ctime if the mtime is a placeholder set by a build tool.
     """
 
     __slots__ = ("descriptor", "modified_ns", "size", "version_ns")
@@ -108,7 +108,7 @@ class Root:
         :raises OSError: nothing can be opened now.
         """
         if self._handle < 0:
-            return self._asked(path)
+            return self._open_by_helper(path)
         try:
             handle = os.open(path or b".", os.O_PATH | os.O_CLOEXEC, dir_fd=self._handle)
         except PermissionError:
@@ -135,8 +135,8 @@ class Root:
             os.close(handle)
         return File(descriptor, status)
 
-    def _asked(self, path: bytes) -> File | None:
-        assert self._ask is not None, "else there is no such root"
+    def _open_by_helper(self, path: bytes) -> File | None:
+        assert self._ask is not None, "__init__ raises without a helper"
         try:
             descriptor = self._ask(path)
         except IsADirectoryError:

@@ -1,4 +1,4 @@
-"""Serves the files of static apps, and of the front ends before other apps."""
+"""Serves the files of static apps, and the static front ends of other apps."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ood.proxy.downstream import Downstream, Handler, epoch_seconds
 from ood.proxy.static.answers import Answer, StaticSite, answer_to
 from ood.proxy.static.files import File
 
-WAY = "static"
+VIA = "static"
 """Value of ``via`` in logs."""
 TURN_BYTES = 262_144
 """Size of data to compress before other connections get a turn: some 5 ms."""
@@ -52,11 +52,11 @@ def from_frontend(routed: RoutedRequest, site: StaticSite) -> Answer | RoutedReq
     if isinstance(found, Answer):
         return found
     if _WANTS_PAGE.search(b"\n" + request.fields) and (routed.user or not site.private_fallback):
-        return structs.replace(routed, changes=(_PageOfRouter(request, site), *routed.changes))
+        return structs.replace(routed, changes=(_FrontendFallback(request, site), *routed.changes))
     return routed
 
 
-class _PageOfRouter:
+class _FrontendFallback:
     """Serves the front end when the app has no such page, which may be a client-side route."""
 
     def __init__(self, request: Request, site: StaticSite) -> None:
@@ -77,9 +77,9 @@ class _PageOfRouter:
             found.file.close()
         if len(page) != found.length:
             return response, None
-        shown = response.changed(found.response.fields, length=found.length)
+        changed_head = response.changed(found.response.fields, length=found.length)
         status, reason = found.response.status, found.response.reason
-        return replace(shown, status=status, reason=reason), ReplacedBody(page)
+        return replace(changed_head, status=status, reason=reason), ReplacedBody(page)
 
 
 class StaticHandler(Handler):
@@ -93,10 +93,10 @@ class StaticHandler(Handler):
         "_file",
         "_filters",
         "_found",
-        "_later",
         "_left",
         "_position",
         "_routed",
+        "_timer",
     )
 
     def __init__(
@@ -107,7 +107,7 @@ class StaticHandler(Handler):
         found: Answer | LocalReply,
     ) -> None:
         self._context = context
-        self._later: IDelayedCall | None = None
+        self._timer: IDelayedCall | None = None
         self._downstream = downstream
         self._routed = routed
         self._found = found
@@ -115,8 +115,8 @@ class StaticHandler(Handler):
         self._filters: list[BodyFilter] = []
         self._position = 0
         self._left = 0
-        assert downstream.counted is not None
-        downstream.counted.way = WAY
+        assert downstream.stats is not None
+        downstream.stats.via = VIA
         context.counters.proxied += 1
 
     def start(self) -> None:
@@ -128,7 +128,7 @@ class StaticHandler(Handler):
     def _page(self, page: LocalReply) -> None:
         """Send an error page, the site's own if it has one."""
         site = self._routed.site or self._routed.app
-        self._downstream.page(self._context.sites.dressed(page, site))
+        self._downstream.page(self._context.sites.customize_page(page, site))
 
     def _send(self, answer: Answer) -> None:
         response, self._filters = changed(answer.response, self._routed.changes)
@@ -139,17 +139,17 @@ class StaticHandler(Handler):
         self._file, self._position, self._left = file, answer.start, answer.length
         data = self._read()
         if data is None:
-            self._let_go()
+            self._close_file()
             self._page(
                 LocalReply(503, "This page is being updated. Please try again.", retry_after=1)
             )
         elif not self._left:
-            self._let_go()
+            self._close_file()
             self._downstream.reply(response, filtered(self._filters, data, end=True), end=True)
         else:
             self._downstream.watch()
             self._downstream.reply(response, filtered(self._filters, data, end=False))
-            self._go_on()
+            self._send_more()
 
     def _read(self) -> bytes | None:
         """Return the next piece; None if the file was truncated."""
@@ -160,7 +160,7 @@ class StaticHandler(Handler):
         self._left -= size
         return data if len(data) == size else None
 
-    def _go_on(self) -> None:
+    def _send_more(self) -> None:
         """Send until the client's buffer is full."""
         downstream = self._downstream
         if downstream.broken:
@@ -168,32 +168,32 @@ class StaticHandler(Handler):
             return
         downstream.touch(limits.BODY_IDLE_SECONDS)
         if not self._filters and self._left:
-            self._hand_over()
+            self._try_sendfile()
         before = self._left
         while self._left and not downstream.full:
             if self._filters and before - self._left >= TURN_BYTES:
-                self._later = self._context.clock.callLater(0, self._turn)
+                self._timer = self._context.clock.callLater(0, self._resume)
                 return
             data = self._read()
             if data is None:
                 self.cancel()
                 return
             if not self._left:
-                self._let_go()
+                self._close_file()
                 downstream.end(filtered(self._filters, data, end=True))
                 return
-            shown = filtered(self._filters, data, end=False)
-            if shown:
-                downstream.data(shown)
+            payload = filtered(self._filters, data, end=False)
+            if payload:
+                downstream.data(payload)
         if not self._left and not downstream.full:
-            self._let_go()
+            self._close_file()
             downstream.end()
 
-    def _turn(self) -> None:
-        self._later = None
-        self._go_on()
+    def _resume(self) -> None:
+        self._timer = None
+        self._send_more()
 
-    def _hand_over(self) -> None:
+    def _try_sendfile(self) -> None:
         """Send the rest with sendfile, if possible."""
         file = self._file
         if file is None:
@@ -202,10 +202,10 @@ class StaticHandler(Handler):
             self._file = None
             self._left = 0
 
-    def _let_go(self) -> None:
-        if self._later is not None:
-            self._later.cancel()
-            self._later = None
+    def _close_file(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         file, self._file = self._file, None
         if file is not None:
             file.close()
@@ -216,8 +216,8 @@ class StaticHandler(Handler):
         self._downstream.touch(limits.BODY_IDLE_SECONDS)
 
     def client_drained(self) -> None:
-        if self._later is None:
-            self._go_on()
+        if self._timer is None:
+            self._send_more()
 
     def client_failed(self) -> None:
-        self._let_go()
+        self._close_file()

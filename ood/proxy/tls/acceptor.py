@@ -53,7 +53,7 @@ class TlsAcceptor(TlsServer):
         self._certificates = context.certificates
         self._warning = Throttle(context.clock, WARNING_SECONDS)
         self._default_hosts: tuple[str, ...] = ()
-        self._passing: frozenset[str] = frozenset()
+        self._passthrough_apps: frozenset[str] = frozenset()
 
     @cached_property
     def _kernel(self) -> Support | None:
@@ -70,18 +70,20 @@ class TlsAcceptor(TlsServer):
     def converge(self, document: Document) -> None:
         default = self.context.routes.default
         self._default_hosts = () if default is None else document.apps[default].hosts(default)
-        self._passing = frozenset(
+        self._passthrough_apps = frozenset(
             name for name, app in document.apps.items() if app.tls == "passthrough"
         )
 
     def accepted(self, incoming: UnreadConnection) -> None:
         sites = self.context.sites
-        if sites.watchful and sites.greets(incoming.address[0]):
-            ProxyProtocolConnection(self.context, self.limiter, incoming, self._greeted).wait(0)
+        if sites.behind_proxy and sites.expects_proxy_header(incoming.address[0]):
+            ProxyProtocolConnection(
+                self.context, self.limiter, incoming, self._after_proxy_header
+            ).wait(0)
         else:
-            self._greeted(incoming)
+            self._after_proxy_header(incoming)
 
-    def _greeted(self, incoming: UnreadConnection) -> None:
+    def _after_proxy_header(self, incoming: UnreadConnection) -> None:
         self.context.counters.connections += 1
         super().accepted(incoming)
 
@@ -89,19 +91,19 @@ class TlsAcceptor(TlsServer):
         """Choose a certificate and start the handshake, or refuse it."""
         validation = ACME in hello.protocols and self._certificates.challenge(hello.server_name)
         app = self.context.routes[hello.server_name.encode("ascii") or None]
-        if app is not None and app in self._passing and not validation:
-            self._pass(handshake, app)
+        if app is not None and app in self._passthrough_apps and not validation:
+            self._pass_through(handshake, app)
             return
         if ACME in hello.protocols:
             self._validate(handshake, hello)
             return
         hosts = (hello.server_name,) if hello.server_name else self._default_hosts
-        sought = next(filter(None, map(self._certificates.sought, hosts)), None)
-        if sought is not None:
-            handshake.wait(sought)
+        pending = next(filter(None, map(self._certificates.when_ready, hosts)), None)
+        if pending is not None:
+            handshake.wait(pending)
             return
         found = (self._certificates.find(host) for host in hosts)
-        certificate = next((one for one in found if one is not None), None)
+        certificate = next((candidate for candidate in found if candidate is not None), None)
         if certificate is None:
             handshake.refuse(UNRECOGNIZED_NAME, counters.UNKNOWN_NAME)
         elif hello.protocols and set(PROTOCOLS).isdisjoint(hello.protocols):
@@ -110,7 +112,7 @@ class TlsAcceptor(TlsServer):
             kernel = self._kernel_for(app, hello, handshake.incoming)
             client_ca = self.context.sites.client_cas.get(app, b"")
             if client_ca:
-                handshake.certifies(app or "")
+                handshake.request_certificate(app or "")
             find = partial(self._contexts.find, client_ca=client_ca)
             self._begin(handshake, certificate, find, kernel)
 
@@ -136,13 +138,17 @@ class TlsAcceptor(TlsServer):
         """Return the kernel's support if it should take over the connection, for a hand-off."""
         if self._kernel is None or app is None or HTTP2 in hello.protocols:
             return None
-        return self._kernel if self._dispatcher.takers(app, b"/", incoming) is not None else None
+        return (
+            self._kernel
+            if self._dispatcher.handoff_backends(app, b"/", incoming) is not None
+            else None
+        )
 
-    def sealed(self, incoming: UnreadConnection) -> None:
+    def on_ktls_ready(self, incoming: UnreadConnection) -> None:
         """Route a kTLS connection, which reads as plain text."""
-        self._dispatcher.greeted(incoming)
+        self._dispatcher.dispatch(incoming)
 
-    def _pass(self, handshake: TlsHandshake, app: str) -> None:
+    def _pass_through(self, handshake: TlsHandshake, app: str) -> None:
         """Pass the connection to the app, which handles TLS."""
         self.counters.passed_through += 1
         handshake.release()
@@ -160,7 +166,7 @@ class TlsAcceptor(TlsServer):
         else:
             self._begin(handshake, found, challenge_context)
 
-    def plain(self, incoming: UnreadConnection, peeked: int) -> None:
+    def on_plain_http(self, incoming: UnreadConnection, peeked: int) -> None:
         """Answer plain HTTP on the HTTPS port with an error."""
         self.counters.refused[counters.PLAIN] += 1
         ClientConnection(self.context, incoming).refuse(localreply.not_tls(), peeked)
@@ -190,7 +196,7 @@ class Contexts:
         self._clock = clock
         self._keylog = keylog
         self._protocols = tuple(protocols)
-        self._known: OrderedDict[tuple[str, bytes], tuple[float, bytes, SSL.Context]] = (
+        self._contexts: OrderedDict[tuple[str, bytes], tuple[float, bytes, SSL.Context]] = (
             OrderedDict()
         )
 
@@ -201,20 +207,20 @@ class Contexts:
         :raises ValueError: certificate or key can't be read, or don't belong together.
         """
         name = certificate.fingerprint, client_ca
-        known = self._known.get(name)
+        cached = self._contexts.get(name)
         # the certificate may be the same, but with another chain
-        alike = known is not None and known[1] == certificate.chain_pem
-        if known is not None and alike and known[0] > self._clock.seconds():
-            self._known.move_to_end(name)
-            return known[2]
+        same_chain = cached is not None and cached[1] == certificate.chain_pem
+        if cached is not None and same_chain and cached[0] > self._clock.seconds():
+            self._contexts.move_to_end(name)
+            return cached[2]
         context = make_context(certificate, _chooser(self._protocols), client_ca)
         if self._keylog is not None:
             context.set_keylog_callback(self._keylog)
         until = self._clock.seconds() + CONTEXT_SECONDS
-        self._known[name] = (until, certificate.chain_pem, context)
-        self._known.move_to_end(name)
-        if len(self._known) > CONTEXTS_MAX:
-            self._known.popitem(last=False)
+        self._contexts[name] = (until, certificate.chain_pem, context)
+        self._contexts.move_to_end(name)
+        if len(self._contexts) > CONTEXTS_MAX:
+            self._contexts.popitem(last=False)
         return context
 
 

@@ -36,7 +36,7 @@ CONTEXT_SECONDS = 43_200.0
 at most half a day of TLS 1.2.
 """
 
-_ALIKE = b"ood"
+_SESSION_ID_PREFIX = b"ood"
 _ENABLE_PARTIAL_WRITE, _ACCEPT_MOVING_WRITE_BUFFER, _NO_AUTO_CHAIN = 1, 2, 8
 _MODES = (
     _ENABLE_PARTIAL_WRITE  # reports partial writes
@@ -61,28 +61,29 @@ def make_context(certificate: Certificate, choose: Chooser, client_ca: bytes = b
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)  # tickets need no memory here
     # Tie sessions to the certificate: a resumed session doesn't present one.
     # The same goes for clients' certificates and their CAs.
-    alike = _ALIKE + certificate.fingerprint.encode() + client_ca
-    context.set_session_id(hashlib.sha256(alike).digest())
+    session_id = _SESSION_ID_PREFIX + certificate.fingerprint.encode() + client_ca
+    context.set_session_id(hashlib.sha256(session_id).digest())
     context.set_alpn_select_callback(choose)
     if client_ca:
-        _demand(context, client_ca)
+        _request_client_certificate(context, client_ca)
     try:
-        show(context, certificate.chain_pem, certificate.key_pem)
+        use_certificate(context, certificate.chain_pem, certificate.key_pem)
     except ValueError as error:
         raise ValueError(f"the certificate for {certificate.names[:1]} is unusable") from error
     return context
 
 
-def _demand(context: SSL.Context, client_ca: bytes) -> None:
+def _request_client_certificate(context: SSL.Context, client_ca: bytes) -> None:
     """Ask clients for a certificate; a handshake with one of another CA fails."""
     store = context.get_cert_store()
     assert store is not None
     authorities = [
-        X509.from_cryptography(one) for one in x509.load_pem_x509_certificates(client_ca)
+        X509.from_cryptography(authority)
+        for authority in x509.load_pem_x509_certificates(client_ca)
     ]
-    for one in authorities:
-        store.add_cert(one)
-    context.set_client_ca_list([one.get_subject() for one in authorities])
+    for authority in authorities:
+        store.add_cert(authority)
+    context.set_client_ca_list([authority.get_subject() for authority in authorities])
     context.set_verify(SSL.VERIFY_PEER)  # clients without one get an error page
 
 
@@ -97,7 +98,7 @@ def common_context(method: int) -> SSL.Context:
     return context
 
 
-def show(context: SSL.Context, chain_pem: bytes, key_pem: bytes) -> None:
+def use_certificate(context: SSL.Context, chain_pem: bytes, key_pem: bytes) -> None:
     """Set a context's certificate, with its chain.
 
     :raises ValueError: certificate or key can't be read, or don't belong together.

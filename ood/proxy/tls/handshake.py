@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.common.handshake import Steppable
-from ood.net.ktls import sealed
+from ood.net.ktls import as_ktls
 from ood.proxy import counters, limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import (
@@ -38,7 +38,7 @@ from ood.proxy.counters import TlsCounters
 from ood.proxy.listener import PendingLimiter, UnreadConnection, peek
 from ood.proxy.tls.contexts import ACME, HTTP1
 from ood.proxy.tls.kernel import KernelHandshake, Support
-from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, hold
+from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, cork
 
 TURN_SECONDS = 0.002
 """Time budget for handshakes per turn, so that they delay requests no more than other requests do.
@@ -47,7 +47,7 @@ STEPS_PER_TURN_MAX = 16
 """Maximum number of steps in a turn, whatever the time."""
 
 _DONTWAIT = socket.MSG_DONTWAIT
-_NOTHING_AWAITED = "TLSv1.3"
+_TLS13 = "TLSv1.3"
 """In this version a server's last messages are session tickets, for which no client waits."""
 
 
@@ -56,44 +56,44 @@ class HandshakeQueue:
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
-        self._line: deque[Steppable] = deque()
+        self._queue: deque[Steppable] = deque()
         self._timer: IDelayedCall | None = None
 
     def __len__(self) -> int:
-        return len(self._line)
+        return len(self._queue)
 
     def add(self, step: Steppable) -> None:
-        self._line.append(step)
+        self._queue.append(step)
         if self._timer is None:
             self._timer = self._clock.callLater(0, self._turn)
 
     def stop(self) -> None:
-        self._line.clear()
+        self._queue.clear()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def hurry(self) -> None:
+    def flush(self) -> None:
         """Do all queued steps now."""
-        for _ in range(len(self._line)):
-            self._do(self._line.popleft())
-        if not self._line:
+        for _ in range(len(self._queue)):
+            self._do(self._queue.popleft())
+        if not self._queue:
             self.stop()
 
     def _turn(self) -> None:
         self._timer = None
-        enough = self._clock.seconds() + TURN_SECONDS
-        for _ in range(min(STEPS_PER_TURN_MAX, len(self._line))):
-            self._do(self._line.popleft())
-            if self._clock.seconds() >= enough:
+        deadline = self._clock.seconds() + TURN_SECONDS
+        for _ in range(min(STEPS_PER_TURN_MAX, len(self._queue))):
+            self._do(self._queue.popleft())
+            if self._clock.seconds() >= deadline:
                 break
-        if self._line and self._timer is None:
+        if self._queue and self._timer is None:
             self._timer = self._clock.callLater(0, self._turn)
 
     def _do(self, step: Steppable) -> None:
         try:
             step.step()
-        except Exception:  # the others must not wait for ever
+        except Exception:  # keep the queue running
             self.log.failure("a handshake failed")
             step.give_up()
 
@@ -102,14 +102,14 @@ class TlsServer:
     """Begins the handshakes of a port; subclasses decide about the connections.
 
     :ivar limiter: counts connections until their first request.
-    :ivar turns: the queue of their handshakes.
+    :ivar handshake_queue: the queue of their handshakes.
     """
 
     def __init__(self, context: ProxyContext, counts: TlsCounters) -> None:
         self.context = context
         self.counters = counts
         self.limiter = PendingLimiter()
-        self.turns = HandshakeQueue(context.clock)
+        self.handshake_queue = HandshakeQueue(context.clock)
 
     def accepted(self, incoming: UnreadConnection) -> None:
         TlsHandshake(self, incoming).start()
@@ -122,20 +122,20 @@ class TlsServer:
         """Take a connection with its first bytes."""
         raise NotImplementedError
 
-    def plain(self, incoming: UnreadConnection, peeked: int) -> None:  # noqa: ARG002
+    def on_plain_http(self, incoming: UnreadConnection, peeked: int) -> None:  # noqa: ARG002
         """Handle a connection without TLS."""
         incoming.sock.close()
 
-    def sealed(self, incoming: UnreadConnection) -> None:
+    def on_ktls_ready(self, incoming: UnreadConnection) -> None:
         """Handle a connection whose TLS the kernel has taken over."""
         raise NotImplementedError
 
 
 class _State(enum.Enum):
-    HELLO = "its first message has not come in full"
-    HANDSHAKE = "keys are being agreed on"
-    READY = "it may send its first request"
-    GONE = "it is somebody else's, or closed"
+    HELLO = "awaiting the ClientHello"
+    HANDSHAKE = "handshake in progress"
+    READY = "awaiting the first request"
+    GONE = "released or closed"
 
 
 @implementer(IReadWriteDescriptor)
@@ -145,10 +145,10 @@ class TlsHandshake:
     """
 
     __slots__ = (
-        "_answered",
         "_connection",
+        "_corked",
         "_fd",
-        "_held",
+        "_first_flight_sent",
         "_kernel",
         "_peeked",
         "_server",
@@ -165,8 +165,8 @@ class TlsHandshake:
         self._fd = incoming.sock.fileno()
         self._state = _State.HELLO
         self._peeked = 0
-        self._answered = False  # the client has our first message
-        self._held = False  # the kernel holds written data back
+        self._first_flight_sent = False
+        self._corked = False
         self._connection: SSL.Connection | None = None
         self._kernel: KernelHandshake | None = None
         self._tls: TlsSocket | None = None
@@ -184,26 +184,26 @@ class TlsHandshake:
             self._sock.close()
             return
         self._server.context.live.add(self)
-        self._look()
-        if self._state is _State.HELLO:  # most first messages are there already
+        self._peek_hello()
+        if self._state is _State.HELLO:  # rare: the ClientHello usually came with the connection
             self._server.context.reactor.addReader(self)
 
     # The ClientHello.
 
-    def _look(self) -> None:
+    def _peek_hello(self) -> None:
         data = peek(self._sock, HELLO_BYTES_MAX)
         if data is None:
             return
         if len(data) <= self._peeked:
-            self._lose(counters.LOST)
+            self._fail(counters.LOST)
         elif data[0] != HANDSHAKE:
             self._expect_more_than(0)
             self.release()
-            self._server.plain(self.incoming, len(data))
+            self._server.on_plain_http(self.incoming, len(data))
         else:
-            self._read(data)
+            self._parse_hello(data)
 
-    def _read(self, data: bytes) -> None:
+    def _parse_hello(self, data: bytes) -> None:
         try:
             hello = read_hello(data)
         except HelloError as error:
@@ -221,25 +221,25 @@ class TlsHandshake:
             self._peeked = peeked
             self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked + 1)
 
-    def wait(self, sought: Deferred[None]) -> None:
-        """Process the ClientHello again once ``sought`` fires."""
+    def wait(self, pending: Deferred[None]) -> None:
+        """Process the ClientHello again once ``pending`` fires."""
         self._server.context.reactor.removeReader(self)
-        _ = sought.addCallback(self._look_again)
+        _ = pending.addCallback(self._retry_hello)
 
-    def _look_again(self, _: object) -> None:
+    def _retry_hello(self, _: object) -> None:
         if self._state is _State.HELLO:
-            self._look()
+            self._peek_hello()
         if self._state is _State.HELLO:
             self._server.context.reactor.addReader(self)
 
     def refuse(self, alert: int, why: str) -> None:
         """Answer the ClientHello with an alert."""
-        self._empty()
+        self._discard_input()
         with suppress(OSError):  # it is gone
             self._sock.send(alert_record(alert), _DONTWAIT)
-        self._lose(why)
+        self._fail(why)
 
-    def _empty(self) -> None:
+    def _discard_input(self) -> None:
         """Read and discard the received data.
 
         Closing with unread data resets the connection, and the client wouldn't see the alert.
@@ -258,7 +258,7 @@ class TlsHandshake:
 
     # The handshake.
 
-    def certifies(self, app: str) -> None:
+    def request_certificate(self, app: str) -> None:
         """Remember that the client is asked for a certificate for ``app``."""
         self._certify(UNCERTIFIED + app)
 
@@ -267,12 +267,12 @@ class TlsHandshake:
         self.incoming = msgspec.structs.replace(self.incoming, entry=entry)
 
     def begin(self, settings: SSL.Context, kernel: Support | None = None) -> None:
-        """Start OpenSSL's handshake with the first message.
+        """Start OpenSSL's handshake, which reads the ClientHello that was only peeked at.
 
         :param kernel: takes over afterwards, if it can.
         """
         if kernel is None:
-            self._sock.setblocking(False)  # OpenSSL can't say MSG_DONTWAIT with each call
+            self._sock.setblocking(False)  # OpenSSL doesn't pass MSG_DONTWAIT
             self._connection = SSL.Connection(settings, self._sock)
             self._connection.set_accept_state()
         else:
@@ -284,7 +284,7 @@ class TlsHandshake:
     def _queue(self) -> None:
         self._server.context.reactor.removeReader(self)
         self._server.context.reactor.removeWriter(self)
-        self._server.turns.add(self)
+        self._server.handshake_queue.add(self)
 
     def step(self) -> None:
         """Continue as far as possible."""
@@ -293,7 +293,7 @@ class TlsHandshake:
             return
         try:
             if self._kernel is None:
-                self._shake(connection)
+                self._do_handshake(connection)
             else:
                 self._kernel.step()
         except SSL.WantReadError:
@@ -301,64 +301,64 @@ class TlsHandshake:
         except SSL.WantWriteError:
             self._server.context.reactor.addWriter(self)
         except SSL.SysCallError:
-            self._lose(counters.LOST)
+            self._fail(counters.LOST)
         except SSL.Error:
-            self._empty()
-            self._lose(counters.FAILED)  # OpenSSL has sent the alert
+            self._discard_input()
+            self._fail(counters.FAILED)  # OpenSSL has sent the alert
         else:
             asked = self.incoming.entry.certified
             if asked and connection.get_peer_certificate() is not None:
                 self._certify(asked.removeprefix(UNCERTIFIED))
             version = connection.get_protocol_version_name()
             self._server.counters.handshakes[version] += 1
-            if not self._seal(connection):
-                self._agreed(connection, version)
+            if not self._install_ktls(connection):
+                self._handshake_done(connection, version)
 
-    def _shake(self, connection: SSL.Connection) -> None:
+    def _do_handshake(self, connection: SSL.Connection) -> None:
         """Continue OpenSSL's handshake; its last messages are delayed until the first response."""
-        if self._answered:
-            self._hold(back=True)
+        if self._first_flight_sent:
+            self._cork(on=True)
         try:
             connection.do_handshake()
         except SSL.WantReadError:
-            self._answered = True
-            self._hold(back=False)
+            self._first_flight_sent = True
+            self._cork(on=False)
             raise
 
-    def _hold(self, *, back: bool) -> None:
-        if self._held != back:
-            self._held = back
-            hold(self._sock, back=back)
+    def _cork(self, *, on: bool) -> None:
+        if self._corked != on:
+            self._corked = on
+            cork(self._sock, on=on)
 
-    def _seal(self, connection: SSL.Connection) -> bool:
+    def _install_ktls(self, connection: SSL.Connection) -> bool:
         """Switch to kernel TLS; return False if OpenSSL has to continue."""
         kernel, self._kernel = self._kernel, None
         if kernel is None:
             return False
         if connection.get_alpn_proto_negotiated() not in (b"", HTTP1):
-            kernel.stay()
+            kernel.keep_openssl()
             return False
         try:
             if not kernel.install():
                 return False
         except (OSError, SSL.Error):
-            self._lose(counters.FAILED)
+            self._fail(counters.FAILED)
             return True
         self.release()
-        self._server.counters.sealed += 1
-        incoming = msgspec.structs.replace(self.incoming, sock=sealed(self._sock))
-        self._server.sealed(incoming)
+        self._server.counters.ktls += 1
+        incoming = msgspec.structs.replace(self.incoming, sock=as_ktls(self._sock))
+        self._server.on_ktls_ready(incoming)
         return True
 
-    def _agreed(self, connection: SSL.Connection, version: str) -> None:
+    def _handshake_done(self, connection: SSL.Connection, version: str) -> None:
         server = self._server
-        if version != _NOTHING_AWAITED:
-            self._hold(back=False)
+        if version != _TLS13:
+            self._cork(on=False)
 
-        def unsaid(sock: TlsSocket) -> None:
+        def close_later(sock: TlsSocket) -> None:
             PendingCloseNotify(server.context, sock).start()
 
-        self._tls = TlsSocket(connection, self._sock, unsaid, held=self._held)
+        self._tls = TlsSocket(connection, self._sock, close_later, corked=self._corked)
         self._state = _State.READY
         if self._tls.protocol == ACME:
             self.reset()
@@ -392,7 +392,7 @@ class TlsHandshake:
 
     def doRead(self) -> None:
         if self._state is _State.HELLO:
-            self._look()
+            self._peek_hello()
         elif self._state is _State.READY:
             self._first_bytes()
         else:
@@ -402,23 +402,23 @@ class TlsHandshake:
         self._queue()
 
     def connectionLost(self, _reason: Failure) -> None:
-        self._lose(counters.LOST)
+        self._fail(counters.LOST)
 
     def expired(self) -> None:
         if self._state is _State.READY:
             self.reset()
         else:
-            self._lose(counters.LATE)
+            self._fail(counters.LATE)
 
     def give_up(self) -> None:
         """Close after an unexpected exception."""
-        self._lose(counters.FAILED)
+        self._fail(counters.FAILED)
 
     def drain(self) -> None:
         """Close: there is no request yet."""
         self.reset()
 
-    def _lose(self, why: str) -> None:
+    def _fail(self, why: str) -> None:
         self._server.counters.refused[why] += 1
         self.reset()
 

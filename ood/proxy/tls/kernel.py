@@ -64,20 +64,20 @@ def probe() -> Support:
 
     For root the kernel loads its module.
     """
-    known = set()
+    supported = set()
     try:
         for name in _PROBED:
             cipher = CIPHERS[name]
-            if _knows(cipher):
-                known.add(cipher.number)
+            if _supports(cipher):
+                supported.add(cipher.number)
     except OSError as error:
         if error.errno == errno.ENOENT:
             return Support(frozenset(), "its module tls is not loaded, or was not built")
         return Support(frozenset(), error.strerror or str(error))
-    return Support(frozenset(known), "" if known else "it knows none of the ciphers")
+    return Support(frozenset(supported), "" if supported else "it knows none of the ciphers")
 
 
-def _knows(cipher: Cipher) -> bool:
+def _supports(cipher: Cipher) -> bool:
     """Test one cipher; raises OSError if the kernel has no TLS at all."""
     with (
         closing(socket.create_server((_LOOPBACK, 0))) as listening,
@@ -86,7 +86,7 @@ def _knows(cipher: Cipher) -> bool:
         ours.setsockopt(socket.IPPROTO_TCP, _TCP_ULP, b"tls")
         keys = sample(cipher)
         try:
-            _give(ours, KtlsKeys(keys, keys))
+            _set_keys(ours, KtlsKeys(keys, keys))
         except OSError:
             return False
         return True
@@ -199,15 +199,15 @@ class KernelHandshake:
         """
         cipher = CIPHERS.get(self.connection.get_cipher_name() or "")
         if cipher is None or cipher.number not in self._support.ciphers:
-            self.stay()
+            self.keep_openssl()
             return False
         keys = self._keys(cipher)
         try:
             self._sock.setsockopt(socket.IPPROTO_TCP, _TCP_ULP, b"tls")
         except OSError:
-            self.stay()
+            self.keep_openssl()
             return False
-        _give(self._sock, keys)
+        _set_keys(self._sock, keys)
         return True
 
     def _keys(self, cipher: Cipher) -> KtlsKeys:
@@ -222,7 +222,7 @@ class KernelHandshake:
             self._sent,
         )
 
-    def stay(self) -> None:
+    def keep_openssl(self) -> None:
         """Let OpenSSL use the socket directly."""
         self._secrets.clear()
         library = SSL._lib  # type: ignore[attr-defined]
@@ -231,6 +231,6 @@ class KernelHandshake:
         self._sock.setblocking(False)
 
 
-def _give(sock: RawSocket, keys: KtlsKeys) -> None:
+def _set_keys(sock: RawSocket, keys: KtlsKeys) -> None:
     sock.setsockopt(SOL_TLS, _TLS_TX, keys.sending)
     sock.setsockopt(SOL_TLS, _TLS_RX, keys.receiving)

@@ -19,13 +19,22 @@ class TlsPassthrough(Stream):
     :ivar deadline: idle timeout; none while both sides are open.
     """
 
-    __slots__ = ("_app", "_client", "_context", "_ended", "_tries", "_upstream", "_way", "deadline")
+    __slots__ = (
+        "_app",
+        "_client",
+        "_context",
+        "_ended",
+        "_local_address",
+        "_tries",
+        "_upstream",
+        "deadline",
+    )
 
     def __init__(self, context: ProxyContext, incoming: UnreadConnection, app: str) -> None:
         super().__init__(context.reactor, incoming.sock)
         self._context = context
         self._client = incoming.address
-        self._way: tuple[str, int] | None = None
+        self._local_address: tuple[str, int] | None = None
         self._app = app
         self._upstream: UpstreamConnection | None = None
         self._tries = 0
@@ -48,8 +57,8 @@ class TlsPassthrough(Stream):
         self._upstream = upstream
         upstream.user = self
         if upstream.sock.family != socket.AF_UNIX:
-            self._way = upstream.sock.getsockname()[:2]
-            self._context.passed_through[self._way] = upstream.worker
+            self._local_address = upstream.sock.getsockname()[:2]
+            self._context.passed_through[self._local_address] = upstream.worker
         if not upstream.connecting:
             self.upstream_connected()
 
@@ -74,7 +83,7 @@ class TlsPassthrough(Stream):
             self.reset()
         elif upstream.backlog > WRITE_HIGH_BYTES:
             self.pause_reading()
-        self._moved()
+        self._note_progress()
 
     def ended(self) -> None:
         """Half-close the connection to the app."""
@@ -83,7 +92,7 @@ class TlsPassthrough(Stream):
         self._half_closed()
 
     def flushed(self) -> None:
-        self._moved()
+        self._note_progress()
 
     def drained(self) -> None:
         if self._upstream is not None:
@@ -92,8 +101,8 @@ class TlsPassthrough(Stream):
     def gone(self) -> None:
         """Close the app's side, and update the counts."""
         upstream, self._upstream = self._upstream, None
-        if self._way is not None:
-            self._context.passed_through.pop(self._way, None)
+        if self._local_address is not None:
+            self._context.passed_through.pop(self._local_address, None)
         if upstream is not None:
             upstream.user = None
             upstream.finish()
@@ -110,7 +119,7 @@ class TlsPassthrough(Stream):
             self.reset()
         elif self.backlog > WRITE_HIGH_BYTES and self._upstream is not None:
             self._upstream.pause_reading()
-        self._moved()
+        self._note_progress()
 
     def upstream_ended(self) -> None:
         """Half-close the connection to the client."""
@@ -132,9 +141,9 @@ class TlsPassthrough(Stream):
         if self._ended > 1:
             self.finish()
         else:
-            self._moved()
+            self._note_progress()
 
-    def _moved(self) -> None:
+    def _note_progress(self) -> None:
         if self._ended:
             self.deadline = self._context.live.now + limits.BODY_IDLE_SECONDS
 

@@ -34,42 +34,39 @@ reactor sees it.
 _PEEK = int(socket.MSG_PEEK)  # the enumeration's own operators take a microsecond
 _MORE = int(socket.MSG_MORE)
 
-# pyOpenSSL's own methods to read and write take as long again as OpenSSL: they allocate a buffer,
-# and ask for an error, each time.  Exceptional cases are left to them.
+# pyOpenSSL's own methods to read and write take as long again as OpenSSL: they allocate a buffer
+# and check for errors on every call. They are only used for the rare cases.
 _library = SSL._lib  # type: ignore[attr-defined]
 _ffi = SSL._ffi  # type: ignore[attr-defined]
 _read, _write, _unpack = _library.SSL_read, _library.SSL_write, _ffi.unpack
-_OPENED = _ffi.new("char[]", RECORD_BYTES)
+_READ_BUFFER = _ffi.new("char[]", RECORD_BYTES)
 """A buffer for reads, shared by all connections."""
 
 
-def hold(sock: RawSocket, *, back: bool) -> None:
-    """Hold back incomplete packets (TCP_CORK), or send them.
-
-    It holds nothing back for longer than 0.2 s.
-    """
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, back)
+def cork(sock: RawSocket, *, on: bool) -> None:
+    """Set TCP_CORK, which holds back partial packets for up to 0.2 s."""
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
 
 
 class TlsSocket:
     """A TLS connection after its handshake.
 
     :param connection: OpenSSL's connection on ``sock``.
-    :param unsaid: called instead of closing when close_notify can't be sent yet, because the
-        kernel's buffer is full; it calls :meth:`try_to_end` and :meth:`abandon`.
-    :param held: the kernel holds back written data: see :func:`hold`.
+    :param close_later: called instead of closing when close_notify can't be sent yet, because the
+        kernel's buffer is full; it calls :meth:`try_close` and :meth:`abandon`.
+    :param corked: whether the socket is corked already; see :func:`cork`.
     :ivar protocol: selected by ALPN; empty without it.
     """
 
     __slots__ = (
+        "_close_later",
         "_connection",
+        "_corked",
         "_fd",
-        "_held",
-        "_mute",
         "_partial",
+        "_skip_close_notify",
         "_sock",
         "_ssl",
-        "_unsaid",
         "protocol",
     )
 
@@ -77,19 +74,19 @@ class TlsSocket:
         self,
         connection: SSL.Connection,
         sock: RawSocket,
-        unsaid: Callable[[TlsSocket], None],
+        close_later: Callable[[TlsSocket], None],
         *,
-        held: bool = False,
+        corked: bool = False,
     ) -> None:
         self._connection = connection
         self._ssl = connection._ssl
-        self._held = held
+        self._corked = corked
         self._sock = sock
         self._fd = sock.fileno()
-        self._unsaid = unsaid
+        self._close_later = close_later
         self._partial = False  # OpenSSL holds a record that the kernel took only partially
         # Nothing more may be sent: close_notify was sent, or the connection is broken.
-        self._mute = False
+        self._skip_close_notify = False
         self.protocol: bytes = connection.get_alpn_proto_negotiated()
 
     def recv(self, size: int, flags: int = 0) -> bytes:
@@ -101,9 +98,9 @@ class TlsSocket:
         try:
             if flags & _PEEK:
                 return self._connection.recv(size, flags)
-            read = _read(self._ssl, _OPENED, size)
+            read = _read(self._ssl, _READ_BUFFER, size)
             if read > 0:
-                return cast(bytes, _unpack(_OPENED, read))
+                return cast(bytes, _unpack(_READ_BUFFER, read))
             self._connection._raise_ssl_error(self._ssl, read)
             return b""  # not reached
         except SSL.WantReadError:
@@ -121,16 +118,16 @@ class TlsSocket:
         :param flags: with ``MSG_MORE``, close_notify follows in the same packet.
         """
         more = bool(flags & _MORE)
-        if more and not self._held:
-            self._hold(back=True)
+        if more and not self._corked:
+            self._cork(on=True)
         sent = self._send_records(data)
-        if self._held and not more:
-            self._hold(back=False)
+        if self._corked and not more:
+            self._cork(on=False)
         return sent
 
-    def _hold(self, *, back: bool) -> None:
-        hold(self._sock, back=back)
-        self._held = back
+    def _cork(self, *, on: bool) -> None:
+        cork(self._sock, on=on)
+        self._corked = on
 
     def _send_records(self, data: bytes | memoryview) -> int:
         size = len(data)
@@ -162,7 +159,7 @@ class TlsSocket:
 
     def _broken(self, error: SSL.Error) -> OSError:
         """Translate an OpenSSL error to the OSError that a socket would raise."""
-        self._mute = True
+        self._skip_close_notify = True
         if isinstance(error, SSL.SysCallError) and error.args[0] > 0:
             return OSError(error.args[0], os.strerror(error.args[0]))
         return OSError(errno.EPROTO, f"{OPENSSL}{explain(error)}")
@@ -172,30 +169,30 @@ class TlsSocket:
 
         :raises BlockingIOError: the kernel's buffer is full; call it again.
         """
-        if not self._mute and how != socket.SHUT_RD:
-            self._say_end()
+        if not self._skip_close_notify and how != socket.SHUT_RD:
+            self._send_close_notify()
         self._sock.shutdown(how)
 
-    def _say_end(self) -> None:
+    def _send_close_notify(self) -> None:
         try:
             self._connection.shutdown()
         except SSL.WantWriteError:
             raise BlockingIOError(errno.EAGAIN, "the kernel takes no more") from None
         except SSL.Error:
             pass  # the peer has disconnected
-        self._mute = True
+        self._skip_close_notify = True
 
     def close(self) -> None:
         """Close, after sending close_notify if the response was complete; if necessary later."""
-        if self._mute or self._partial:
+        if self._skip_close_notify or self._partial:
             self._sock.close()
-        elif not self.try_to_end():
-            self._unsaid(self)
+        elif not self.try_close():
+            self._close_later(self)
 
-    def try_to_end(self) -> bool:
+    def try_close(self) -> bool:
         """Send close_notify and close; return false if the kernel's buffer is still full."""
         try:
-            self._say_end()
+            self._send_close_notify()
         except BlockingIOError:
             return False
         self._sock.close()
@@ -203,7 +200,7 @@ class TlsSocket:
 
     def abandon(self) -> None:
         """Close without close_notify, so that the peer notices the truncation."""
-        self._mute = True
+        self._skip_close_notify = True
         self._sock.close()
 
     def setsockopt(self, level: int, option: int, value: int | bytes) -> None:
@@ -213,7 +210,7 @@ class TlsSocket:
         truncation.
         """
         if (level, option) == (socket.SOL_SOCKET, socket.SO_LINGER):
-            self._mute = True
+            self._skip_close_notify = True
         self._sock.setsockopt(level, option, value)
 
     def getsockopt(self, level: int, option: int, size: int = 0) -> int | bytes:
@@ -268,7 +265,7 @@ class PendingCloseNotify:
 
     def doWrite(self) -> None:
         self._context.reactor.removeWriter(self)
-        if self._sock.try_to_end():
+        if self._sock.try_close():
             self._context.live.discard(self)
         else:
             self._context.reactor.addWriter(self)

@@ -25,7 +25,7 @@ from ood.model.upstreams import Tls
 from ood.net.listen import RawSocket
 from ood.proxy.core import trust
 from ood.proxy.opener import Opener
-from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, show
+from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, use_certificate
 from ood.proxy.tls.handshake import HandshakeQueue
 from ood.proxy.tls.socket import TlsSocket, as_raw, explain
 from ood.text.certificates import read_certificates, read_key
@@ -48,7 +48,7 @@ T = TypeVar("T")
 _Stamp = tuple[tuple[int, int, int], ...]
 
 
-class _Known(msgspec.Struct, frozen=True):
+class _CachedContext(msgspec.Struct, frozen=True):
     """A context with its files, and its expiry."""
 
     context: SSL.Context
@@ -57,17 +57,17 @@ class _Known(msgspec.Struct, frozen=True):
 
 
 class UpstreamTlsContexts:
-    """Shared contexts and sessions.
+    """An LRU cache of client contexts.
 
     :param opener: opens files that this process may not; None if there is none.
-    :ivar turns: the queue of handshakes.
+    :ivar handshake_queue: the queue of handshakes.
     """
 
     def __init__(self, clock: IReactorTime, opener: Opener | None = None) -> None:
         self.clock = clock
         self._files = NamedFiles(opener)
-        self.turns = HandshakeQueue(clock)
-        self._known: OrderedDict[Tls, _Known] = OrderedDict()
+        self.handshake_queue = HandshakeQueue(clock)
+        self._contexts: OrderedDict[Tls, _CachedContext] = OrderedDict()
 
     def upstream_tls(self, tls: Tls) -> UpstreamTls:
         return UpstreamTls(self, tls)
@@ -77,20 +77,22 @@ class UpstreamTlsContexts:
 
         :raises ValueError: a file can't be used; with its name and the reason.
         """
-        alike = msgspec.structs.replace(tls, server_name="")
+        key = msgspec.structs.replace(tls, server_name="")
         stamp = _stamp(tls, self._files)
-        known, now = self._known.get(alike), self.clock.seconds()
-        if known is None or known.stamp != stamp or now >= known.until:
-            known = _Known(make_client_context(tls, self._files), stamp, now + CONTEXT_SECONDS)
-            self._known[alike] = known
-        self._known.move_to_end(alike)
-        if len(self._known) > CONTEXTS_MAX:
-            self._known.popitem(last=False)
-        return known.context
+        cached, now = self._contexts.get(key), self.clock.seconds()
+        if cached is None or cached.stamp != stamp or now >= cached.until:
+            cached = _CachedContext(
+                make_client_context(tls, self._files), stamp, now + CONTEXT_SECONDS
+            )
+            self._contexts[key] = cached
+        self._contexts.move_to_end(key)
+        if len(self._contexts) > CONTEXTS_MAX:
+            self._contexts.popitem(last=False)
+        return cached.context
 
     def stop(self) -> None:
-        """Drop queued handshakes; present requests may still start new ones."""
-        self.turns.hurry()
+        """Run the queued steps now; requests in progress may still start new handshakes."""
+        self.handshake_queue.flush()
 
 
 def _stamp(tls: Tls, files: NamedFiles) -> _Stamp:
@@ -113,7 +115,7 @@ def make_client_context(tls: Tls, files: NamedFiles) -> SSL.Context:
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)  # sessions for resumption are stored here
     context.set_alpn_protos([HTTP1])
     if tls.verify:
-        context.set_verify(SSL.VERIFY_PEER, _judge)
+        context.set_verify(SSL.VERIFY_PEER, _verify)
         if tls.ca_file:
             trust_only(context, _read("caFile", tls.ca_file, read_certificates, files))
         else:
@@ -122,7 +124,7 @@ def make_client_context(tls: Tls, files: NamedFiles) -> SSL.Context:
         chain = _read("certFile", tls.cert_file, read_certificates, files)
         key = _read("keyFile", tls.key_file, read_key, files)
         try:
-            show(context, b"".join(chain), key)
+            use_certificate(context, b"".join(chain), key)
         except ValueError:
             problem = f"it is not the key of the certificate in {tls.cert_file}"
             raise ValueError(f"keyFile {tls.key_file}: {problem}") from None
@@ -133,8 +135,8 @@ def trust_only(context: SSL.Context, certificates: Iterable[bytes]) -> None:
     """Trust only these certificates, even if they aren't roots."""
     store = context.get_cert_store()
     assert store is not None, "a new context has one"
-    for one in certificates:
-        store.add_cert(crypto.load_certificate(crypto.FILETYPE_PEM, one))
+    for pem in certificates:
+        store.add_cert(crypto.load_certificate(crypto.FILETYPE_PEM, pem))
     store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
 
 
@@ -147,7 +149,7 @@ def _read(key: str, path: str, read: Callable[[bytes], T], files: NamedFiles) ->
         raise ValueError(f"{key} {path}: {error}") from None
 
 
-class _Judgement:
+class _Verification:
     """Expected properties of a server's certificate, and the error found."""
 
     __slots__ = ("problem", "tls")
@@ -157,32 +159,34 @@ class _Judgement:
         self.problem = ""
 
 
-def _judge(
+def _verify(
     connection: SSL.Connection, certificate: crypto.X509, number: int, depth: int, good: int
 ) -> bool:
     """Verify a certificate of the chain; the server's own comes last."""
-    judgement: _Judgement = connection.get_app_data()
-    if judgement.problem:
+    verification: _Verification = connection.get_app_data()
+    if verification.problem:
         return False
     try:
         found = certificate.to_cryptography()
         if not good:
-            judgement.problem = _verdict(found, number, depth, judgement.tls.ca_file)
+            verification.problem = _verify_error(found, number, depth, verification.tls.ca_file)
         elif depth == 0:
-            judgement.problem = _stranger(found, judgement.tls.server_name)
+            verification.problem = _name_mismatch(found, verification.tls.server_name)
     except _UNREADABLE as error:
-        judgement.problem = f"its certificate can't be read: {error}"
-    return not judgement.problem
+        verification.problem = f"its certificate can't be read: {error}"
+    return not verification.problem
 
 
-def _verdict(found: x509.Certificate, number: int, depth: int, ca_file: str) -> str:
+def _verify_error(found: x509.Certificate, number: int, depth: int, ca_file: str) -> str:
     library: Any = SSL._lib  # type: ignore[attr-defined]
     words = SSL._ffi.string(library.X509_verify_cert_error_string(number))  # type: ignore[attr-defined]
     lifetime = found.not_valid_before_utc, found.not_valid_after_utc
-    return trust.verdict(number, words.decode("ascii", "replace"), depth, lifetime, ca_file)
+    return trust.explain_verify_error(
+        number, words.decode("ascii", "replace"), depth, lifetime, ca_file
+    )
 
 
-def _stranger(found: x509.Certificate, wanted: str) -> str:
+def _name_mismatch(found: x509.Certificate, wanted: str) -> str:
     """Return the error if a certificate isn't valid for ``wanted``."""
     names = _names(found)
     identity = IPAddress_ID(ipaddress.ip_address(wanted)) if _is_address(wanted) else DNS_ID(wanted)
@@ -205,11 +209,11 @@ def _names(found: x509.Certificate) -> list[str]:
 class UpstreamTls:
     """TLS state for a server: its options, and a session to resume."""
 
-    def __init__(self, outgoing: UpstreamTlsContexts, tls: Tls) -> None:
-        self._outgoing = outgoing
+    def __init__(self, contexts: UpstreamTlsContexts, tls: Tls) -> None:
+        self._contexts = contexts
         self._session: tuple[SSL.Context, SSL.Session, float] | None = None
         self.tls = tls
-        self.turns = outgoing.turns
+        self.handshake_queue = contexts.handshake_queue
 
     def handshake(self) -> ClientHandshake:
         return ClientHandshake(self)
@@ -220,9 +224,9 @@ class UpstreamTls:
         :param http2: only negotiate HTTP/2.
         :raises ValueError: a file can't be used; with its name and the reason.
         """
-        context = self._outgoing.context(self.tls)
+        context = self._contexts.context(self.tls)
         connection = SSL.Connection(context, sock)
-        connection.set_app_data(_Judgement(self.tls))
+        connection.set_app_data(_Verification(self.tls))
         connection.set_connect_state()
         if http2:
             connection.set_alpn_protos([HTTP2])
@@ -230,7 +234,7 @@ class UpstreamTls:
             connection.set_tlsext_host_name(self.tls.server_name.encode("ascii"))
         if self._session is not None:
             made_with, session, until = self._session
-            if made_with is context and self._outgoing.clock.seconds() < until:
+            if made_with is context and self._contexts.clock.seconds() < until:
                 connection.set_session(session)
             else:
                 self._session = None
@@ -241,7 +245,7 @@ class UpstreamTls:
         session = connection.get_session()
         if session is None:
             return
-        until = self._outgoing.clock.seconds() + SESSION_SECONDS
+        until = self._contexts.clock.seconds() + SESSION_SECONDS
         if self._session is not None and _is_resumed(connection):
             until = self._session[2]  # its certificate was checked when that one began
         self._session = (connection.get_context(), session, until)
@@ -274,7 +278,7 @@ class ClientHandshake:
 
     def queue(self, stream: Steppable) -> None:
         self.begun = True
-        self._upstream_tls.turns.add(stream)
+        self._upstream_tls.handshake_queue.add(stream)
 
     def step(self, sock: socket.socket) -> RawSocket:
         """Continue as far as possible.
@@ -303,10 +307,10 @@ class ClientHandshake:
         return as_raw(TlsSocket(connection, sock, TlsSocket.abandon))
 
     def _why(self, connection: SSL.Connection | None, error: SSL.Error) -> str:
-        judgement = None if connection is None else connection.get_app_data()
-        if judgement is not None and judgement.problem:
-            return str(judgement.problem)
-        return trust.meaning(explain(error))
+        verification = None if connection is None else connection.get_app_data()
+        if verification is not None and verification.problem:
+            return str(verification.problem)
+        return trust.explain_reason(explain(error))
 
     def keep(self) -> None:
         """Store the session, whose ticket came with the first response."""

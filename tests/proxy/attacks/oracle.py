@@ -35,7 +35,7 @@ SCRIPT = Path(__file__).with_name("parser.cjs")
 HEAD_BYTES_MAX = 65_536
 QUIET_TURNS = 3
 """Times that the reactor is let run without anything new before a case counts as at rest."""
-REST_SECONDS = 80
+PROBE_PAUSE_SECONDS = 80
 """Longer than every deadline of the proxy."""
 ATTACKER = b"%b / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 BYSTANDER = b"GET /bystander HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
@@ -265,7 +265,7 @@ class OracleTestCase(ProxyTestCase):
     async def finish(self, client: Wire) -> None:
         """Let time pass until the client's connection ended, or was idle for long."""
         await self.at_rest(client)
-        for _ in range(REST_SECONDS // 5):
+        for _ in range(PROBE_PAUSE_SECONDS // 5):
             if client.over:
                 break
             self.pass_time()

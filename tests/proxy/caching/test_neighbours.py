@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.proxy.cache.neighbours import UNUSED_SECONDS, CacheNeighbours
 from ood.proxy.cache.store import CacheStore
-from ood.proxy.core.caching.storing import Usage
+from ood.proxy.core.caching.storing import Freshness
 from tests.proxy.caching.test_store import page
 
 SIZE = 1 << 20
@@ -61,24 +61,24 @@ class NeighbourTests(TestCase):
         self.introduce(1, 2)
         await self.until(lambda: three.find(b"/", {}))
         for key in (b"/answered", b"/lost"):
-            flight = three.took_off(key)
+            flight = three.begin_flight(key)
             await self.until(lambda key=key: key in one.flights)
             waiting: Deferred[None] = Deferred()
             one.flights[key].waiting.append(waiting)
             if key == b"/answered":
-                three.unshared(key, 0)
-                three.land(key, flight)
+                three.mark_uncacheable(key, 0)
+                three.end_flight(key, flight)
             else:
                 self.edges[2].stop()
             await waiting
-        self.assertTrue(one.passes(b"/answered", 1))
+        self.assertTrue(one.is_uncacheable(b"/answered", 1))
         self.assertEqual(one.size_max, SIZE // 2)
 
     async def test_for_outages(self) -> None:
         """Pages that are only shown while their app is down are not copied each time."""
         one, two, _ = self.caches
-        for asked_at in (1, 2, 2 + UNUSED_SECONDS):
-            one.add(page("/", int(asked_at), usage=Usage(0, 0)), asked_at)
+        for requested_at in (1, 2, 2 + UNUSED_SECONDS):
+            one.add(page("/", int(requested_at), freshness=Freshness(0, 0)), requested_at)
         one.add(page("/end"), 1)
         await self.until(lambda: two.find(b"/end", {}))
         sizes = [len(stored.body) for stored in two if stored.key == b"/"]

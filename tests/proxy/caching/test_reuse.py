@@ -9,7 +9,7 @@ from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.fields import named
 from ood.proxy.core.caching.reuse import State
 from ood.proxy.core.caching.stored import Stored, selecting
-from ood.proxy.core.caching.storing import Usage
+from ood.proxy.core.caching.storing import Freshness
 
 FIELDS = (
     b'Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nETag: W/"a"\r\nContent-Length: 5\r\n'
@@ -19,17 +19,19 @@ FIELDS = (
 
 def stored(**more: object) -> Stored:
     """Return a response that came at 100 s and is fresh for 60 s."""
-    usual = Stored("shop", b"k", b"/", (), 200, b"OK", FIELDS, b"hello", 100, Usage(0, 60))
+    usual = Stored("shop", b"k", b"/", (), 200, b"OK", FIELDS, b"hello", 100, Freshness(0, 60))
     return msgspec.structs.replace(usual, **more)
 
 
 class SelectionTests(SynchronousTestCase):
-    def fits(self, told: str, first: str, second: str, *, unsaid: bool = False) -> bool:
+    def fits(self, told: str, first: str, second: str, *, implicit: bool = False) -> bool:
         """Whether the response to one request is right for another."""
         one, other, vary = (named(f"{text}\r\n".encode()) for text in (first, second, told))
-        found = selecting(vary, one, unsaid=unsaid)
-        usage = Usage(0, 60, personal=False)
-        return reuse.fitting([stored(selecting=found, usage=usage)], other) is not None
+        found = selecting(vary, one, implicit=implicit)
+        freshness = Freshness(0, 60, personal=False)
+        return (
+            reuse.select_variant([stored(selecting=found, freshness=freshness)], other) is not None
+        )
 
     def test_vary(self) -> None:
         for told, first, second, fits in (
@@ -60,34 +62,36 @@ class SelectionTests(SynchronousTestCase):
             ("A: 1", "Origin: https://a.example", False),
             ("User-Agent: a", "User-Agent: b", True),
         ):
-            self.assertEqual(fits, self.fits("", first, second, unsaid=True), (first, second))
+            self.assertEqual(fits, self.fits("", first, second, implicit=True), (first, second))
             self.assertTrue(self.fits("", first, second))
 
     def test_visitors(self) -> None:
         """Who brings a cookie or a password gets nothing that was not made for everybody."""
         one = stored()
         for field in (b"cookie", b"authorization"):
-            self.assertIsNone(reuse.fitting([one], {field: b"a=1"}))
-            everybody = stored(usage=Usage(0, 60, personal=False))
-            self.assertIs(everybody, reuse.fitting([one, everybody], {field: b"a=1"}))
+            self.assertIsNone(reuse.select_variant([one], {field: b"a=1"}))
+            everybody = stored(freshness=Freshness(0, 60, personal=False))
+            self.assertIs(everybody, reuse.select_variant([one, everybody], {field: b"a=1"}))
         chosen = stored(selecting=((b"cookie", b"a=1"),))
-        self.assertIs(chosen, reuse.fitting([chosen], {b"cookie": b"a=1"}))
-        self.assertIsNone(reuse.fitting([chosen], {b"cookie": b"a=1", b"authorization": b"x"}))
+        self.assertIs(chosen, reuse.select_variant([chosen], {b"cookie": b"a=1"}))
+        self.assertIsNone(
+            reuse.select_variant([chosen], {b"cookie": b"a=1", b"authorization": b"x"})
+        )
 
 
 class StateTests(SynchronousTestCase):
     def test_states(self) -> None:
-        one = stored(usage=Usage(0, 60, while_revalidate=10, if_error=20, outage=30))
+        one = stored(freshness=Freshness(0, 60, while_revalidate=10, if_error=20, outage=30))
         for now, state, answered, silent in (
             (159, State.FRESH, True, True),
-            (160, State.RENEWED, True, True),
+            (160, State.REVALIDATING, True, True),
             (170, State.STALE, True, True),
             (180, State.STALE, False, True),
             (190, State.STALE, False, False),
         ):
             self.assertIs(state, reuse.state(one, now))
-            self.assertEqual(answered, reuse.helps(one, now, answered=True), now)
-            self.assertEqual(silent, reuse.helps(one, now, answered=False), now)
+            self.assertEqual(answered, reuse.may_serve_stale(one, now, answered=True), now)
+            self.assertEqual(silent, reuse.may_serve_stale(one, now, answered=False), now)
 
 
 class AnswerTests(SynchronousTestCase):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.core.caching.fields import directives, http_time, named, targeted
-from ood.proxy.core.caching.storing import OUTAGE_SECONDS, Arrival, Usage, usage
+from ood.proxy.core.caching.storing import OUTAGE_SECONDS, Arrival, Freshness, freshness
 from ood.proxy.core.static.conditional import http_date
 
 NOW = 1_800_000_000
@@ -17,11 +17,11 @@ def field(name: str, seconds: int) -> str:
 
 
 def judged(
-    told: str, asked: str = "", status: int = 200, *, unsaid: float = 0, delay: float = 0
-) -> Usage | str:
+    told: str, asked: str = "", status: int = 200, *, default_lifetime: float = 0, delay: float = 0
+) -> Freshness | str:
     """Return how a response with these fields may be used."""
     fields = [named(one.encode()) for one in (asked, told)]
-    return usage(status, *fields, Arrival(NOW, delay), unsaid=unsaid)
+    return freshness(status, *fields, Arrival(NOW, delay), default_lifetime=default_lifetime)
 
 
 class LifetimeTests(SynchronousTestCase):
@@ -52,7 +52,7 @@ class LifetimeTests(SynchronousTestCase):
     def test_table(self) -> None:
         for told, lifetime in self.TABLE:
             found = judged(told + "\r\n")
-            assert isinstance(found, Usage), (told, found)
+            assert isinstance(found, Freshness), (told, found)
             self.assertEqual(lifetime, found.lifetime, told)
 
     def test_a_time_of_the_administrator(self) -> None:
@@ -62,11 +62,11 @@ class LifetimeTests(SynchronousTestCase):
             ("Cache-Control: max-age=3\r\n", 3),
             ("Expires: 0\r\n", 0),
         ):
-            found = judged(told, unsaid=10)
-            assert isinstance(found, Usage)
+            found = judged(told, default_lifetime=10)
+            assert isinstance(found, Freshness)
             self.assertEqual(lifetime, found.lifetime)
             self.assertEqual(OUTAGE_SECONDS if not told else 0, found.if_error)
-        self.assertEqual("status-302", judged("", status=302, unsaid=10))
+        self.assertEqual("status-302", judged("", status=302, default_lifetime=10))
 
     def test_age(self) -> None:
         """It is what the last cache says, or what Date shows (RFC 9111 4.2.3)."""
@@ -79,7 +79,7 @@ class LifetimeTests(SynchronousTestCase):
             (field("Date", 40), 0, 0),
         ):
             found = judged(told, delay=delay)
-            assert isinstance(found, Usage)
+            assert isinstance(found, Freshness)
             self.assertEqual(age, found.age, told)
 
 
@@ -116,7 +116,7 @@ class RefusalTests(SynchronousTestCase):
         """Only what is said to be for everybody is for those who bring cookies."""
         for value, personal in (("public", False), ("s-maxage=1", False), ("max-age=1", True)):
             found = judged(f"Cache-Control: {value}\r\n")
-            assert isinstance(found, Usage)
+            assert isinstance(found, Freshness)
             self.assertEqual(personal, found.personal, value)
 
 
@@ -136,7 +136,7 @@ class StaleTests(SynchronousTestCase):
     def test_table(self) -> None:
         for value, *times in self.TABLE:
             found = judged(f"Cache-Control: {value}\r\n")
-            assert isinstance(found, Usage)
+            assert isinstance(found, Freshness)
             shown = [found.while_revalidate, found.if_error, found.outage]
             self.assertEqual(times, shown, value)
 

@@ -22,7 +22,7 @@ from ood.proxy.core.rules.basicauth import (
     credentials,
 )
 from ood.proxy.core.rules.forwarded import real_peer
-from ood.proxy.core.rules.headers import FieldChange, named
+from ood.proxy.core.rules.headers import FieldChange, with_request_id
 from ood.proxy.core.rules.networks import AccessRules, RateLimit, among
 
 V2 = b"\r\n\r\n\0\r\nQUIT\n"
@@ -38,14 +38,14 @@ class NetworkTests(SynchronousTestCase):
             ("10.2.3.4", True), ("10.1.3.4", False), ("10.1.2.4", True), ("10.9.9.9", False),
             ("192.0.2.1", False), ("::ffff:10.2.3.4", True), ("2001:db8::1", False), ("", False),
         ):  # fmt: skip
-            self.assertEqual(enters, access.enters(address), address)
+            self.assertEqual(enters, access.allows(address), address)
 
     def test_deny_only(self) -> None:
         """Without an allow, everybody else enters."""
         access = AccessRules([], ["2001:db8::/32"])
-        self.assertFalse(access.enters("2001:db8::1"))
-        self.assertTrue(access.enters("2001:db9::1"))
-        self.assertTrue(access.enters("192.0.2.1"))
+        self.assertFalse(access.allows("2001:db8::1"))
+        self.assertTrue(access.allows("2001:db9::1"))
+        self.assertTrue(access.allows("192.0.2.1"))
 
     @given(st.lists(st.tuples(st.integers(0, 2**32 - 1), st.integers(0, 32)), max_size=8),
            st.integers(0, 2**32 - 1))  # fmt: skip
@@ -109,7 +109,7 @@ class FieldChangeTests(SynchronousTestCase):
 
     def test_kin(self) -> None:
         """On the way to an app X_A is X-A."""
-        change = FieldChange({"X-A": "new"}, kin=True)
+        change = FieldChange({"X-A": "new"}, underscores=True)
         self.assertEqual(b"Server: x\r\nX-AB: 4\r\nX-A: new\r\n", change.apply(self.FIELDS))
 
 
@@ -231,7 +231,7 @@ class ForwardedTests(SynchronousTestCase):
         self.assertEqual(
             (b"https", b"shop.example", 443), (peer.scheme, peer.host, peer.local_port)
         )
-        self.assertTrue(peer.told)
+        self.assertTrue(peer.from_proxy)
         peer = self.read(
             "X-Forwarded-Proto: gopher", 'X-Forwarded-Host: a"b', "X-Forwarded-Port: 8"
         )
@@ -337,35 +337,37 @@ class ProxyProtocolTests(SynchronousTestCase):
 class TraceTests(SynchronousTestCase):
     PARENT = b"traceparent: 00-" + b"a" * 32 + b"-" + b"b" * 16 + b"-01\r\n"
 
-    def named(self, fields: bytes, *, trusted: bool = False) -> bytes:
-        return named(fields, trusted=trusted, fresh=lambda count: "1" * 2 * count)
+    def with_request_id(self, fields: bytes, *, trusted: bool = False) -> bytes:
+        return with_request_id(fields, trusted=trusted, fresh=lambda count: "1" * 2 * count)
 
     def test_fresh(self) -> None:
         self.assertEqual(
             b"A: b\r\nX-Request-Id: %b\r\ntraceparent: 00-%b-%b-01\r\n"
             % (b"1" * 32, b"1" * 32, b"1" * 16),
-            self.named(b"A: b\r\n"),
+            self.with_request_id(b"A: b\r\n"),
         )
 
     def test_ids(self) -> None:
         """A client can't choose its id, a trusted proxy can, if it is sane."""
         given = b"x-request-id: abc-1\r\n"
-        self.assertNotIn(b"abc-1", self.named(given))
-        self.assertIn(given, self.named(given, trusted=True))
+        self.assertNotIn(b"abc-1", self.with_request_id(given))
+        self.assertIn(given, self.with_request_id(given, trusted=True))
         for line in (b"X-Request-Id: a b\r\n", given * 2, b"X-Request-Id: \r\n"):
-            self.assertEqual(1, self.named(line, trusted=True).count(b"X-Request-Id: 1111"))
+            self.assertEqual(
+                1, self.with_request_id(line, trusted=True).count(b"X-Request-Id: 1111")
+            )
 
     def test_parents(self) -> None:
         """A valid trace goes on, with its state; an invalid one begins anew without."""
         fields = self.PARENT + b"tracestate: a=b\r\n"
-        self.assertTrue(self.named(fields).startswith(fields))
+        self.assertTrue(self.with_request_id(fields).startswith(fields))
         for broken in (
             self.PARENT * 2, self.PARENT.replace(b"a", b"0"), self.PARENT.replace(b"b", b"0"),
             self.PARENT.replace(b"00-", b"ff-"), self.PARENT.replace(b"-01", b"-01-x"),
             self.PARENT.upper(), b"traceparent: x\r\n",
         ):  # fmt: skip
-            after = self.named(broken + b"tracestate: a=b\r\n")
+            after = self.with_request_id(broken + b"tracestate: a=b\r\n")
             self.assertEqual(1, after.lower().count(b"traceparent"), broken)
             self.assertNotIn(b"tracestate", after)
         later = self.PARENT.replace(b"00-", b"01-").replace(b"-01\r", b"-01-more\r")
-        self.assertIn(later, self.named(later))
+        self.assertIn(later, self.with_request_id(later))

@@ -55,7 +55,7 @@ class SiteTestCase(SynchronousTestCase):
     def decide(self, *args: Any, peer: Peer = CLIENT, again: bool = False, **more: Any) -> Verdict:
         moment = RuleContext(self.now, self.verdicts, lambda count: "1" * 2 * count, again)
         asked = request(*args, **more)
-        return self.sites["site"].at_once(asked, peer) or decide(
+        return self.sites["site"].decide_uniform(asked, peer) or decide(
             self.sites, "site", asked, peer, moment
         )
 
@@ -387,7 +387,7 @@ class GateTests(SiteTestCase):
     def test_a_path_that_the_app_does_not_know(self) -> None:
         """It is told, after that of a proxy in front, and given back to answers if wanted."""
         self.set("site", {"routes./blog": "blog strip restore", "routes./api": "api strip"})
-        peer = Peer("192.0.2.7", 1, b"http", 80, told=True, prefix=b"/all")
+        peer = Peer("192.0.2.7", 1, b"http", 80, from_proxy=True, prefix=b"/all")
         routed = self.routed("/blog/x", peer=peer)
         self.assertEqual((b"/x", b"/all/blog"), (routed.request.target, routed.peer.prefix))
         self.assertEqual((), self.routed("/api/x").changes)
@@ -484,7 +484,7 @@ class HeaderTests(SiteTestCase):
         self.assertIn(
             b"X-Request-Id: 1111", self.routed("/", "X-Request-Id: mine\r\n").request.fields
         )
-        told = Peer("192.0.2.7", 1, b"http", 80, told=True)
+        told = Peer("192.0.2.7", 1, b"http", 80, from_proxy=True)
         fields = self.routed("/", "X-Request-Id: mine\r\n", peer=told).request.fields
         self.assertIn(b"X-Request-Id: mine", fields)
 

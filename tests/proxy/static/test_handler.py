@@ -252,7 +252,7 @@ class StaticTests(ProxyTestCase):
         """The same where the kernel can't copy by itself, as with TLS: in bounded memory."""
 
         def backlog() -> int:
-            return max(connection.backlog for connection in self.proxy.context.live._members)
+            return max(connection.backlog for connection in self.proxy.context.live)
 
         with mock.patch.object(stream, "RawSocket", KtlsSocket):  # a plain one is none of these
             client = await self.stalled()

@@ -75,7 +75,7 @@ class RequestTests(HttpsTestCase):
 
         reading = Deferred.fromCoroutine(self.blocking(run))
         live = self.proxy.context.live
-        await self.eventually(lambda: any(getattr(one, "backlog", 0) for one in live._members))
+        await self.eventually(lambda: any(getattr(one, "backlog", 0) for one in live))
         await self.settle()
         full.set()
         self.assertEqual(9_000_000 + len("/big/9000000 "), await reading)
@@ -110,11 +110,11 @@ class LastMessagesTests(HttpsTestCase):
         super().setUp()
         self.held: list[bool] = []
 
-        def hold(sock: RawSocket, *, back: bool) -> None:
-            self.held.append(back)
-            socket_module.hold(sock, back=back)
+        def cork(sock: RawSocket, *, on: bool) -> None:
+            self.held.append(on)
+            socket_module.cork(sock, on=on)
 
-        self.patch(handshake, "hold", hold)
+        self.patch(handshake, "cork", cork)
 
     async def answered(self, settings: SSL.Context) -> bytes:
         """Ask; return the answer.
@@ -319,7 +319,7 @@ class BoundTests(HttpsTestCase):
     async def test_when_the_service_ends(self) -> None:
         """Who is connected already gets a handshake and an answer first."""
         raw = socket.create_connection((LOOPBACK, self.tls_port), SECONDS)
-        await self.eventually(lambda: self.proxy._awaited() == 1)
+        await self.eventually(lambda: self.proxy.pending_count == 1)
 
         async def end() -> None:
             await self.proxy.settle()

@@ -54,10 +54,10 @@ class ReservedTests(SynchronousTestCase):
             reserved = policy.reserved(name)
             for scheme in ("http", "https"):
                 entry = EntryPoint(80, scheme=scheme.encode())
-                passes = policy.passes(name, b"/", entry)
+                passes = policy.allows_handoff(name, b"/", entry)
                 self.assertEqual(scheme not in reserved.schemes, passes, (name, scheme))
                 for path in reserved.paths:
-                    self.assertFalse(policy.passes(name, path.encode() + b"x", entry))
+                    self.assertFalse(policy.allows_handoff(name, path.encode() + b"x", entry))
 
 
 class PureTests(SynchronousTestCase):

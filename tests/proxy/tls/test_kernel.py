@@ -130,7 +130,7 @@ class KernelTests(HttpsTestCase):
                 self.assertEqual(ANSWER + body, got, (version, suite, host))
                 sock.close()
                 client.close()
-        self.assertEqual(12, self.proxy.context.tls_counters.sealed)
+        self.assertEqual(12, self.proxy.context.tls_counters.ktls)
 
     async def test_resumed(self) -> None:
         """A resumed session sends other tickets, which are counted, too."""
@@ -141,7 +141,7 @@ class KernelTests(HttpsTestCase):
             session = first.tls.get_session()
             self.assertIsNotNone(session)
             await self.answer_one(await self.opened(context, session=session))
-        self.assertEqual(4, self.proxy.context.tls_counters.sealed)
+        self.assertEqual(4, self.proxy.context.tls_counters.ktls)
 
     async def answer_one(self, client: Client) -> None:
         await self.blocking(lambda: client.tls.sendall(request("/", keep=True)))
@@ -189,7 +189,7 @@ class KernelTests(HttpsTestCase):
         """What only ood can speak is not given to the kernel."""
         client = await self.opened(settings(*SUITES[0], b"h2", b"http/1.1"))
         self.assertEqual(b"h2", client.tls.get_alpn_proto_negotiated())
-        self.assertEqual(0, self.proxy.context.tls_counters.sealed)
+        self.assertEqual(0, self.proxy.context.tls_counters.ktls)
         preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0" + bytes(4)
         await self.blocking(lambda: client.tls.sendall(preface))
         self.assertEqual(b"\4", (await self.blocking(lambda: client.take(9)))[3:4])
@@ -202,7 +202,7 @@ class KernelTests(HttpsTestCase):
             client = await self.opened(settings(version, suite))
             await self.blocking(lambda c=client: c.tls.sendall(request("/c")))
             self.assertEqual("close_notify", await self.blocking(client.ended))
-        self.assertEqual(2, self.proxy.context.tls_counters.sealed)
+        self.assertEqual(2, self.proxy.context.tls_counters.ktls)
 
     async def test_ended_too_early(self) -> None:
         """The kernel takes no connection whose client has closed its side: OpenSSL goes on."""
@@ -218,7 +218,7 @@ class KernelTests(HttpsTestCase):
                 return client.read_all()
 
         self.assertIn(b"/early ", await self.blocking(run))
-        self.assertEqual(0, self.proxy.context.tls_counters.sealed)
+        self.assertEqual(0, self.proxy.context.tls_counters.ktls)
 
     async def test_adopted(self) -> None:
         """A connection that comes back from a worker is handed to the next one."""

@@ -59,4 +59,4 @@ class KeyTests(SynchronousTestCase):
         self.assertEqual([(22, b"ab"), (23, b"")], found)
 
     def test_nothing_is_shown(self) -> None:
-        self.assertEqual("Keys()", repr(KtlsKeys(b"secret", b"secret")))
+        self.assertEqual("KtlsKeys(...)", repr(KtlsKeys(b"secret", b"secret")))

@@ -108,10 +108,10 @@ class SocketTests(SynchronousTestCase):
             pass
         self.tls.close()
         self.assertEqual([self.tls], self.unsaid)
-        self.assertFalse(self.tls.try_to_end())
+        self.assertFalse(self.tls.try_close())
         while filled:
             filled -= len(self.theirs.recv(filled))
-        self.assertTrue(self.tls.try_to_end())
+        self.assertTrue(self.tls.try_close())
         self.assertEqual((b"", "end"), self.read_client())
 
     def test_half_a_record_at_the_end(self) -> None:

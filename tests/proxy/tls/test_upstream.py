@@ -275,6 +275,6 @@ class WordTests(SynchronousTestCase):
     def test_openssl_words(self) -> None:
         """What OpenSSL says is translated, and told as it is where there are no words for it."""
         text = f"{trust.OPENSSL}tlsv13 alert certificate required"
-        self.assertIn("certFile", trust.told(text))
-        self.assertIn("odd thing", trust.told(f"{trust.OPENSSL}odd thing"))
-        self.assertEqual("its certificate is odd", trust.told("its certificate is odd"))
+        self.assertIn("certFile", trust.explain_error(text))
+        self.assertIn("odd thing", trust.explain_error(f"{trust.OPENSSL}odd thing"))
+        self.assertEqual("its certificate is odd", trust.explain_error("its certificate is odd"))

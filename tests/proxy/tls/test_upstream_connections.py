@@ -120,9 +120,9 @@ class ConnectionTests(OutgoingTestCase):
         size = 60_000_000
         wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % size + bytes(size))
         live = self.proxy.context.live
-        await self.eventually(lambda: any(getattr(one, "backlog", 0) for one in live._members))
+        await self.eventually(lambda: any(getattr(one, "backlog", 0) for one in live))
         await self.settle()
-        kept = max(getattr(one, "backlog", 0) for one in live._members)
+        kept = max(getattr(one, "backlog", 0) for one in live)
         self.assertLess(kept, 1_000_000)
         client.transport.resumeProducing()  # type: ignore[union-attr]
         await client.until(b"\r\n\r\n")

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IOpenSSLContextFactory
 from twisted.internet.task import LoopingCall
 from zope.interface import implementer
 
-from ood.proxy.tls.contexts import show
+from ood.proxy.tls.contexts import use_certificate
 from tests.certs.pki import Authority
 from tests.proxy.external import POST, Backend, RemoteTestCase
 from tests.proxy.support import LOOPBACK, Wire
@@ -51,7 +51,7 @@ class Settings:
         self.protocols: list[list[bytes]] = []
         self.context.set_tlsext_servername_callback(self._named)
         self.context.set_alpn_select_callback(self._choose)
-        show(self.context, *pair)
+        use_certificate(self.context, *pair)
         if ask:
             path = Path(tempfile.mkdtemp()) / "ca.pem"
             path.write_bytes(ask)

@@ -38,15 +38,15 @@ def named(fields: bytes) -> dict[bytes, bytes]:
     """Return fields by lower-case name, joining repeated ones."""
     found: dict[bytes, bytes] = {}
     for name, value in _FIELD.findall(fields):
-        key, one = name.lower(), value.rstrip(b" \t")
-        found[key] = found[key] + b", " + one if key in found else one
+        key, stripped = name.lower(), value.rstrip(b" \t")
+        found[key] = found[key] + b", " + stripped if key in found else stripped
     return found
 
 
 def members(value: bytes) -> Iterator[bytes]:
     """Yield the non-empty members of a list."""
-    for one in _MEMBER.findall(value):
-        stripped = one.strip(b" \t")
+    for member in _MEMBER.findall(value):
+        stripped = member.strip(b" \t")
         if stripped:
             yield stripped
 
@@ -57,8 +57,8 @@ def directives(value: bytes) -> dict[bytes, bytes]:
     If a directive is repeated, the shorter time wins.
     """
     found: dict[bytes, bytes] = {}
-    for one in members(value):
-        match = _DIRECTIVE.fullmatch(one)
+    for member in members(value):
+        match = _DIRECTIVE.fullmatch(member)
         if match is None:
             continue
         name, argument = match[1].lower(), match[2] or b""
@@ -72,10 +72,10 @@ def directives(value: bytes) -> dict[bytes, bytes]:
 def targeted(value: bytes) -> dict[bytes, bytes] | None:
     """Parse CDN-Cache-Control (RFC 9213); None if it is invalid, and so to be ignored."""
     found: dict[bytes, bytes] = {}
-    for one in members(value):
-        if not _TARGETED.fullmatch(one):
+    for member in members(value):
+        if not _TARGETED.fullmatch(member):
             return None
-        name, _, argument = one.partition(b";")[0].partition(b"=")
+        name, _, argument = member.partition(b";")[0].partition(b"=")
         if name in _WITH_NUMBERS and not _DIGITS.fullmatch(argument):
             return None
         found[name] = argument
@@ -124,9 +124,9 @@ def _epoch(year: int, month: bytes, day: bytes, time: list[bytes], now: float) -
         if year >= 100:
             found = _utc(year, month, day)
         else:
-            present = datetime.fromtimestamp(now, timezone.utc)
-            found = _utc(present.year - present.year % 100 + year, month, day)
-            if found > present + RFC850_AHEAD:
+            today = datetime.fromtimestamp(now, timezone.utc)
+            found = _utc(today.year - today.year % 100 + year, month, day)
+            if found > today + RFC850_AHEAD:
                 found = _utc(found.year - 100, month, day)
     except (KeyError, ValueError):
         return None

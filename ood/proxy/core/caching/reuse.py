@@ -24,58 +24,60 @@ _TAG = re.compile(rb'(?:W/)?("[^"]*")')
 
 class State(Enum):
     """:cvar FRESH: use it.
-    :cvar RENEWED: use it, and fetch a new one meanwhile.
+    :cvar REVALIDATING: use it, and fetch a new one meanwhile.
     :cvar STALE: ask the app first.
     """
 
     FRESH = 1
-    RENEWED = 2
+    REVALIDATING = 2
     STALE = 3
 
 
-def fitting(variants: Iterable[Stored], asked: Mapping[bytes, bytes]) -> Stored | None:
+def select_variant(
+    variants: Iterable[Stored], request_fields: Mapping[bytes, bytes]
+) -> Stored | None:
     """Return the stored variant that matches the request and may be shown to this visitor.
 
-    :param asked: the request's fields by their names in lower case.
+    :param request_fields: the request's fields by their names in lower case.
     """
     for stored in variants:
-        if all(selected(name, asked) == value for name, value in stored.selecting) and _is_for(
-            stored, asked
-        ):
+        if all(
+            selected(name, request_fields) == value for name, value in stored.selecting
+        ) and _may_share(stored, request_fields):
             return stored
     return None
 
 
-def _is_for(stored: Stored, asked: Mapping[bytes, bytes]) -> bool:
-    if not stored.usage.personal:
+def _may_share(stored: Stored, request_fields: Mapping[bytes, bytes]) -> bool:
+    if not stored.freshness.personal:
         return True
-    if b"authorization" in asked:
+    if b"authorization" in request_fields:
         return False
-    return b"cookie" not in asked or any(name == b"cookie" for name, _ in stored.selecting)
+    return b"cookie" not in request_fields or any(name == b"cookie" for name, _ in stored.selecting)
 
 
 def state(stored: Stored, now: float) -> State:
     """Return how a stored response may be used at a time of the monotonic clock."""
-    usage, age = stored.usage, now - stored.made
-    if age < usage.lifetime:
+    freshness, age = stored.freshness, now - stored.created
+    if age < freshness.lifetime:
         return State.FRESH
-    if age < usage.lifetime + usage.while_revalidate:
-        return State.RENEWED
+    if age < freshness.lifetime + freshness.while_revalidate:
+        return State.REVALIDATING
     return State.STALE
 
 
-def helps(stored: Stored, now: float, *, answered: bool) -> bool:
+def may_serve_stale(stored: Stored, now: float, *, answered: bool) -> bool:
     """Whether a stale response may be served instead of an error.
 
     :param answered: the app itself sent the error; otherwise it didn't answer.
     """
-    usage = stored.usage
-    longer = usage.if_error if answered else max(usage.outage, usage.if_error)
-    return now - stored.made < usage.lifetime + longer
+    freshness = stored.freshness
+    longer = freshness.if_error if answered else max(freshness.outage, freshness.if_error)
+    return now - stored.created < freshness.lifetime + longer
 
 
 def answer(
-    stored: Stored, asked: Mapping[bytes, bytes], now: float, *, get: bool, status: bytes
+    stored: Stored, request_fields: Mapping[bytes, bytes], now: float, *, get: bool, status: bytes
 ) -> tuple[Response, int, int]:
     """Return the response to a request, with the start and end offsets in the stored body.
 
@@ -83,21 +85,21 @@ def answer(
     """
     fields, size = stored.fields, len(stored.body)
     piece = conditional.Piece(stored.status, 0, size)
-    if stored.status == 200 and (b"range" in asked or _is_conditional(asked)):
-        piece = _piece(stored, asked, get=get)
+    if stored.status == 200 and (b"range" in request_fields or _is_conditional(request_fields)):
+        piece = _piece(stored, request_fields, get=get)
     if piece.status == 206:
-        whole = b"Content-Length: %d\r\nContent-Range: bytes %d-%d/%d\r\n"
+        template = b"Content-Length: %d\r\nContent-Range: bytes %d-%d/%d\r\n"
         last = piece.start + piece.length - 1
-        fields = _without(_LENGTH, fields) + whole % (piece.length, piece.start, last, size)
+        fields = _without(_LENGTH, fields) + template % (piece.length, piece.start, last, size)
     elif piece.status == 416:
         fields = _without(_OF_BODIES, fields)
         fields += b"Content-Length: 0\r\nContent-Range: bytes */%d\r\n" % size
     elif piece.status == 304:
         fields = _without(_OF_BODIES, fields)
     fields += b"Age: %d\r\nCache-Status: ood; %b; ttl=%d\r\n" % (
-        max(0, int(now - stored.made)),
+        max(0, int(now - stored.created)),
         status,
-        int(stored.usage.lifetime - (now - stored.made)),
+        int(stored.freshness.lifetime - (now - stored.created)),
     )
     reason = TITLES[piece.status].encode() if piece.status in (206, 304, 416) else stored.reason
     length = piece.length if get else 0
@@ -105,23 +107,29 @@ def answer(
     return head, piece.start, piece.start + length
 
 
-def _is_conditional(asked: Mapping[bytes, bytes]) -> bool:
-    return b"if-none-match" in asked or b"if-modified-since" in asked
+def _is_conditional(request_fields: Mapping[bytes, bytes]) -> bool:
+    return b"if-none-match" in request_fields or b"if-modified-since" in request_fields
 
 
-def _piece(stored: Stored, asked: Mapping[bytes, bytes], *, get: bool) -> conditional.Piece:
+def _piece(
+    stored: Stored, request_fields: Mapping[bytes, bytes], *, get: bool
+) -> conditional.Piece:
     """Evaluate the preconditions that apply to caches (RFC 9111 4.3.2)."""
-    told = read.named(stored.fields)
-    tag = _TAG.fullmatch(told.get(b"etag", b""))
-    now = read.http_time(told.get(b"date"), 0) or 0
-    modified = read.http_time(told.get(b"last-modified"), now) or now
+    response_fields = read.named(stored.fields)
+    tag = _TAG.fullmatch(response_fields.get(b"etag", b""))
+    now = read.http_time(response_fields.get(b"date"), 0) or 0
+    modified = read.http_time(response_fields.get(b"last-modified"), now) or now
     version = conditional.Version(b"" if tag is None else tag[1], int(modified), len(stored.body))
-    conditions = {name: asked[name] for name in (b"if-none-match", b"if-range") if name in asked}
-    since = read.http_time(asked.get(b"if-modified-since"), now)
+    conditions = {
+        name: request_fields[name]
+        for name in (b"if-none-match", b"if-range")
+        if name in request_fields
+    }
+    since = read.http_time(request_fields.get(b"if-modified-since"), now)
     if since is not None:
         conditions[b"if-modified-since"] = conditional.http_date(since)
-    if b"range" in asked:
-        conditions[b"range"] = asked[b"range"]
+    if b"range" in request_fields:
+        conditions[b"range"] = request_fields[b"range"]
     return conditional.decide(version, conditions, get=get)
 
 
@@ -132,17 +140,17 @@ def _without(pattern: re.Pattern[bytes], fields: bytes) -> bytes:
 # Validation (RFC 9111 4.3).
 
 
-def conditions(stored: Stored, asked: Mapping[bytes, bytes]) -> bytes:
+def conditions(stored: Stored, request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return the conditional fields that revalidate ``stored``.
 
     They also cover the client's own cached copy.
     """
-    told = read.named(stored.fields)
-    tag, changed = told.get(b"etag"), told.get(b"last-modified")
+    response_fields = read.named(stored.fields)
+    tag, changed = response_fields.get(b"etag"), response_fields.get(b"last-modified")
     fields = b"" if changed is None else b"If-Modified-Since: %b\r\n" % changed
     if tag is None:
         return fields
-    own = asked.get(b"if-none-match", b"*").strip()
+    own = request_fields.get(b"if-none-match", b"*").strip()
     tags = tag if own in (b"*", tag) else b"%b, %b" % (tag, own)
     return b"If-None-Match: %b\r\n%b" % (tags, fields)
 
@@ -152,21 +160,28 @@ def with_conditions(fields: bytes, new: bytes) -> bytes:
     return _without(_CONDITIONS, fields) + new
 
 
-def confirms(stored: Stored, told: Mapping[bytes, bytes], asked: Mapping[bytes, bytes]) -> bool:
+def confirms(
+    stored: Stored, response_fields: Mapping[bytes, bytes], request_fields: Mapping[bytes, bytes]
+) -> bool:
     """Whether a 304 validates the stored response rather than the client's own copy."""
-    tag = _TAG.fullmatch(told.get(b"etag", b""))
-    known = _TAG.fullmatch(read.named(stored.fields).get(b"etag", b""))
-    return tag is None or known is None or tag[1] == known[1] or not _is_conditional(asked)
+    tag = _TAG.fullmatch(response_fields.get(b"etag", b""))
+    stored_tag = _TAG.fullmatch(read.named(stored.fields).get(b"etag", b""))
+    return (
+        tag is None
+        or stored_tag is None
+        or tag[1] == stored_tag[1]
+        or not _is_conditional(request_fields)
+    )
 
 
-def updated(fields: bytes, told: bytes) -> bytes:
+def updated(fields: bytes, response_fields: bytes) -> bytes:
     """Update a stored response's fields with those of a 304."""
-    names = [one for one in read.named(told) if one not in NOT_FROM_304]
-    lines = told.split(b"\r\n")[:-1]
-    new = [one for one in lines if one.partition(b":")[0].lower() in names]
+    names = [line for line in read.named(response_fields) if line not in NOT_FROM_304]
+    lines = response_fields.split(b"\r\n")[:-1]
+    new = [line for line in lines if line.partition(b":")[0].lower() in names]
     old = fields.split(b"\r\n")[:-1]
-    kept = [one for one in old if one.partition(b":")[0].lower() not in names]
-    return b"".join(one + b"\r\n" for one in (*kept, *new))
+    kept = [line for line in old if line.partition(b":")[0].lower() not in names]
+    return b"".join(line + b"\r\n" for line in (*kept, *new))
 
 
 def complete(fields: bytes, status: int, size: int) -> bytes:

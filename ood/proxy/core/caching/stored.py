@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from ood.proxy.core.caching import fields as read
-from ood.proxy.core.caching.storing import Usage, vary_names
+from ood.proxy.core.caching.storing import Freshness, vary_names
 
 OVERHEAD_BYTES = 1_000
 """Memory used by a stored response's Python objects, excluding its data."""
@@ -19,7 +19,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
     :ivar path: the target that a visitor asked for, without its query.
     :ivar selecting: the request's fields that Vary names, with their normalised values.
     :ivar fields: header fields, without hop-by-hop fields and Age.
-    :ivar made: when its age was 0, by the monotonic clock.
+    :ivar created: when its age was 0, by the monotonic clock.
     """
 
     app: str
@@ -30,8 +30,8 @@ class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
     reason: bytes
     fields: bytes
     body: bytes
-    made: float
-    usage: Usage
+    created: float
+    freshness: Freshness
 
     @property
     def size(self) -> int:
@@ -39,17 +39,17 @@ class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 def selecting(
-    told: Mapping[bytes, bytes], asked: Mapping[bytes, bytes], *, unsaid: bool
+    response_fields: Mapping[bytes, bytes], request_fields: Mapping[bytes, bytes], *, implicit: bool
 ) -> tuple[tuple[bytes, bytes], ...]:
     """Return the request's fields on which its response depends.
 
-    :param unsaid: the app doesn't know that its responses are stored, so it may have left out Vary.
+    :param implicit: the app doesn't expect to be cached, so it may have left out Vary.
     """
-    names = (*vary_names(told), *(IMPLIED if unsaid else ()))
-    return tuple((name, selected(name, asked)) for name in names)
+    names = (*vary_names(response_fields), *(IMPLIED if implicit else ()))
+    return tuple((name, selected(name, request_fields)) for name in names)
 
 
-def selected(name: bytes, asked: Mapping[bytes, bytes]) -> bytes:
+def selected(name: bytes, request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return a field's value, normalised so that equivalent values compare equal.
 
     A missing field differs from an empty one.
@@ -58,31 +58,33 @@ def selected(name: bytes, asked: Mapping[bytes, bytes]) -> bytes:
     """
     shorten = IMPLIED.get(name)
     if shorten is not None:
-        return shorten(asked)
-    value = asked.get(name)
+        return shorten(request_fields)
+    value = request_fields.get(name)
     if value is None:
         return b"\n"
     if name == b"cookie":
         return value
     found = list(read.members(value))
     if name.startswith(b"accept"):  # the weights decide, not the order
-        found = sorted(one.replace(b" ", b"").lower() for one in found)
+        found = sorted(member.replace(b" ", b"").lower() for member in found)
     return b",".join(found)
 
 
-def _language(asked: Mapping[bytes, bytes]) -> bytes:
+def _language(request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return the language that a visitor prefers, without its country."""
-    return asked.get(b"accept-language", b"")[:2].lower()
+    return request_fields.get(b"accept-language", b"")[:2].lower()
 
 
-def _format(asked: Mapping[bytes, bytes]) -> bytes:
-    accepted = asked.get(b"accept", b"").lower()
-    return next((one for one in (b"html", b"json", b"image/") if one in accepted), b"")
+def _format(request_fields: Mapping[bytes, bytes]) -> bytes:
+    accepted = request_fields.get(b"accept", b"").lower()
+    return next((kind for kind in (b"html", b"json", b"image/") if kind in accepted), b"")
 
 
-def _script(asked: Mapping[bytes, bytes]) -> bytes:
+def _script(request_fields: Mapping[bytes, bytes]) -> bytes:
     """Return the fields that scripts send to request a page fragment."""
-    return b",".join(one + b"=" + asked[one] for one in PARTIAL if one in asked)
+    return b",".join(
+        name + b"=" + request_fields[name] for name in PARTIAL if name in request_fields
+    )
 
 
 PARTIAL = (b"x-requested-with", b"hx-request", b"hx-target", b"turbo-frame", b"x-pjax", b"rsc")
@@ -90,6 +92,6 @@ IMPLIED: Mapping[bytes, Callable[[Mapping[bytes, bytes]], bytes]] = {
     b"*language": _language,
     b"*format": _format,
     b"*script": _script,
-    b"*origin": lambda asked: asked.get(b"origin", b""),
+    b"*origin": lambda request_fields: request_fields.get(b"origin", b""),
 }
 """Fields that pages often depend on without listing them in Vary."""

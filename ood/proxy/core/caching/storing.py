@@ -25,7 +25,7 @@ NEVER = frozenset((206, 304))
 _LIFETIMES = (b"max-age", b"no-cache")
 
 
-class Usage(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class Freshness(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """How a stored response may be used. Times are in seconds.
 
     :ivar age: its age on arrival.
@@ -33,7 +33,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     :ivar while_revalidate: how much longer it may be used while a new one is fetched.
     :ivar if_error: how much longer it may be used if the app answers with an error.
     :ivar outage: how much longer it may be used if the app doesn't answer.
-    :ivar unsaid: whether the response has no such fields.
+    :ivar implicit: whether the app sent no caching directives, so that the lifetime is a default.
     :ivar personal: the app didn't mark it as public, so may not expect a shared cache; visitors
         with cookies or credentials get their own pages.
     """
@@ -44,7 +44,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     if_error: float = 0.0
     outage: float = 0.0
     personal: bool = True
-    unsaid: bool = False
+    implicit: bool = False
 
 
 class Arrival(msgspec.Struct, frozen=True):
@@ -58,121 +58,152 @@ class Arrival(msgspec.Struct, frozen=True):
     delay: float = 0.0
 
 
-def usage(
+def freshness(
     status: int,
-    asked: Mapping[bytes, bytes],
-    told: Mapping[bytes, bytes],
+    request_fields: Mapping[bytes, bytes],
+    response_fields: Mapping[bytes, bytes],
     arrival: Arrival,
     *,
-    unsaid: float = 0.0,
-) -> Usage | str:
+    default_lifetime: float = 0.0,
+) -> Freshness | str:
     """Return how a response to GET may be used, or why it must not be stored.
 
-    :param asked: the request's fields, as :func:`~ood.proxy.core.caching.fields.named` has them.
-    :param told: the response's fields, in the same form.
-    :param unsaid: the lifetime if the response specifies none.
+    :param request_fields: parsed by :func:`~ood.proxy.core.caching.fields.named`.
+    :param response_fields: likewise.
+    :param default_lifetime: the lifetime if the response specifies none.
     """
-    targeted = read.targeted(told[b"cdn-cache-control"]) if b"cdn-cache-control" in told else None
+    targeted = (
+        read.targeted(response_fields[b"cdn-cache-control"])
+        if b"cdn-cache-control" in response_fields
+        else None
+    )
     if targeted is None:
-        said = read.directives(told.get(b"cache-control", b""))
-        expires = told.get(b"expires")
-        if not said and b"no-cache" in told.get(b"pragma", b"").lower():
-            said = {b"no-cache": b""}
+        directives = read.directives(response_fields.get(b"cache-control", b""))
+        expires = response_fields.get(b"expires")
+        if not directives and b"no-cache" in response_fields.get(b"pragma", b"").lower():
+            directives = {b"no-cache": b""}
     else:
-        said, expires = targeted, None
-    public = b"public" in said or b"s-maxage" in said
-    explicit = expires is not None or b"s-maxage" in said or any(one in said for one in _LIFETIMES)
-    why = _refusal(status, said, asked, told, stated=public or explicit)
+        directives, expires = targeted, None
+    public = b"public" in directives or b"s-maxage" in directives
+    explicit = (
+        expires is not None
+        or b"s-maxage" in directives
+        or any(name in directives for name in _LIFETIMES)
+    )
+    why = _refusal(status, directives, request_fields, response_fields, stated=public or explicit)
     if why:
         return why
-    age = max(read.age(told.get(b"age", b"")) + arrival.delay, _apparent_age(told, arrival.now))
-    if b"no-cache" in said:
-        return Usage(age, 0.0, personal=not public)
-    lifetime = _stated(said, expires, told, arrival.now)
+    age = max(
+        read.age(response_fields.get(b"age", b"")) + arrival.delay,
+        _apparent_age(response_fields, arrival.now),
+    )
+    if b"no-cache" in directives:
+        return Freshness(age, 0.0, personal=not public)
+    lifetime = _explicit_lifetime(directives, expires, response_fields, arrival.now)
     if lifetime is None:
-        able = status in BY_DEFAULT or b"public" in said
-        lifetime = (unsaid or _guessed(told, arrival.now)) if able else 0.0
+        cacheable = status in BY_DEFAULT or b"public" in directives
+        lifetime = (
+            (default_lifetime or _heuristic_lifetime(response_fields, arrival.now))
+            if cacheable
+            else 0.0
+        )
     if not lifetime and status not in BY_DEFAULT:
         return f"status-{status}"  # an error must not replace a good response
-    strict = b"must-revalidate" in said or b"proxy-revalidate" in said
-    return Usage(
+    strict = b"must-revalidate" in directives or b"proxy-revalidate" in directives
+    return Freshness(
         age,
         lifetime,
-        0.0 if strict else float(read.seconds(said, b"stale-while-revalidate") or 0),
-        0.0 if strict else _if_error(said, explicit=explicit, unsaid=unsaid),
-        0.0 if strict or (b"s-maxage" in said and not _allows_stale(said)) else OUTAGE_SECONDS,
+        0.0 if strict else float(read.seconds(directives, b"stale-while-revalidate") or 0),
+        0.0
+        if strict
+        else _if_error(directives, explicit=explicit, default_lifetime=default_lifetime),
+        0.0
+        if strict or (b"s-maxage" in directives and not _allows_stale(directives))
+        else OUTAGE_SECONDS,
         personal=not public,
-        unsaid=not public and not explicit,
+        implicit=not public and not explicit,
     )
 
 
 def _refusal(
     status: int,
-    said: Mapping[bytes, bytes],
-    asked: Mapping[bytes, bytes],
-    told: Mapping[bytes, bytes],
+    directives: Mapping[bytes, bytes],
+    request_fields: Mapping[bytes, bytes],
+    response_fields: Mapping[bytes, bytes],
     *,
     stated: bool,
 ) -> str:
     """Return why a response must not be stored; empty if it may."""
-    shared = b"public" in said or b"s-maxage" in said
-    understood = b"must-understand" in said
+    shared = b"public" in directives or b"s-maxage" in directives
+    understood = b"must-understand" in directives
     reasons = (
         (f"status-{status}", status in NEVER or (status not in BY_DEFAULT and not stated)),
         ("must-understand", understood and status not in UNDERSTOOD),
-        ("no-store", b"no-store" in said and not understood),
-        ("private", b"private" in said),
-        ("set-cookie", b"set-cookie" in told),
-        ("vary", b"*" in read.members(told.get(b"vary", b""))),
-        ("authorization", b"authorization" in asked and not (shared or b"must-revalidate" in said)),
-        ("cookie", b"cookie" in asked and not (shared or b"cookie" in vary_names(told))),
-        ("request", b"no-store" in read.directives(asked.get(b"cache-control", b""))),
+        ("no-store", b"no-store" in directives and not understood),
+        ("private", b"private" in directives),
+        ("set-cookie", b"set-cookie" in response_fields),
+        ("vary", b"*" in read.members(response_fields.get(b"vary", b""))),
+        (
+            "authorization",
+            b"authorization" in request_fields and not (shared or b"must-revalidate" in directives),
+        ),
+        (
+            "cookie",
+            b"cookie" in request_fields
+            and not (shared or b"cookie" in vary_names(response_fields)),
+        ),
+        ("request", b"no-store" in read.directives(request_fields.get(b"cache-control", b""))),
     )
     return next((why for why, applies in reasons if applies), "")
 
 
-def vary_names(told: Mapping[bytes, bytes]) -> tuple[bytes, ...]:
+def vary_names(response_fields: Mapping[bytes, bytes]) -> tuple[bytes, ...]:
     """Return the names of the request's fields on which a response depends, in lower case."""
-    return tuple(sorted({one.lower() for one in read.members(told.get(b"vary", b""))}))
+    return tuple(sorted({name.lower() for name in read.members(response_fields.get(b"vary", b""))}))
 
 
-def _apparent_age(told: Mapping[bytes, bytes], now: float) -> float:
-    made = read.http_time(told.get(b"date"), now)
-    return 0.0 if made is None else max(0.0, float(int(now) - made))
+def _apparent_age(response_fields: Mapping[bytes, bytes], now: float) -> float:
+    created = read.http_time(response_fields.get(b"date"), now)
+    return 0.0 if created is None else max(0.0, float(int(now) - created))
 
 
-def _stated(
-    said: Mapping[bytes, bytes], expires: bytes | None, told: Mapping[bytes, bytes], now: float
+def _explicit_lifetime(
+    directives: Mapping[bytes, bytes],
+    expires: bytes | None,
+    response_fields: Mapping[bytes, bytes],
+    now: float,
 ) -> float | None:
     """Return the lifetime that a response states; None if it doesn't."""
     for name in (b"s-maxage", b"max-age"):
-        found = read.seconds(said, name)
+        found = read.seconds(directives, name)
         if found is not None:
             return float(found)
     if expires is None:
         return None
-    end, made = read.http_time(expires, now), read.http_time(told.get(b"date"), now)
-    return 0.0 if end is None else max(0.0, end - (int(now) if made is None else made))
+    end, created = read.http_time(expires, now), read.http_time(response_fields.get(b"date"), now)
+    return 0.0 if end is None else max(0.0, end - (int(now) if created is None else created))
 
 
-def _guessed(told: Mapping[bytes, bytes], now: float) -> float:
-    changed = read.http_time(told.get(b"last-modified"), now)
+def _heuristic_lifetime(response_fields: Mapping[bytes, bytes], now: float) -> float:
+    changed = read.http_time(response_fields.get(b"last-modified"), now)
     if changed is None:
         return 0.0
     return min(max(0.0, (now - changed) * HEURISTIC_SHARE), HEURISTIC_SECONDS_MAX)
 
 
-def _allows_stale(said: Mapping[bytes, bytes]) -> bool:
+def _allows_stale(directives: Mapping[bytes, bytes]) -> bool:
     """Whether a response allows serving stale despite ``s-maxage`` (RFC 9111 5.2.2.10)."""
-    return b"stale-if-error" in said or b"stale-while-revalidate" in said
+    return b"stale-if-error" in directives or b"stale-while-revalidate" in directives
 
 
-def _if_error(said: Mapping[bytes, bytes], *, explicit: bool, unsaid: float) -> float:
+def _if_error(
+    directives: Mapping[bytes, bytes], *, explicit: bool, default_lifetime: float
+) -> float:
     """Return how long a stale response may replace an error from the app.
 
     If the administrator has set the lifetime, it is as long as for an outage.
     """
-    found = read.seconds(said, b"stale-if-error")
+    found = read.seconds(directives, b"stale-if-error")
     if found is not None:
         return float(found)
-    return OUTAGE_SECONDS if unsaid and not explicit else 0.0
+    return OUTAGE_SECONDS if default_lifetime and not explicit else 0.0

@@ -75,7 +75,7 @@ class PasswordCache:
 
     def __init__(self, secret: bytes) -> None:
         self._secret = secret
-        self._known: dict[bytes, bool] = {}
+        self._verdicts: dict[bytes, bool] = {}
 
     def key(self, stored: str, given: Credentials) -> bytes:
         """Return a result's key, which changes with the hash."""
@@ -85,17 +85,17 @@ class PasswordCache:
 
     def find(self, key: bytes) -> bool | None:
         """Return a result; None if there is none yet."""
-        verdict = self._known.pop(key, None)
+        verdict = self._verdicts.pop(key, None)
         if verdict is not None:
-            self._known[key] = verdict  # now the most recently used
+            self._verdicts[key] = verdict  # now the most recently used
         return verdict
 
     def remember(self, key: bytes, verdict: bool) -> None:
         """Store a result, replacing the least recently used one."""
-        self._known.pop(key, None)
-        if len(self._known) >= VERDICTS_MAX:
-            del self._known[next(iter(self._known))]
-        self._known[key] = verdict
+        self._verdicts.pop(key, None)
+        if len(self._verdicts) >= VERDICTS_MAX:
+            del self._verdicts[next(iter(self._verdicts))]
+        self._verdicts[key] = verdict
 
 
 def page_names(path: bytes) -> tuple[bytes, bytes]:
@@ -115,7 +115,7 @@ class BasicAuth:
         # For unknown names, as expensive as the others, so that the duration doesn't reveal which
         # names exist.
         first = next(iter(self._users.values()))
-        self._nobody = first.rpartition("$")[0] + "$" + "A" * 43
+        self._dummy_hash = first.rpartition("$")[0] + "$" + "A" * 43
 
     def guards(self, readings: Sequence[bytes]) -> bool:
         """Whether a path, given by its wide readings, needs a password."""
@@ -127,7 +127,7 @@ class BasicAuth:
 
     def check(self, given: Credentials, verdicts: PasswordCache) -> bool | PasswordCheck:
         """Return the cached verdict on ``given``, or the check that has to be run."""
-        stored = self._users.get(given.user, self._nobody)
+        stored = self._users.get(given.user, self._dummy_hash)
         key = verdicts.key(stored, given)
         verdict = verdicts.find(key)
         return PasswordCheck(stored, given.password, key) if verdict is None else verdict

@@ -24,10 +24,10 @@ class ByPath(Generic[V]):
     :param otherwise: for all other paths.
     """
 
-    def __init__(self, said: Iterable[tuple[str, V]], otherwise: V) -> None:
-        deepest = sorted(said, key=lambda one: len(one[0]), reverse=True)
-        self._exact = [(path.rstrip("/").encode("ascii"), one) for path, one in deepest]
-        self._wide = [(wide_prefix(path), one) for path, one in deepest]
+    def __init__(self, entries: Iterable[tuple[str, V]], otherwise: V) -> None:
+        deepest = sorted(entries, key=lambda value: len(value[0]), reverse=True)
+        self._exact = [(path.rstrip("/").encode("ascii"), value) for path, value in deepest]
+        self._wide = [(wide_prefix(path), value) for path, value in deepest]
         self._otherwise = otherwise
 
     def find(self, paths: Iterable[UrlPath]) -> tuple[V, ...]:
@@ -41,11 +41,11 @@ class ByPath(Generic[V]):
             for reading in path.wide:
                 found.append(self._longest(self._wide, reading))
                 pages = page_names(reading)
-                found += [one for prefix, one in self._wide if prefix in pages]
+                found += [value for prefix, value in self._wide if prefix in pages]
         return tuple(dict.fromkeys(found))
 
-    def _longest(self, said: list[tuple[bytes, V]], path: bytes) -> V:
-        return next((one for prefix, one in said if is_below(path, prefix)), self._otherwise)
+    def _longest(self, entries: list[tuple[bytes, V]], path: bytes) -> V:
+        return next((value for prefix, value in entries if is_below(path, prefix)), self._otherwise)
 
 
 class ByExtension:
@@ -66,7 +66,9 @@ class ByExtension:
         if dot:
             change = self._changes.get(b"*." + extension.lower())
             return () if change is None else (change,)
-        return tuple(PageHeaders(self._changes[one]) for one in PAGES if one in self._changes)
+        return tuple(
+            PageHeaders(self._changes[pattern]) for pattern in PAGES if pattern in self._changes
+        )
 
 
 class PageHeaders:

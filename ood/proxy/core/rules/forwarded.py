@@ -41,17 +41,17 @@ def real_peer(peer: Peer, fields: bytes, trusted: Networks) -> Peer:
         hosts = _list(found.get(b"x-forwarded-host", b""))
     else:
         elements = _elements(found.get(b"forwarded", b""))
-        hops = [one.get(b"for", b"") for one in elements]
-        protos = [one.get(b"proto", b"") for one in elements]
-        hosts = [one.get(b"host", b"") for one in elements]
+        hops = [item.get(b"for", b"") for item in elements]
+        protos = [item.get(b"proto", b"") for item in elements]
+        hosts = [item.get(b"host", b"") for item in elements]
         protos = protos or _list(found.get(b"x-forwarded-proto", b""))
         hosts = hosts or _list(found.get(b"x-forwarded-host", b""))
-    address, port, place = _client(peer, hops, trusted)
-    scheme = _beside(protos, place, len(hops)).lower()
-    host = _beside(hosts, place, len(hops))
+    address, port, index = _client(peer, hops, trusted)
+    scheme = _value_for_hop(protos, index, len(hops)).lower()
+    host = _value_for_hop(hosts, index, len(hops))
     scheme = scheme if scheme in _DEFAULT_PORTS else peer.scheme
     given = found.get(b"x-forwarded-port", b"").rpartition(b",")[2].strip()
-    prefix = b"".join(one.rstrip(b"/") for one in _list(found.get(b"x-forwarded-prefix", b"")))
+    prefix = b"".join(item.rstrip(b"/") for item in _list(found.get(b"x-forwarded-prefix", b"")))
     return msgspec.structs.replace(
         peer,
         address=address,
@@ -60,12 +60,12 @@ def real_peer(peer: Peer, fields: bytes, trusted: Networks) -> Peer:
         local_port=_port(given, scheme, peer),
         host=host if _HOST.fullmatch(host) else b"",
         prefix=prefix if _PREFIX.fullmatch(prefix) else b"",
-        told=True,
+        from_proxy=True,
     )
 
 
 def _list(value: bytes) -> list[bytes]:
-    return [one.strip(b" \t") for one in value.split(b",")] if value else []
+    return [item.strip(b" \t") for item in value.split(b",")] if value else []
 
 
 def _elements(value: bytes) -> list[dict[bytes, bytes]]:
@@ -81,35 +81,35 @@ def _elements(value: bytes) -> list[dict[bytes, bytes]]:
         if match[4] == b",":
             elements.append({})
         position = match.end()
-    return [one for one in elements if one]
+    return [element for element in elements if element]
 
 
 def _client(peer: Peer, hops: list[bytes], trusted: Networks) -> tuple[str, int, int]:
     """Return the client's address, its port if known, and its index in ``hops``."""
-    address, port, place = peer.address, peer.port, len(hops)
+    address, port, index = peer.address, peer.port, len(hops)
     for position in range(len(hops) - 1, max(-1, len(hops) - 1 - HOPS_MAX), -1):
         match = _ADDRESS.fullmatch(hops[position])
         read = read_address((match[1] or match[2] or match[4]).decode("ascii")) if match else None
         if read is None:  # "unknown", or not an address: only the sender is known
             break
         assert match is not None
-        address, port, place = str(read), _number(match[3]), position
+        address, port, index = str(read), _number(match[3]), position
         if not trusted.find(address):
             break
-    return address, port, place
+    return address, port, index
 
 
 def _number(text: bytes | None) -> int:
     return int(text) if text and int(text) < 65536 else 0
 
 
-def _beside(values: list[bytes], place: int, hops: int) -> bytes:
+def _value_for_hop(values: list[bytes], index: int, hops: int) -> bytes:
     """Return the value that belongs to the client's address: the one at its index, otherwise the
     last.
     """
     if not values:
         return b""
-    return values[place] if len(values) == hops and place < hops else values[-1]
+    return values[index] if len(values) == hops and index < hops else values[-1]
 
 
 def _port(given: bytes, scheme: bytes, peer: Peer) -> int:

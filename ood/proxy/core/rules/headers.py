@@ -1,4 +1,4 @@
-"""Changes to headers by rules: a site's own fields, paths that routes removed, request ids."""
+"""Header rules: a site's own fields, restoring stripped path prefixes, and request IDs."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from ood.proxy.core.routed import BodyFilter
 
 class FieldChange:
     """:param fields: new values by name; an empty one removes the field.
-    :param kin: also remove fields with ``_`` in place of ``-``, which an app may treat as equal.
+    :param underscores: also remove names with ``_`` for ``-``, which an app may treat as equal.
     """
 
-    def __init__(self, fields: Mapping[str, str], *, kin: bool = False) -> None:
+    def __init__(self, fields: Mapping[str, str], *, underscores: bool = False) -> None:
         names = [re.escape(name.encode("ascii")) for name in fields]
-        if kin:
+        if underscores:
             names = [re.sub(rb"\\-|_", rb"[-_]", name) for name in names]
         self._dropped = re.compile(rb"\n(?i:" + b"|".join(names) + rb"):[^\n]*(?=\n)")
         self._added = "".join(
@@ -39,16 +39,16 @@ class HeaderChange:
 
     def __init__(self, fields: Mapping[str, str]) -> None:
         self._change = FieldChange(fields)
-        lasting = [name for name, value in fields.items() if _keeps(name, value)]
-        rest = {name: value for name, value in fields.items() if name not in lasting}
-        self._on_error = FieldChange(rest) if lasting else self._change
+        caching = [name for name, value in fields.items() if _allows_caching(name, value)]
+        rest = {name: value for name, value in fields.items() if name not in caching}
+        self._on_error = FieldChange(rest) if caching else self._change
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         change = self._on_error if response.status >= 400 else self._change
         return response.changed(change.apply(response.fields)), None
 
 
-def _keeps(name: str, value: str) -> bool:
+def _allows_caching(name: str, value: str) -> bool:
     """Whether a field allows a response to be cached."""
     if name.lower() == "expires":
         return True
@@ -110,7 +110,7 @@ _VALID_PARENT = re.compile(
 _STATE = re.compile(rb"\n(?i:tracestate):[^\n]*(?=\n)")
 
 
-def named(fields: bytes, *, trusted: bool, fresh: Fresh) -> bytes:
+def with_request_id(fields: bytes, *, trusted: bool, fresh: Fresh) -> bytes:
     """Return a request's fields with a trustworthy id and trace.
 
     :param trusted: a trusted proxy sent it; its id is kept.

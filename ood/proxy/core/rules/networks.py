@@ -63,18 +63,18 @@ class AccessRules:
     def __init__(self, allow: Iterable[str], deny: Iterable[str]) -> None:
         allowed = tuple(allow)
         self._networks = Networks(
-            [*((one, True) for one in allowed), *((one, False) for one in deny)]
+            [*((network, True) for network in allowed), *((network, False) for network in deny)]
         )
         self._otherwise = not allowed
 
-    def enters(self, address: str) -> bool:
+    def allows(self, address: str) -> bool:
         allowed = self._networks.find(address)
         return self._otherwise if allowed is None else allowed
 
 
 def among(networks: Iterable[str]) -> Networks:
     """Return an object that matches ``networks``."""
-    return Networks((one, True) for one in networks)
+    return Networks((network, True) for network in networks)
 
 
 CLIENTS_MAX = 65_536

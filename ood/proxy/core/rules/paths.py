@@ -21,13 +21,13 @@ _PORT = re.compile(rb":[0-9]{1,5}$")
 class Patterns(Generic[V]):
     """Maps exact paths and path prefixes to values; the longest match wins.
 
-    :param said: by ``/path``, or ``/path/*``.
+    :param entries: by ``/path``, or ``/path/*``.
     """
 
-    def __init__(self, said: Iterable[tuple[str, V]]) -> None:
+    def __init__(self, entries: Iterable[tuple[str, V]]) -> None:
         self._exact: dict[bytes, V] = {}
         self._below: dict[bytes, V] = {}
-        for pattern, value in said:
+        for pattern, value in entries:
             path = pattern.encode("ascii")
             if path.endswith(b"/*"):
                 self._below[path[:-2]] = value
@@ -78,14 +78,14 @@ class Destination(msgspec.Struct, frozen=True):
     fragment: bytes = b""
 
 
-def _target(text: str, *, whole: bool = False) -> Destination:
+def _target(text: str, *, for_host: bool = False) -> Destination:
     """Parse a target.
 
-    :param whole: whether it is for a whole host: if it has no path, the requested one is appended.
+    :param for_host: it redirects a whole host; if it has no path, the requested one is appended.
     """
     address, mark, fragment = text.partition("#")
     path, question, query = address.partition("?")
-    is_open = path.endswith("/*") or (whole and _ORIGIN.fullmatch(path.rstrip("/")) is not None)
+    is_open = path.endswith("/*") or (for_host and _ORIGIN.fullmatch(path.rstrip("/")) is not None)
     base = (path.removesuffix("/*").rstrip("/") if is_open else path).encode("ascii")
     return Destination(
         base, is_open, (question + query).encode("ascii"), (mark + fragment).encode("ascii")
@@ -102,10 +102,10 @@ class CompiledRedirect(msgspec.Struct, frozen=True):
     host: bytes = b""
 
 
-def _compiled(redirect: Redirect, *, whole: bool = False) -> CompiledRedirect:
+def _compiled(redirect: Redirect, *, for_host: bool = False) -> CompiledRedirect:
     to, status = redirect.to, redirect.status
     if to.startswith("/") or "://" in to:
-        return CompiledRedirect(status, _target(to, whole=whole))
+        return CompiledRedirect(status, _target(to, for_host=for_host))
     return CompiledRedirect(status, None, to.encode("ascii"))
 
 
@@ -117,28 +117,28 @@ class Redirects:
             if source.startswith("/"):
                 paths.append((source, _compiled(redirect)))
             else:
-                self._hosts[source] = _compiled(redirect, whole=True)
+                self._hosts[source] = _compiled(redirect, for_host=True)
         self._paths = Patterns(paths)
 
     def find(self, host: bytes | None, scheme: bytes, path: UrlPath) -> tuple[int, bytes] | None:
         """Return status and Location for a request; None if there is no redirect."""
-        away = self._hosts.get(normalise(host)) if self._hosts and host is not None else None
-        whole = path.sent if path.sent.startswith(b"/") else b"/"
-        if away is not None:
-            rest = whole
+        redirect = self._hosts.get(normalise(host)) if self._hosts and host is not None else None
+        full_path = path.sent if path.sent.startswith(b"/") else b"/"
+        if redirect is not None:
+            rest = full_path
         else:
             found = self._paths.find(path.exact)
             if found is None:
                 return None
-            away, rest = found
-        if away.status == GONE:
+            redirect, rest = found
+        if redirect.status == GONE:
             return GONE, b""
         query = path.rest.partition(b"#")[0]
-        if away.target is not None:
-            return away.status, _location(away.target, rest, query)
+        if redirect.target is not None:
+            return redirect.status, _location(redirect.target, rest, query)
         port = _PORT.search(host or b"")
-        origin = scheme + b"://" + away.host + (port[0] if port else b"")
-        return away.status, origin + whole + query
+        origin = scheme + b"://" + redirect.host + (port[0] if port else b"")
+        return redirect.status, origin + full_path + query
 
 
 def _location(target: Destination, rest: bytes, query: bytes) -> bytes:
@@ -161,7 +161,7 @@ class ListedRedirects:
         for source, redirect in redirects.items():
             host, slash, path = source.partition("/")
             hosts.setdefault(host, []).append((slash + path, _compiled(redirect)))
-        self._hosts = {host: Patterns(said) for host, said in hosts.items()}
+        self._hosts = {host: Patterns(entries) for host, entries in hosts.items()}
 
     def find(self, host: bytes | None, scheme: bytes, path: UrlPath) -> tuple[int, bytes] | None:
         """Return status and Location for a request; None if there is no redirect."""
@@ -190,8 +190,8 @@ class ListedRedirects:
         with_query = exact(path + query) if query else None
         if with_query is not None:
             return with_query, b"", b""
-        alike = path[:-1] if path.endswith(b"/") else path + b"/"
-        redirect = exact(path) or exact(alike)
+        other_slash = path[:-1] if path.endswith(b"/") else path + b"/"
+        redirect = exact(path) or exact(other_slash)
         if redirect is not None:
             return redirect, b"", query
         below = paths.find_below(path)
@@ -233,8 +233,8 @@ class Routes:
     """Routes paths to other apps."""
 
     def __init__(self, routes: Mapping[str, Route]) -> None:
-        said = ((path.rstrip("/") + "/*", route) for path, route in routes.items())
-        self._paths = Patterns(said)
+        entries = ((path.rstrip("/") + "/*", route) for path, route in routes.items())
+        self._paths = Patterns(entries)
 
     def find(self, path: UrlPath) -> RouteMatch | None:
         """Return the route of a path; None if it belongs to no other app."""

@@ -20,7 +20,7 @@ from ood.model.urlpath import parse_path
 
 STATUS_DEFAULT = 301
 """Such files are written when a site has moved permanently, and most programs have this default."""
-TROUBLES_MAX = 5
+ERRORS_MAX = 5
 """Maximum number of reported errors; more than that usually share one cause."""
 
 _TABLE = re.compile(
@@ -66,7 +66,7 @@ def read_redirects(text: str) -> tuple[dict[str, Redirect], list[str]]:
     distinguishes hosts. Among duplicates the first wins.
     """
     found: dict[tuple[str, str], Redirect] = {}
-    troubles: list[str] = []
+    errors: list[str] = []
     lines = text.splitlines()
     for number, row in _rows(lines[:REDIRECTS_FILE_LINES_MAX]):
         try:
@@ -74,25 +74,25 @@ def read_redirects(text: str) -> tuple[dict[str, Redirect], list[str]]:
                 raise row
             host, source, redirect = _redirect(row)
         except ValueError as error:
-            troubles.append(f"line {number}: {error}")
+            errors.append(f"line {number}: {error}")
         else:
             found.setdefault((host, source), redirect)
-    if len(troubles) > TROUBLES_MAX:
-        troubles[TROUBLES_MAX:] = [f"and {len(troubles) - TROUBLES_MAX} more lines"]
+    if len(errors) > ERRORS_MAX:
+        errors[ERRORS_MAX:] = [f"and {len(errors) - ERRORS_MAX} more lines"]
     if len(lines) > REDIRECTS_FILE_LINES_MAX:
-        troubles.append(f"only the first {REDIRECTS_FILE_LINES_MAX} lines are used")
-    if not found and not troubles:
-        troubles.append("there is no redirect in it")
-    return _addressed(found), troubles
+        errors.append(f"only the first {REDIRECTS_FILE_LINES_MAX} lines are used")
+    if not found and not errors:
+        errors.append("there is no redirect in it")
+    return _addressed(found), errors
 
 
 def _addressed(found: Mapping[tuple[str, str], Redirect]) -> dict[str, Redirect]:
     """Key redirects by path; include the host if there are several, or a whole host has moved."""
     several = len({host for host, _ in found if host}) > 1
-    whole = any(host and source == "/*" for host, source in found)
+    whole_host = any(host and source == "/*" for host, source in found)
     kept: dict[str, Redirect] = {}
     for (host, source), redirect in found.items():
-        kept.setdefault(host + source if several or whole else source, redirect)
+        kept.setdefault(host + source if several or whole_host else source, redirect)
     return kept
 
 
@@ -179,7 +179,7 @@ def _of_apache(words: list[str], status: str) -> Row:
         status = words.pop(0)
     source, target, *_ = *words, "", ""
     if target and "?" not in target and "#" not in target:
-        source, target = (f"{one.rstrip('/')}/*" for one in (source, target))
+        source, target = (f"{path.rstrip('/')}/*" for path in (source, target))
     return Row(source, target, (status or "302",))
 
 
@@ -222,7 +222,7 @@ def _status(cells: tuple[str, ...]) -> int:
     for cell in cells:
         words = cell.lower().split()
         match = _STATUS.fullmatch(cell)
-        named = next((_NAMED_STATUSES[one] for one in words if one in _NAMED_STATUSES), None)
+        named = next((_NAMED_STATUSES[word] for word in words if word in _NAMED_STATUSES), None)
         status = int(match[1]) if match else named
         if status is not None:
             if status not in (*REDIRECT_STATUSES, GONE):

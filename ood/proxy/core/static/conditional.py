@@ -13,7 +13,7 @@ import msgspec
 from ood.proxy.core.grammar import collect
 
 RANGES_MAX = 16
-"""Maximum number of ranges; for more the whole file is sent, because only attackers request
+"""Maximum number of ranges; a request for more gets the whole file, as only attackers send
 them.
 """
 
@@ -94,11 +94,11 @@ def decide(version: Version, fields: Mapping[bytes, bytes], *, get: bool) -> Pie
             return Piece(304)
     elif version.modified <= _date(fields.get(b"if-modified-since"), ALWAYS):
         return Piece(304)
-    whole = Piece(200, 0, version.size)
+    full = Piece(200, 0, version.size)
     ranges = fields.get(b"range")
     if not get or ranges is None or not _same(fields.get(b"if-range"), version):
-        return whole
-    return _piece(ranges, version.size) or whole
+        return full
+    return _piece(ranges, version.size) or full
 
 
 def _matches(value: bytes, etag: bytes, *, weak: bool) -> bool:
@@ -125,8 +125,8 @@ def _piece(value: bytes, size: int) -> Piece | None:
     unit, equals, listed = value.partition(b"=")
     if not equals or unit.strip().lower() != b"bytes":
         return None
-    items = [one.strip(b" \t") for one in listed.split(b",")]
-    items = [one for one in items if one]
+    items = [item.strip(b" \t") for item in listed.split(b",")]
+    items = [item for item in items if item]
     if not items or len(items) > RANGES_MAX:
         return None
     spans = []

@@ -16,7 +16,7 @@ SO_PASSRIGHTS = 83
 """Whether descriptors can be sent to a socket (Linux 6.16); Python has no name for it."""
 
 
-class SiftedSocket(HeldSocket):
+class BytesOnlySocket(HeldSocket):
     """A Unix stream that yields only bytes, and discards descriptors."""
 
     def recv(self, bufsize: int, flags: int = 0, /) -> bytes:
@@ -27,18 +27,18 @@ class SiftedSocket(HeldSocket):
         return data
 
 
-def sifted(sock: RawSocket) -> SiftedSocket:
-    """Convert ``sock`` to a :class:`SiftedSocket`, detaching the original."""
+def as_bytes_only(sock: RawSocket) -> BytesOnlySocket:
+    """Convert ``sock`` to a :class:`BytesOnlySocket`, detaching the original."""
     timeout = sock.gettimeout()
-    same = SiftedSocket(int(sock.family), int(sock.type), sock.proto, sock.detach())
-    same.settimeout(timeout)
-    return same
+    converted = BytesOnlySocket(int(sock.family), int(sock.type), sock.proto, sock.detach())
+    converted.settimeout(timeout)
+    return converted
 
 
-def only_bytes(sock: RawSocket) -> RawSocket:
+def refuse_descriptors(sock: RawSocket) -> RawSocket:
     """Return a stream that is safe from descriptors; call before giving away its other end."""
     try:
         sock.setsockopt(socket.SOL_SOCKET, SO_PASSRIGHTS, 0)
     except OSError:
-        return sifted(sock)
+        return as_bytes_only(sock)
     return sock

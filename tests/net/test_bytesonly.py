@@ -7,7 +7,7 @@ import socket
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.net.sifted import only_bytes, sifted
+from ood.net.bytesonly import as_bytes_only, refuse_descriptors
 
 
 class SiftedTests(SynchronousTestCase):
@@ -19,7 +19,7 @@ class SiftedTests(SynchronousTestCase):
 
     def test_descriptors(self) -> None:
         """Bytes are read, and what came with them is closed, not by the kernel."""
-        ours = sifted(self.ours)
+        ours = as_bytes_only(self.ours)
         self.addCleanup(ours.close)
         socket.send_fds(self.theirs, [b"some"], [self.writer] * 20)
         os.close(self.writer)
@@ -28,7 +28,7 @@ class SiftedTests(SynchronousTestCase):
 
     def test_only_bytes(self) -> None:
         """Descriptors are refused, or else sifted out."""
-        ours = only_bytes(self.ours)
+        ours = refuse_descriptors(self.ours)
         self.addCleanup(ours.close)
         try:
             socket.send_fds(self.theirs, [b"some"], [self.writer])
