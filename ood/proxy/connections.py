@@ -303,7 +303,7 @@ class ConnectionRegistry:
         for member in [member for member in self._members if member.deadline <= now]:
             if member in self._members:
                 self._expire(member)
-        if self._members:
+        if self._members and self._timer is None:  # a member may have called wake()
             self._timer = self._clock.callLater(TICK_SECONDS, self._tick)
 
     def _expire(self, member: ManagedConnection) -> None:

@@ -5,12 +5,21 @@ from __future__ import annotations
 import socket
 
 from twisted.internet.interfaces import IReactorFDSet
+from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactor
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from ood.proxy.connections import BUSY_EVENTS, EVENTS_PER_TURN, ROUNDS_PER_TURN, NestedPoller
+from ood.proxy.connections import (
+    BUSY_EVENTS,
+    EVENTS_PER_TURN,
+    NEVER,
+    ROUNDS_PER_TURN,
+    TICK_SECONDS,
+    ConnectionRegistry,
+    NestedPoller,
+)
 
 
 class Watched:
@@ -235,3 +244,23 @@ class PollerTests(SynchronousTestCase):
         self.poller.stop()
         self.assertEqual(self.reactor.getReaders(), [])
         self.assertEqual(self.poller.getReaders(), [])
+
+
+class RegistryTests(SynchronousTestCase):
+    def test_one_timer(self) -> None:
+        """A member that is added during a tick doesn't start a second chain of ticks."""
+        clock = Clock()
+        registry = ConnectionRegistry(clock)
+
+        class Member:
+            def __init__(self, deadline: float) -> None:
+                self.deadline = deadline
+
+            def expired(self) -> None:
+                registry.discard(self)
+                registry.add(Member(NEVER))
+
+        registry.add(Member(0))
+        clock.advance(TICK_SECONDS)
+        self.assertEqual([NEVER], [member.deadline for member in registry])
+        self.assertEqual(1, len(clock.getDelayedCalls()))
