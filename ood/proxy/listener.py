@@ -358,6 +358,8 @@ class PendingLimiter:
 
     def add(self, pending: Pending) -> bool:
         """Count ``pending``, evicting the oldest if full; return False at the client limit."""
+        if pending in self._clients:
+            return True
         client = client_key(pending.address)
         if self._per_client[client] >= limits.HALF_OPEN_PER_CLIENT_MAX:
             return False

@@ -485,13 +485,14 @@ class ResetTests(ProxyTestCase):
         self.assertEqual(0, self.proxy.context.counters.in_flight)
 
 
+class Connection:
+    def __init__(self, address: str) -> None:
+        self.address = address
+
+
 class PendingLimiterTests(SynchronousTestCase):
     def test_ipv6_network(self) -> None:
         """A visitor can't get around the limit by using more addresses of its /64."""
-
-        class Connection:
-            def __init__(self, address: str) -> None:
-                self.address = address
 
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
         limiter, first = PendingLimiter(), Connection("2001:db8::1")
@@ -500,3 +501,12 @@ class PendingLimiterTests(SynchronousTestCase):
         self.assertTrue(limiter.add(Connection("2001:db8:0:1::3")))
         limiter.discard(first)
         self.assertTrue(limiter.add(Connection("2001:db8::3")))
+
+    def test_added_twice(self) -> None:
+        """A connection that is silent at first is added again with its first bytes."""
+        self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
+        limiter = PendingLimiter()
+        for _ in range(3):
+            connection = Connection("192.0.2.1")
+            self.assertTrue(limiter.add(connection) and limiter.add(connection))
+            limiter.discard(connection)
