@@ -22,11 +22,12 @@ class TlsPassthrough(Stream):
     __slots__ = (
         "_app",
         "_client",
+        "_client_ended",
         "_context",
-        "_ended",
         "_local_address",
         "_tries",
         "_upstream",
+        "_upstream_ended",
         "deadline",
     )
 
@@ -38,7 +39,7 @@ class TlsPassthrough(Stream):
         self._app = app
         self._upstream: UpstreamConnection | None = None
         self._tries = 0
-        self._ended = 0
+        self._client_ended = self._upstream_ended = False
         self.deadline = NEVER  # the pool bounds the wait for a worker
         context.live.add(self)
 
@@ -87,6 +88,7 @@ class TlsPassthrough(Stream):
 
     def ended(self) -> None:
         """Half-close the connection to the app."""
+        self._client_ended = True
         if self._upstream is not None:
             self._upstream.end_writing()
         self._half_closed()
@@ -95,7 +97,7 @@ class TlsPassthrough(Stream):
         self._note_progress()
 
     def drained(self) -> None:
-        if self._upstream is not None:
+        if self._upstream is not None and not self._upstream_ended:
             self._upstream.resume_reading()
 
     def gone(self) -> None:
@@ -123,11 +125,12 @@ class TlsPassthrough(Stream):
 
     def upstream_ended(self) -> None:
         """Half-close the connection to the client."""
+        self._upstream_ended = True
         self.end_writing()
         self._half_closed()
 
     def upstream_drained(self) -> None:
-        if not self._ended:
+        if not self._client_ended:
             self.resume_reading()
 
     def upstream_failed(self) -> None:
@@ -137,14 +140,13 @@ class TlsPassthrough(Stream):
     # Closing.
 
     def _half_closed(self) -> None:
-        self._ended += 1
-        if self._ended > 1:
+        if self._client_ended and self._upstream_ended:
             self.finish()
         else:
             self._note_progress()
 
     def _note_progress(self) -> None:
-        if self._ended:
+        if self._client_ended or self._upstream_ended:
             self.deadline = self._context.live.now + limits.BODY_IDLE_SECONDS
 
     def expired(self) -> None:

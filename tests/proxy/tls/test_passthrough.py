@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import contextlib
 import shutil
+import socket
 import ssl
 import tempfile
 from contextlib import closing
@@ -14,7 +15,7 @@ from twisted.internet.ssl import DefaultOpenSSLContextFactory
 from ood.interfaces import Certificate
 from ood.model.document import App, Document
 from ood.testing.certificates import make_certificate
-from tests.proxy.support import LOOPBACK
+from tests.proxy.support import LOOPBACK, Server
 from tests.proxy.test_dispatch import Workers
 from tests.proxy.tls.support import HttpsTestCase, read_all, request, trusting
 
@@ -69,6 +70,28 @@ class PassageTests(HttpsTestCase):
         sock, _ = workers.taken[0]
         self.assertEqual(hello, sock.recv(65536))
         sock.close()
+
+    async def test_upload_after_the_app_half_closes(self) -> None:
+        """A client that was paused for a slow app is resumed, though the app sends no more."""
+        app = Server()
+        self.pool.add("own.org", self.listen(app))
+        hello = client_hello("own.org")
+        client = socket.create_connection((LOOPBACK, self.tls_port))
+        self.addCleanup(client.close)
+        client.sendall(hello)
+        client.setblocking(False)
+        wire = await app.next()
+        await wire.take(len(hello))
+        wire.transport.loseWriteConnection()
+        wire.transport.pauseProducing()
+        sent, before = 0, -1
+        while sent > before:  # until the proxy stops reading
+            await self.settle()
+            before = sent
+            with contextlib.suppress(BlockingIOError):
+                sent += client.send(bytes(1 << 20))
+        wire.transport.resumeProducing()
+        await wire.take(sent)
 
     async def test_no_worker(self) -> None:
         """Without a worker the connection waits, and is closed when there will be none."""
