@@ -127,15 +127,15 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.calls()[-1], "enable ood.service")
 
     def test_user(self) -> None:
-        """The processes for connections get a user of their own, once."""
-        install(self.invocation, self.machine)
+        """The edges' user is created only if it is missing."""
+        users = {EDGE_USER: pwd.getpwuid(0)}
+        self.patch(pwd, "getpwnam", users.__getitem__)
         calls = self.base / "calls-of-useradd"
-        try:
-            pwd.getpwnam(EDGE_USER)
-        except KeyError:
-            self.assertRegex(calls.read_text(), f"^useradd --system [^:]* {EDGE_USER}\n$")
-        else:
-            self.assertFalse(calls.exists())
+        install(self.invocation, self.machine)
+        self.assertFalse(calls.exists())
+        users.clear()
+        install(self.invocation, self.machine)
+        self.assertRegex(calls.read_text(), f"^useradd --system [^:]* {EDGE_USER}\n$")
 
     def test_port_in_use(self) -> None:
         """Whoever has a port that the service needs is named, and nothing is changed."""

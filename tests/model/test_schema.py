@@ -67,13 +67,14 @@ class Tables(SynchronousTestCase):
             self.assertEqual(names, set(table))
 
     def test_defaults_are_allowed(self):
-        """Every default would be accepted if a user wrote it."""
+        """Setting a key to its default is accepted, and changes nothing."""
         for field in msgspec.structs.fields(App):
             if field.name != "port" and field.default not in (None, ""):
                 default = (
                     field.default_factory() if field.default is msgspec.NODEFAULT else field.default
                 )
-                APP_KEYS[field.encode_name].kind.parse(msgspec.to_builtins(default))
+                parsed = APP_KEYS[field.encode_name].kind.parse(msgspec.to_builtins(default))
+                self.assertEqual(parsed, default, field.name)
 
 
 class Faults(SynchronousTestCase):
