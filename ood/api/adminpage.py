@@ -127,7 +127,7 @@ class AdminPage(LeafResource):
         if name == "login" and reading:
             return self._follow_link(request)
         if not reading:
-            raise MethodError(f"{UI_PATH}{name} is only read", ("GET", "HEAD"))
+            raise MethodError(f"{UI_PATH}{name} is read-only", ("GET", "HEAD"))
         if not name and not request.path.endswith(b"/"):
             return _redirect(request, UI_PATH)
         asset = self._assets.find(name or INDEX)

@@ -86,7 +86,9 @@ def check_role(request: WebRequest, role: Role) -> None:
     """
     who = requester(request)
     if who.read_only and role > Role.VIEWER:
-        raise ForbiddenError(f"{who.name} has read-only access: not to this", READ_ONLY_HINT)
+        raise ForbiddenError(
+            f"{who.name} has read-only access, which doesn't allow this", READ_ONLY_HINT
+        )
 
 
 def _check_source(request: WebRequest) -> None:

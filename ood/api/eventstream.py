@@ -145,7 +145,7 @@ class EventStreams:
     def _check_capacity(self) -> None:
         if self._stopped or len(self._streams) >= STREAMS_MAX:
             raise UnavailableError(
-                f"there are already {len(self._streams)} readers of events", "close one of them"
+                f"there are already {len(self._streams)} event streams", "close one of them"
             )
 
     def _add(

@@ -262,7 +262,7 @@ def check_size(request: WebRequest) -> None:
     if isinstance(request, LimitedRequest) and request.too_large:
         raise TooLargeError(
             f"the request's body is longer than {BODY_BYTES_MAX} bytes",
-            "no value of ood is that long",
+            "no valid request is that long",
         )
 
 

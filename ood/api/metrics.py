@@ -97,7 +97,7 @@ class MetricsResource(LeafResource):
 
     def render(self, request: WebRequest) -> Any:
         if request.method not in {b"GET", b"HEAD"}:
-            return refuse(request, MethodError("/metrics is only read", ("GET", "HEAD")))
+            return refuse(request, MethodError("/metrics is read-only", ("GET", "HEAD")))
         return respond(request, self._answer(request), report_bug)
 
     async def _answer(self, request: WebRequest) -> bytes:

@@ -23,7 +23,7 @@ from ood.text.jsontext import parse_json
 
 T = TypeVar("T", bound=msgspec.Struct)
 
-WRONG = "is not right"
+WRONG = "is not valid"
 
 _TYPES = {"string": str, "integer": int, "boolean": bool, "object": dict, "null": type(None)}
 

@@ -126,7 +126,7 @@ async def _call(
 def _failed(failure: Failure, request: WebRequest) -> bytes | None:
     error = failure.value
     if isinstance(error, OSError) and error.errno in FULL_ERRORS:
-        error = UnavailableError("the disk is full", "make room on it, then try again", 0)
+        error = UnavailableError("the disk is full", "free some space, then try again", 0)
     if isinstance(error, OodError):
         return refuse(request, error)
     if isinstance(error, CancelledError):

@@ -149,7 +149,7 @@ class ApiSite(Site):
     :param reactor: for the timeouts of connections.
     :param root: the resource; by default the API's.
     :ivar api: the API.
-    :ivar working: channels of requests in progress.
+    :ivar working: connections with a request in progress.
     """
 
     def __init__(

@@ -86,13 +86,13 @@ class Uploads:
         """
         faults = []
         if not NAME.fullmatch(name) or name in {".", ".."}:
-            faults.append(Fault("name", "is not right", "a file's name"))
+            faults.append(Fault("name", "is not valid", "a file's name"))
         if not 0 < size <= UPLOAD_BYTES_MAX:
-            faults.append(Fault("size", "is not right", f"1 to {UPLOAD_BYTES_MAX} bytes"))
+            faults.append(Fault("size", "is not valid", f"1 to {UPLOAD_BYTES_MAX} bytes"))
         if faults:
             raise InvalidError(faults)
         if self._directory is None:
-            raise UnavailableError("this service takes no files")
+            raise UnavailableError("this service doesn't accept uploads")
         self._make_room()
         key = secrets.token_hex(ID_BYTES)
         path = self._directory / key / name
@@ -121,11 +121,11 @@ class Uploads:
         """
         file = self._files.get(key)
         if file is None:
-            raise NotFoundError("the upload no longer exists", "send the file once more")
+            raise NotFoundError("the upload no longer exists", "upload the file again")
         try:
             size = file.path.stat().st_size
             if offset != size or offset + len(chunk) > file.size:
-                raise InvalidError([Fault("offset", "is not right", f"{size}, of {file.size}")])
+                raise InvalidError([Fault("offset", "is not valid", f"{size}, of {file.size}")])
             with file.path.open("ab") as target:
                 target.write(chunk)
         except OSError as error:
@@ -136,5 +136,5 @@ class Uploads:
 
 def _not_written(error: OSError) -> UnavailableError:
     return UnavailableError(
-        f"the file can't be kept: {error.strerror}", remedy(error, "see ood's log")
+        f"the file can't be saved: {error.strerror}", remedy(error, "see ood's log")
     )

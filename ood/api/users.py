@@ -138,13 +138,13 @@ def check_user(name: str, password: str | None, *, known: bool, full: bool) -> N
     """
     faults = []
     if not name.isprintable() or name != name.strip() or not 0 < len(name) <= NAME_CHARACTERS_MAX:
-        faults.append(Fault("name", "is not right", f"1 to {NAME_CHARACTERS_MAX} characters"))
+        faults.append(Fault("name", "is not valid", f"1 to {NAME_CHARACTERS_MAX} characters"))
     least, most = PASSWORD_BYTES
     if password is None and not known:
         faults.append(Fault("password", "is missing", f"{least} to {most} bytes"))
     elif password is not None and not least <= len(password.encode("utf-8", "replace")) <= most:
         faults.append(Fault("password", "is too short or too long", f"{least} to {most} bytes"))
     if full and not known:
-        faults.append(Fault("name", "would be one too many", f"at most {USERS_MAX} users"))
+        faults.append(Fault("name", "would exceed the limit", f"at most {USERS_MAX} users"))
     if faults:
         raise InvalidError(faults)

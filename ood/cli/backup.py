@@ -47,14 +47,14 @@ KEY_FILE = click.option(
 TO = click.option(
     "--to",
     metavar="PLACE",
-    help="Keep them there from now on: a directory, sftp://USER@HOST/PATH, s3:… or rclone:…",
+    help="Store backups here from now on: a directory, sftp://USER@HOST/PATH, s3:… or rclone:…",
 )
 FROM = click.option("--from", "place", metavar="PLACE", help="Where the backups are.")
 
 backup = group(
     "backup",
     "Make a backup of all sites, with their data, databases, certificates and settings.\n\n"
-    "ood makes one each night, too, and tests each week that it can be restored.",
+    "ood also makes one every night, and tests a restore every week.",
     "sudo ood backup",
     "sudo ood backup --to sftp://backup@nas/ood",
     "ood backup list",
@@ -77,9 +77,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         if session.output.json:
             session.output.value(status)
             return
-        session.output.advise(
-            "No backups are made any more. To make some again: ood backup --to PLACE"
-        )
+        session.output.advise("Backups are off. To turn them on again: ood backup --to PLACE")
         return
     before = await session.client.ask("GET", "/backups")
     place = absolute(to) or before["place"]
@@ -94,10 +92,10 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     if session.output.json:
         session.output.value(status)
         return
-    session.output.sentence(f"Everything is saved in {place}, and will be each night.")
+    session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
     if status["sameMachine"]:
         session.output.advise(
-            "That is this machine. In case it is lost: sudo ood backup --to sftp://USER@HOST/PATH"
+            "That is on this machine. For an off-site copy: sudo ood backup --to sftp://USER@HOST/PATH"
         )
 
 
@@ -129,17 +127,15 @@ async def list_backups(session: CommandContext, place: str | None, key_file: str
     session.output.table(headers, rows, {"size"})
     site = next((one["sites"][0]["name"] for one in found if one["sites"]), "SITE")
     session.output.advise(
-        f"To bring back a site: sudo ood restore {quote(site)} --at {quote(found[0]['name'])}"
+        f"To restore a site: sudo ood restore {quote(site)} --at {quote(found[0]['name'])}"
     )
 
 
 @subcommand("check", "sudo ood backup check")
 async def check(session: CommandContext) -> None:
-    """Test whether the newest backup can be restored; no site notices."""
+    """Test whether the newest backup can be restored, without affecting any site."""
     status = await follow(session, "/backups/check")
-    session.output.result(
-        status, "The newest backup of each site was restored for a test, and is complete."
-    )
+    session.output.result(status, "A test restore of each site's newest backup succeeded.")
 
 
 @subcommand("key", "sudo ood backup key")
@@ -161,7 +157,7 @@ def key(invocation: Invocation) -> None:
 @FROM
 @KEY_FILE
 @click.option("--at", metavar="BACKUP", help="Name or date of the backup  [default: the newest]")
-@click.option("--machine", metavar="NAME", help="Whose backups, if several machines use the place.")
+@click.option("--machine", metavar="NAME", help="Which machine's backups, if there are several.")
 @click.option(
     "--files", metavar="DIR", help="Only write a site's files and dumps into this directory."
 )
@@ -203,14 +199,13 @@ def _show_new_key(session: CommandContext, place: str) -> None:
     try:
         key = _read_key(session, place)
     except OodError:
-        session.output.advise(
-            "Keep the recovery key elsewhere; it is shown by: sudo ood backup key"
-        )
+        session.output.advise("Keep the recovery key elsewhere. To show it: sudo ood backup key")
         return
     session.output.say(f"Recovery key: {key}")
     session.output.sentence(
-        "Keep it elsewhere, such as in a password manager: without it nobody can read the backups, "
-        "if this machine is lost."
+        "Keep it elsewhere, such as in a password manager: if this machine is lost, the "
+        "backups can't "
+        "be read without it."
     )
 
 
@@ -269,7 +264,7 @@ async def _confirm_restore(
     what = ", ".join(sites) or "all sites and the settings"
     if is_interactive(session.output):
         _show_backup(session, found, at)
-        if not confirm(f"Restore {what}? What is here now is kept as a copy.", default=True):
+        if not confirm(f"Restore {what}? The current data is kept as a copy.", default=True):
             raise click.Abort
         return
     existing = {app["name"] for app in (await session.client.ask("GET", "/apps"))["apps"]}
@@ -305,9 +300,11 @@ async def _show_restored(
     if session.output.json:
         session.output.value(result)
     elif files:
-        session.output.say(f"{files} has what {sites[0]} was at {moment(result['time'])}.")
+        session.output.say(f"{files} contains {sites[0]} as of {moment(result['time'])}.")
     else:
-        session.output.sentence(f"As at {moment(result['time'])}: {', '.join(sites) or 'no site'}")
+        session.output.sentence(
+            f"Restored as of {moment(result['time'])}: {', '.join(sites) or 'no site'}"
+        )
         from ood.cli.rollback import show_undo_hint
 
         for name in result["replaced"]:
@@ -335,12 +332,12 @@ async def follow(session: CommandContext, path: str, body: object = None) -> Map
         with steps.progress:
             await session.client.stream("POST", path, body, steps.take)
     except CancelledError:
-        session.output.remark("It goes on without this command; see: ood status")
+        session.output.remark("It continues in the background; see: ood status")
         raise
     if steps.error is not None:
         raise steps.error
     if steps.result is None:
-        raise UnavailableError("ood ended before this was complete", "to check: ood status")
+        raise UnavailableError("ood exited before this was complete", "to check: ood status")
     return steps.result
 
 

@@ -46,7 +46,7 @@ def _show(session: CommandContext, one: Value) -> None:
     if session.output.json:
         session.output.value(one)
         return
-    until = f"; it ends {one['notAfter']}" if one["notAfter"] else ""
+    until = f"; it expires {one['notAfter']}" if one["notAfter"] else ""
     session.output.say(f"{one['name']} is {one['state']}{until}")
     for label, text in (
         ("names", "  ".join(one["names"])),
@@ -185,4 +185,4 @@ async def _replace(session: CommandContext, name: str, action: str) -> None:
 async def remove_command(session: CommandContext, name: str) -> None:
     """Remove a certificate from ood; your own files are kept."""
     await session.client.ask("DELETE", certificate_path(name))
-    session.output.result({"removed": name, "changed": True}, f"{name} is removed.")
+    session.output.result({"removed": name, "changed": True}, f"{name} was removed.")

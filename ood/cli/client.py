@@ -1,4 +1,8 @@
-"""API client, built on treq."""
+"""API client, built on treq.
+
+It doesn't use :mod:`ood.net.httpsclient`, which imports OpenSSL: the API is plain HTTP on loopback
+or on an ssh tunnel's unix socket, and commands have to start quickly.
+"""
 
 from __future__ import annotations
 

@@ -31,8 +31,8 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
     },
     "Data": {
         "database": ("database", "Manage the databases of sites"),
-        "backup": ("backup", "Make a backup, and where they are kept"),
-        "restore": ("backup", "Bring back sites, also on a new machine"),
+        "backup": ("backup", "Make and manage backups"),
+        "restore": ("backup", "Restore sites, also on a new machine"),
         "move": ("move.command", "Move a site to another machine"),
     },
     "Monitoring": {
@@ -102,7 +102,7 @@ ALTERNATIVES: Mapping[str, str] = {
     "edit": "ood config -a NAME: shows the settings, and -s KEY VALUE changes one",
     "enable": "ood start NAME: apps that run are started with the service",
     "env": "ood config -a NAME -g env: shows variables, and -s env.KEY VALUE sets one",
-    "flush": "ood log NAME: old lines are removed by themselves",
+    "flush": "ood log NAME: old lines are removed automatically",
     "get": "ood config -a NAME -g KEY",
     "gracefulReload": "ood restart NAME",
     "jlist": "ood status --json",
@@ -112,7 +112,7 @@ ALTERNATIVES: Mapping[str, str] = {
     "resurrect": "sudo systemctl start ood: apps that ran are started with the service",
     "revert": "ood rollback NAME",
     "run": "ood init NAME --cwd DIRECTORY, and then: ood start NAME",
-    "save": "ood status: what runs is always remembered",
+    "save": "ood status: running apps are always remembered",
     "sendSignal": "ood signal APP USR2",
     "set": "ood config -a NAME -s KEY VALUE",
     "startOrReload": "ood restart NAME",

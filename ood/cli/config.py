@@ -360,7 +360,7 @@ async def export_config(session: CommandContext, app: str, file: str) -> None:
 
 
 def _write(path: Path, content: bytes) -> bool:
-    """Write a file; return whether an existing file with different content was renamed to make way.
+    """Write a file, keeping a backup of the old one; return whether the content changed.
 
     :raises UnavailableError: the file can't be written.
     """

@@ -45,7 +45,7 @@ class ProgramError(OodError):
 database = group(
     "database",
     "Manage the databases of sites.\n\n"
-    "Each site has a database and a user of its own, and learns of them from environment "
+    "Each site has a database and a user of its own, and gets them through environment "
     "variables. ENGINE is needed only if a site has several databases.",
     "ood database",
     "ood database add wiki.example postgres",
@@ -123,7 +123,7 @@ def add(
     async def work(session: CommandContext) -> None:
         await add_database(session, app, wanted)
         if not session.output.json:
-            session.output.advise(f"For the app to use it: ood restart {quote(app)}")
+            session.output.advise(f"To start using it: ood restart {quote(app)}")
 
     invocation.run(work)
 
@@ -173,7 +173,9 @@ async def add_database(
     if session.output.json:
         session.output.value(added)
         return
-    variables = f"; it is in {', '.join(added['variables'])}" if added["variables"] else ""
+    variables = (
+        f"; credentials are in {', '.join(added['variables'])}" if added["variables"] else ""
+    )
     name = "" if added["database"].isdecimal() else f"the database {added['database']} in "
     session.output.sentence(f"{app} has {name}{added['title']}{variables}")
 
@@ -199,7 +201,7 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
     """Write a consistent state of a database to FILE or stdout, while the app keeps running."""
     invocation.require_local("database dump")
     if file is None and is_terminal(sys.stdout):
-        raise click.UsageError("specify a FILE: a dump is not for terminals")
+        raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
     program = _program(invocation, app, engine, dumps=True)
     if file is None:
         _run(program, None)
@@ -269,7 +271,7 @@ def _run(program: Mapping[str, Any], output: int | None, *, interactive: bool = 
     os.close(secret)
     if done.returncode:
         stderr = " ".join((done.stderr or b"").decode("utf-8", "replace").split())
-        why = stderr or f"it ended with status {done.returncode}"
+        why = stderr or f"it exited with status {done.returncode}"
         raise ProgramError(f"{os.path.basename(arguments[0])}: {why}")
 
 
@@ -283,9 +285,9 @@ def _run(program: Mapping[str, Any], output: int | None, *, interactive: bool = 
 @ENGINE_OPTION
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes: bool) -> None:
-    """Replace the content of a database by a dump; - is stdin.
+    """Replace the contents of a database with a dump; - is stdin.
 
-    The dump may be of ood, or SQL from another machine. If it fails, nothing changes.
+    The dump can be one that ood wrote, or SQL from another machine. If it fails, nothing changes.
     """
     invocation.require_local("database load")
     if not yes:
@@ -299,7 +301,7 @@ def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes
             kind = await _engine(session, app, engine)
             with session.waiting(f"loading {file}"):
                 await session.client.ask("POST", _path(app, kind, "load"), {"path": path})
-            session.output.say(f"{app} has the data of {file}.")
+            session.output.say(f"Loaded {file} into the database of {app}.")
 
         invocation.run(work)
 

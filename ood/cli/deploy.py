@@ -52,7 +52,7 @@ class DeployProgress(Steps):
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     """:param order: parameters for the API, with the source as it was typed."""
     steps = await run_deployment(session, app_path(app, "deploy"), with_source(session, order))
-    assert steps.result is not None, "it has ended well"
+    assert steps.result is not None, "it succeeded"
     show_release(session, {**steps.result, "changed": steps.changed, "notes": steps.notes})
 
 
@@ -96,7 +96,7 @@ async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> 
             app = path.split("/")[2]
             session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
         elif path.endswith("/deploy"):
-            session.output.remark("Cancelled; the present release stays in use")
+            session.output.remark("Cancelled; the current release stays in use")
         raise
     if steps.error is None and steps.result is None:
         raise UnavailableError(

@@ -95,7 +95,7 @@ class OodGroup(_Documented, click.Group):
     :ivar sections: by heading of the help: names of commands, each with its module below
         ``ood.cli`` and its description; empty if all are loaded.
     :ivar aliases: other names of commands.
-    :ivar alternatives: names that are no commands, with alternatives.
+    :ivar alternatives: other tools' commands, with what to use instead.
     """
 
     command_class = OodCommand
@@ -153,7 +153,7 @@ class OodGroup(_Documented, click.Group):
             elif wanted != name and self.get_command(ctx, wanted) is not None:
                 guess = f"; use: {ctx.command_path} {self.aliases.get(wanted, wanted)}"
             elif not near and ctx.parent is not None:
-                guess = f"; there are: {', '.join(names)}"
+                guess = f"; commands: {', '.join(names)}"
             raise click.UsageError(f"there is no command {name!r}{guess}", ctx)
         return command
 

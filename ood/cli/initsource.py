@@ -56,13 +56,13 @@ async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> 
     output = session.output
     body = with_source(session, order)
     steps = await run_deployment(session, app_path(app, "init"), body)
-    assert steps.result is not None, "it has ended well"
+    assert steps.result is not None, "it succeeded"
     if output.json:
         output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})
     elif steps.result["job"] is not None:
         output.say(f"{app} is ready: {job_sentence(steps.result)}")
     elif steps.result["running"]:
-        output.say(f"{app} runs: {' '.join(steps.result['urls'][:1])}")
+        output.say(f"{app} is running: {' '.join(steps.result['urls'][:1])}")
     else:
         await offer_sleep(session, app, steps.result)
         output.advise(f"{app} is ready. Next: ood start {quote(app)}")

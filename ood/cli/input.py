@@ -40,7 +40,9 @@ def read_bytes(path: str) -> bytes:
     except OSError as error:
         hint = "use another file"
         if isinstance(error, PermissionError) and os.geteuid() == 0:
-            hint = "let the owner of its directory read it, who could replace it with a link"
+            hint = (
+                "make it readable by the owner of its directory, who could replace it with a link"
+            )
         raise NotFoundError(f"can't read {path}: {error.strerror}", hint) from None
 
 

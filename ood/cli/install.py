@@ -265,10 +265,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
             "lost": lost,
         },
         f"ood is running and starts at boot.  Home: {home}  Unit: {unit}",
-        *(
-            f"{app} doesn't respond any more.  To bring it back: ood start {quote(app)}"
-            for app in lost
-        ),
+        *(f"{app} no longer responds.  To start it again: ood start {quote(app)}" for app in lost),
         *([] if known.apps else [NEXT]),
     )
 

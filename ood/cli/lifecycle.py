@@ -129,9 +129,9 @@ def _show(session: CommandContext, status: Status) -> None:
 @click.argument("app", type=APP)
 @click.argument("signal")
 async def signal_command(session: CommandContext, app: str, signal: str) -> None:
-    """Send a signal to the app's program, as for opening its log files again.
+    """Send a signal to the app's program, for example to reopen its log files.
 
-    Every worker gets it, but not npm or a shell that started it. To end an app use ood stop.
+    Every worker gets it, but not npm or a shell that started it. To stop an app, use ood stop.
     """
     status = await session.client.ask("POST", app_path(app, "signal"), {"signal": signal})
     session.output.result(status, f"{app} got the signal.")
@@ -179,7 +179,7 @@ async def offer(session: CommandContext, app: str, advice: Mapping[str, Any]) ->
 @click.argument("app", type=APP)
 @click.option("--purge", is_flag=True, help="Also remove its releases, data, logs and user.")
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
-@click.option("--if-exists", is_flag=True, help="Succeed, too, if there is no such app.")
+@click.option("--if-exists", is_flag=True, help="Don't fail if there is no such app.")
 def delete_command(
     invocation: Invocation, app: str, *, purge: bool, yes: bool, if_exists: bool
 ) -> None:

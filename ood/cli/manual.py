@@ -64,7 +64,7 @@ def show(topic: str) -> None:
     """
     path = page(topic)
     if path is None:
-        raise NotFoundError(f"there is no page {topic}", f"there are: {', '.join(TOPICS)}")
+        raise NotFoundError(f"there is no page {topic}", f"topics: {', '.join(TOPICS)}")
     text = path.read_text("utf-8")
     if not is_terminal(sys.stdout):
         click.echo(text, nl=False)

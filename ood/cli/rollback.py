@@ -70,8 +70,8 @@ async def restore_copy(
     copy = _chosen(app, copies, release)
     since, moment = age(copy["time"], wall_time()), f"{local_time(copy['time']):%Y-%m-%d %H:%M:%S}"
     session.output.remark(
-        f"{app} goes back to {_shown(copy['release'])} and its data of {moment}. What was written "
-        f"in the {since} since then goes; ood keeps a copy of it. Visitors wait meanwhile."
+        f"{app} goes back to {_shown(copy['release'])} and its data of {moment}. Data written "
+        f"in the {since} since then is replaced; ood keeps a copy of it. Visitors wait meanwhile."
     )
     if not yes and not is_interactive(session.output):
         command_line = (
@@ -96,7 +96,7 @@ async def show_undo_hint(session: CommandContext, app: str, known: str = "") -> 
     if copies and copies[0]["name"] != known:
         release = copies[0]["release"] or OWN_DIRECTORY
         command_line = f"ood rollback {quote(app)} {quote(release)} --data"
-        session.output.advise(f"To take that back: {command_line}")
+        session.output.advise(f"To undo that: {command_line}")
 
 
 async def _copies(session: CommandContext, app: str) -> Sequence[Mapping[str, Any]]:

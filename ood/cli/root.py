@@ -146,7 +146,7 @@ def group(
     def created(ctx: click.Context, /, **given: object) -> None:
         if ctx.invoked_subcommand is not None:
             if any(given.values()):
-                raise click.UsageError(f"options belong behind {ctx.invoked_subcommand}")
+                raise click.UsageError(f"options go after {ctx.invoked_subcommand}")
             return
         if default:
             ctx.invoke(created.commands[default], **given)

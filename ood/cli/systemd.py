@@ -110,14 +110,14 @@ Environment={quoted("PATH=" + search_path(installation))}
 WorkingDirectory=/
 Restart=always
 RestartSec=1
-# Who comes while ood starts anew waits in the sockets that systemd keeps meanwhile.
+# systemd keeps the listening sockets while ood restarts, so visitors wait instead of failing.
 FileDescriptorStoreMax={SOCKETS_KEPT_MAX}
 
-# ood ends its workers itself when it is stopped. When it crashes, they keep running, and the
+# ood stops its workers itself when it is stopped. When it crashes, they keep running, and the
 # ood that systemd then starts takes them over.
 KillMode=process
 TimeoutStopSec={STOP_SECONDS_MAX}
-# One worker that the kernel kills for want of memory is not the end of all others.
+# If the kernel kills one worker for lack of memory, the others keep running.
 OOMPolicy=continue
 # Each worker has a control group of its own.  While these have limits, systemd could not start
 # another ood beside them.

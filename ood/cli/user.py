@@ -17,7 +17,7 @@ user = group(
     "user",
     "Manage user names and passwords for the web interface.\n\n"
     "Read-only users see states, logs and events, but no settings, which may contain "
-    "passwords. You need no user yourself if you can run this command: use ood web",
+    "passwords. You don't need a user if you can run this command: use ood web",
     "ood user add ann",
     "ood user add bob --read-only",
     "ood user remove ann",

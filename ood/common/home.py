@@ -78,7 +78,8 @@ class Home:
             self.apps = self._visible_apps_directory()
         except OSError as error:
             self.log.warn(
-                "apps stay in {path}, a hidden directory, where some find no files: {error}",
+                "apps stay in {path}, a hidden directory, from which some can't serve "
+                "files: {error}",
                 path=self.apps,
                 error=error.strerror,
             )
@@ -129,7 +130,7 @@ class Home:
             path = quote(str(self.path))
             arguments = f"--reference={path} {path}"
             return f"others own files in it; as root: chown -R {arguments}"
-        return remedy(error, "name a directory that you may write to with --home or OOD_HOME")
+        return remedy(error, "specify a writable directory with --home or OOD_HOME")
 
     def _take_lock(self) -> None:
         path = self.run / "lock"

@@ -52,7 +52,9 @@ def plugin(interface: InterfaceClass, name: str, package: ModuleType = ood.plugi
     found = plugins(interface, package)
     if name not in found:
         there = ", ".join(sorted(found)) or "none"
-        raise PluginError(f"there is no plugin {name} for {interface.__name__}", f"there: {there}")
+        raise PluginError(
+            f"there is no plugin {name} for {interface.__name__}", f"available: {there}"
+        )
     return found[name]
 
 

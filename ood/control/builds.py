@@ -189,7 +189,7 @@ class Builds:
                     build = self._running[app][0].build
                 elif build.state == RUNNING:
                     build = msgspec.structs.replace(
-                        build, state=FAILED, reason="ood ended before it did"
+                        build, state=FAILED, reason="ood exited during the build"
                     )
                 yield build
 

@@ -42,7 +42,7 @@ class UpdateCopy:
             return
         self._copy_name = copy.name
         if copy.outside:
-            self._note(f"links lead to {', '.join(copy.outside)}; of that, no copy is kept")
+            self._note(f"these link targets are not in the copy: {', '.join(copy.outside)}")
 
     async def before_migration(self) -> None:
         """Create the copy before the data changes."""
@@ -53,8 +53,8 @@ class UpdateCopy:
         """Remove the copy after a failed update, unless the data may have changed."""
         if self._copy_name and self._migrated:
             self._note(
-                "the release command may have changed its data; to return to what was there "
-                f"before: ood rollback {quote(self._app)} --data"
+                "the release command may have changed its data; to restore the "
+                f"previous data: ood rollback {quote(self._app)} --data"
             )
         elif self._copy_name and self._copies is not None:
             await self._copies.forget(self._app, self._copy_name)

@@ -314,7 +314,7 @@ class Deployments:
             await self._store.update(
                 lambda document: document.with_app(name, with_written(document.app(name), new))
             )
-            note(f"{name} has written {', '.join(new)}; from now on kept in its data directory")
+            note(f"{name} has written {', '.join(new)}; now kept in its data directory")
         app, _ = on_release(name, self._app(name), release, order)
         if app.is_program and here:
             await self._data.share(name, app, before, wrote.along)

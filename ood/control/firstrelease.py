@@ -86,9 +86,7 @@ class InitialDeployments:
     ) -> bool:
         """Create an app for the API, and a front-end app that routes the API's paths to it."""
         api = f"{name.replace('.', '-')}-api"  # with a dot it would be a host name
-        progress.note(
-            f"{site.api} is its API: an app of its own, {api}, for {', '.join(site.paths)}"
-        )
+        progress.note(f"{site.api} is its API: a separate app, {api}, for {', '.join(site.paths)}")
         inherited = {key: values[key] for key in SHARED_WITH_API if key in values}
         is_new = await self._init(
             api, _for(order, site.api), {**inherited, "partOf": name}, progress.of_part(api)

@@ -70,7 +70,8 @@ class LogSearch:
                 lines = content_of(output.fileno())
         if done.fault.endswith(signal.SIGALRM.name):
             raise SearchError(
-                f"the search took more than {wanted.seconds} s", "name a shorter time with --since"
+                f"the search took more than {wanted.seconds} s",
+                "search a shorter period with --since",
             )
         if done.fault:
             reason = done.lines[-1] if done.lines else f"the search {done.fault}"
@@ -94,5 +95,5 @@ def parse_search(request: WebRequest) -> Search:
         ("seconds", wanted.seconds, SEARCH_SECONDS_MAX),
     ):
         if not 0 < value <= most:
-            raise InvalidError([Fault(name, "is not right", f"a whole number from 1 to {most}")])
+            raise InvalidError([Fault(name, "is not valid", f"a whole number from 1 to {most}")])
     return wanted

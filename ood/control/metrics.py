@@ -21,8 +21,8 @@ def app_metrics(statuses: Iterable[AppStatus]) -> list[Metric]:
         online = sum(worker.state == "online" for worker in status.workers)
         wanted = status.wanted if status.running else 0
         metrics += [
-            Metric("ood_app_workers_online", "Workers that answer.", online, app),
-            Metric("ood_app_workers_wanted", "Workers that are wanted.", wanted, app),
+            Metric("ood_app_workers_online", "Workers that are online.", online, app),
+            Metric("ood_app_workers_wanted", "Desired number of workers.", wanted, app),
             Metric(
                 "ood_app_asleep", "1 while it waits for a visitor.", status.state == "asleep", app
             ),
@@ -80,7 +80,9 @@ def _job_metrics(job: JobStatus, labels: Mapping[str, str]) -> list[Metric]:
     began = datetime.fromisoformat(last.started.replace("Z", "+00:00")).timestamp()
     seconds = last.duration_ms / 1000
     return [
-        Metric("ood_job_succeeded", "1 if the last run did.", last.outcome == "succeeded", labels),
+        Metric(
+            "ood_job_succeeded", "1 if the last run succeeded.", last.outcome == "succeeded", labels
+        ),
         Metric("ood_job_started_seconds", "When the last run began.", began, labels),
         Metric("ood_job_duration_seconds", "How long the last run took.", seconds, labels),
     ]
@@ -89,8 +91,8 @@ def _job_metrics(job: JobStatus, labels: Mapping[str, str]) -> list[Metric]:
 def _upstream_metrics(upstream: UpstreamStatus, labels: Mapping[str, str]) -> list[Metric]:
     online = upstream.state == "online"
     totals = {
-        "ood_upstream_requests": ("Requests that it began to answer.", upstream.requests),
-        "ood_upstream_failures": ("Requests lost, and connections not made.", upstream.failures),
+        "ood_upstream_requests": ("Requests that it responded to.", upstream.requests),
+        "ood_upstream_failures": ("Lost requests and failed connections.", upstream.failures),
     }
     return [
         Metric("ood_upstream_online", "1 if it gets requests.", online, labels),
@@ -110,7 +112,7 @@ def _one_per_instance(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
 def proxy_metrics(counters: Totals) -> list[Metric]:
     totals = {
         "connections": ("Client connections accepted.", counters.connections),
-        "handed_off": ("Connections given to workers.", counters.handed_off),
+        "handed_off": ("Connections handed off to workers.", counters.handed_off),
         "proxied_requests": ("Requests forwarded.", counters.proxied),
         "tunnels": ("Proxied connections that became WebSockets.", counters.tunnels),
     }
@@ -140,12 +142,14 @@ def tls_metrics(counters: Totals) -> list[Metric]:
         for word, count in sorted(counters.handshakes.items())
     ]
     metrics += [
-        Metric("ood_tls_refused", "Others, by the reason.", count, {"reason": word}, total=True)
+        Metric(
+            "ood_tls_refused", "Refused handshakes, by reason.", count, {"reason": word}, total=True
+        )
         for word, count in sorted(counters.refused.items())
     ]
-    doc = "Connections whose TLS the kernel does after the handshake."
+    doc = "Connections that use kernel TLS."
     metrics.append(Metric("ood_tls_kernel", doc, counters.ktls, {}, total=True))
-    doc = "Connections whose TLS is the app's own."
+    doc = "TLS connections passed through to apps."
     metrics.append(Metric("ood_tls_passed_through", doc, counters.passed_through, {}, total=True))
     return metrics
 
@@ -153,7 +157,7 @@ def tls_metrics(counters: Totals) -> list[Metric]:
 BACKUP_TIMES = {
     "good": "When the last good backup began.",
     "tried": "When the last backup began, good or not.",
-    "checked": "When a backup was last restored for a test, and was complete.",
+    "checked": "When a test restore last succeeded.",
 }
 
 
@@ -206,7 +210,7 @@ def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
 
 
 IN_FLIGHT = "ood_http_requests_in_flight"
-IN_FLIGHT_DOC = "Requests without a complete answer."
+IN_FLIGHT_DOC = "Requests without a complete response."
 
 
 def _tally_metrics(tally: RequestCounts, labels: dict[str, str]) -> list[Metric | Histogram]:
@@ -220,13 +224,13 @@ def _tally_metrics(tally: RequestCounts, labels: dict[str, str]) -> list[Metric 
         )
         for digit in range(1, 6)
     ]
-    doc = "Bytes of answers."
+    doc = "Bytes of responses."
     metrics.append(Metric("ood_http_response_bytes", doc, tally.size, labels, total=True))
     bounds = [*(bound / 1000 for bound in BOUNDS_MS), math.inf]
     metrics.append(
         Histogram(
             "ood_http_request_duration_seconds",
-            "From a request's head to the end of its answer.",
+            "Time from a request's head to the end of its response.",
             list(zip(bounds, tally.buckets, strict=True)),
             tally.seconds,
             labels,

@@ -114,8 +114,8 @@ def push_hook(key: bytes, name: str, app: App, urls: Sequence[str]) -> PushHook:
     """
     if app.source is None or not may_be_git(app.source, app.ref):
         where = f"comes from {app.source}" if app.source else "has no source"
-        hint = f"name it with: ood config -a {quote(name)} -s source GIT-URL"
-        raise ConflictError(f"{name} {where}, which is no git repository", hint)
+        hint = f"set one with: ood config -a {quote(name)} -s source GIT-URL"
+        raise ConflictError(f"{name} {where}, which is not a git repository", hint)
     public = [url for url in urls if "//127.0.0.1" not in url]
     if not public:
         raise ConflictError(f"{name} has no host name that a git server could reach", "")

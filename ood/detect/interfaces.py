@@ -16,12 +16,12 @@ class IDetector(Interface):
     :class:`ood.detect.core.framework.Framework` implements it as a table, which suits nearly all.
     """
 
-    name = Attribute("no other detector has it")
-    title = Attribute("what people call the framework")
-    rank = Attribute("of several detectors that know a project, the lowest one is asked")
-    build = Attribute("command that builds it where package.json has no script for that")
-    build_env = Attribute("variables that its build wants")
-    files = Attribute("texts by the names of files that have to be there before it is installed")
+    name = Attribute("Unique name.")
+    title = Attribute("Display name of the framework.")
+    rank = Attribute("Of several matching detectors, the lowest rank wins.")
+    build = Attribute("Build command, used if package.json has no build script.")
+    build_env = Attribute("Environment variables for the build.")
+    files = Attribute("Files to create before the installation: content by name.")
 
     def matches(project: Project) -> bool:
         """Whether the project uses the framework."""

@@ -22,7 +22,7 @@ class BackendConnection:
     :ivar worker: the worker at its other end.
     :ivar pipe: whether this is a unix pipe into the worker itself: then the ``X-Ood-Peer`` header
         tells the guard the client's address.
-    :ivar handshake: data to send before the first request.
+    :ivar handshake: the TLS handshake to complete before the first request, if any.
     """
 
     sock: socket.socket

@@ -39,7 +39,7 @@ class IShared(Interface):
     Keys are paths such as ``certs/acme/shop.example``. Only members can read the values.
     """
 
-    majority: bool = Attribute("Whether this machine is connected to a majority of them now.")
+    majority: bool = Attribute("Whether this machine is connected to a majority of the machines.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
         """Call ``changed`` when ``majority`` changes; return a function that unsubscribes."""
@@ -85,7 +85,9 @@ class IMembers(Interface):
 
     machines: Mapping[str, Machine] = Attribute("Every machine, by its name.")
 
-    answering: frozenset[str] = Attribute("Those that are in touch with the majority now.")
+    answering: frozenset[str] = Attribute(
+        "Names of the machines that are connected to the majority."
+    )
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
         """Call ``changed`` when machines join, leave or stop answering; return a function that
@@ -122,7 +124,7 @@ class IMembers(Interface):
 class IFloatingAddresses(Interface):
     """Addresses that are assigned to one machine of the cluster at a time."""
 
-    known: Collection[str] = Attribute("All of them.")
+    known: Collection[str] = Attribute("All floating addresses.")
 
     def addresses() -> Deferred[list[AddressStatus]]:
         """Fire with all floating addresses and their machines."""

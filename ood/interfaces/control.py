@@ -21,9 +21,9 @@ from ood.model.status import AppStatus, CacheStatus, LogLine
 class IStore(Interface):
     """Stores the document."""
 
-    document: Document = Attribute("The document in force.")
+    document: Document = Attribute("The current document.")
 
-    unsaved: bool = Attribute("Whether the document in force waits for room on the disk.")
+    unsaved: bool = Attribute("Whether the document is unsaved because the disk is full.")
 
     def update(
         change: Callable[[Document], Document], *, must_last: bool = True
@@ -243,8 +243,7 @@ class IBuilds(Interface):
         """Return a build's output so far: one :class:`~ood.model.release.Step` a line, and finally
         the build.
 
-        :param report: called with each new line of a running build, and with nothing after the last
-            one.
+        :param report: called with each new line of a running build, then with empty bytes.
         :raises NotFoundError: there is no such build.
         """
 

@@ -22,10 +22,10 @@ class IDatabaseEngine(Interface):
 
     name = Attribute("Its name in commands and settings, such as ``postgres``.")
     title = Attribute("Its name in sentences, such as ``PostgreSQL``.")
-    packages = Attribute("Debian's packages, the first that exists is used.")
-    schemes = Attribute("What its URLs begin with, such as ``postgres``; the first one is usual.")
-    port = Attribute("Where its servers usually listen.")
-    file = Attribute("The file that a dump is.")
+    packages = Attribute("Debian packages; the first available one is used.")
+    schemes = Attribute("Its URL schemes, such as ``postgres``; the preferred one first.")
+    port = Attribute("Its default port.")
+    file = Attribute("File name of a dump.")
 
     def start(logins: Sequence[Login]) -> None:
         """Start the servers of these databases that ood runs itself; returns at once."""

@@ -57,7 +57,7 @@ def parse_address(text: str) -> FloatingAddress:
         raise _refused(text, "is not an IP address", allowed) from None
     address, network = found.ip, found.network
     if "%" in text or address.is_loopback or address.is_multicast or address.is_link_local:
-        raise _refused(text, "is not an address that visitors can come to")
+        raise _refused(text, "is not an address that visitors can reach")
     if address.is_unspecified or (address.version == 4 and address.is_reserved):
         raise _refused(text, "is not an address that a machine can have")
     if network.num_addresses > 2 and _names_network(found):

@@ -70,7 +70,7 @@ def _processors(value: Any) -> float:
 def _instances_range(least: int, most: str) -> int | str:
     highest = INSTANCES_MAX if most == "max" else int(most)
     if not max(least, 1) <= highest <= INSTANCES_MAX:
-        raise ValueError(f"{least}-{most} is no range")
+        raise ValueError(f"{least}-{most} is not a valid range")
     return highest if least == highest else f"{least}-{most}"
 
 

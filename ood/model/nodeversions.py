@@ -182,7 +182,7 @@ def shortcoming(version: Version, safer: Version | None, today: date) -> str:
     end = end_of(version[0])
     if today >= end:
         return f"no security fixes since {end:%B %Y}"
-    return "" if safer is None else f"has security holes, which {spelled(safer)} doesn't have"
+    return "" if safer is None else f"has vulnerabilities that are fixed in {spelled(safer)}"
 
 
 def supported_lts(today: date) -> Range:

@@ -1,4 +1,4 @@
-"""Messages of the service that clients recognize. Imports nothing."""
+"""Messages of the service that clients recognize. Imports nothing: the CLI avoids msgspec."""
 
 OLDER_SETTINGS = "runs with older settings: a restart is pending"
 """Status reason for an online worker whose app is due for a restart."""

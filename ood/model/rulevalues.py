@@ -451,9 +451,7 @@ def _rule(name: str, value: Any) -> tuple[str, PathRule]:
         raise ValueError(f"must have some of: {', '.join(_RULE_PARSERS)}")
     unknown = sorted(set(value) - {*_RULE_PARSERS})
     if unknown:
-        raise ValueError(
-            f"has {valuetypes.show(unknown[0])}; possible are {', '.join(_RULE_PARSERS)}"
-        )
+        raise ValueError(f"has {valuetypes.show(unknown[0])}; allowed: {', '.join(_RULE_PARSERS)}")
     if extension and set(value) != {"headers"}:
         raise ValueError("is for headers only: apps may take /admin/x.css for /admin")
     parsed = {}

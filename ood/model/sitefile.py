@@ -85,7 +85,7 @@ def _read(app: str, name: str, content: str, within: str) -> SiteFile:
     unread = content.find("\ufffd")
     if unread >= 0 and not within:
         where = position(content, unread)
-        raise InvalidError([Fault(f"{name}, {where}", "this letter is not in UTF-8")])
+        raise InvalidError([Fault(f"{name}, {where}", "this character is not UTF-8")])
     try:
         value, key_positions = parse_json(content), positions(content)
     except TextError as error:
@@ -119,7 +119,7 @@ def _checked(
             continue
         reason = _why_forbidden(app, key, plain)
         if reason:
-            notes.append(f"{line}: {key} is not taken from there: {reason}")
+            notes.append(f"{line}: {key} is ignored: {reason}")
         else:
             config[key] = plain
     if faults:
@@ -133,7 +133,7 @@ def _why_forbidden(app: str, key: str, value: Any) -> str:
     if APP_KEYS[key].internal:
         return f"it is set by {APP_KEYS[key].set_by}"
     if key in MACHINE_KEYS or (key == "type" and value == PROXY):
-        return f"it reaches beyond the site; {by_hand}"
+        return f"it affects more than this site; {by_hand}"
     if key == "interpreter" and value not in WITHIN_RELEASE:
         return f"that program is not part of the release; {by_hand}"
     outside = next(filter(_escapes, _paths(key, value)), "")

@@ -174,10 +174,10 @@ def _app_faults(name: str, app: App) -> list[Fault]:
     faults = []
     forcing = [key for key in app.proxied_because() if key != "maintenance"]
     if forcing and app.handoff in ("guard", "cluster"):
-        problem = f"is {app.handoff}, but {', '.join(forcing)} require that ood sees every request"
+        problem = f"is {app.handoff}, but {', '.join(forcing)} require ood to see every request"
         faults.append(Fault(f"apps.{name}.handoff", problem, "auto or never"))
     if forcing and app.tls == "passthrough":
-        problem = f"is passthrough, but {', '.join(forcing)} require that ood sees the requests"
+        problem = f"is passthrough, but {', '.join(forcing)} require ood to see the requests"
         faults.append(Fault(f"apps.{name}.tls", problem, "terminate"))
     if app.basic_auth_paths and not app.basic_auth:
         problem = "protects nothing: basicAuth has no users"

@@ -116,4 +116,4 @@ def missing_unit_warning(text: str, unit: str, default: object = None) -> str:
     small = isinstance(default, int) and 0 < default < most
     if small or not number.isdecimal() or not 0 < int(number) < most:
         return ""
-    return f"a number alone is {unit}; {words} write {number}{larger}"
+    return f"a plain number means {unit}; {words} write {number}{larger}"

@@ -181,7 +181,7 @@ def _from_words(value: Any) -> dict[str, Any]:
             plain[key] = text
         else:
             raise ValueError(
-                f"{word} is unknown; possible are weight=N, backup, host=NAME, {_TLS_WORDS}"
+                f"{word} is unknown; allowed: weight=N, backup, host=NAME, {_TLS_WORDS}"
             )
     return plain
 

@@ -129,14 +129,14 @@ def parse_path(text: str) -> str:
     if not text.startswith("/"):
         raise ValueError("does not begin with /")
     if any(character in text for character in "?#\\"):
-        raise ValueError("holds ?, # or \\: a path ends before a query")
+        raise ValueError("contains ?, # or \\: a path ends before a query")
     raw = "".join(_quoted(character) for character in text).encode("ascii")
     try:
         exact = _decoded(raw)
     except ValueError:
-        raise ValueError("holds a % that begins no escape") from None
+        raise ValueError("contains a % that is not part of an escape") from None
     if _resolved(exact) != exact:
-        raise ValueError("holds //, /./ or /../")
+        raise ValueError("contains //, /./ or /../")
     return exact.decode("ascii")
 
 

@@ -1,4 +1,4 @@
-"""Files that outlive a release. A separate module, because cores can't import app modules."""
+"""Files that outlive a release. Not in ``release``, which cores can't import."""
 
 from __future__ import annotations
 

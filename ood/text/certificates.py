@@ -30,8 +30,8 @@ _JAVA = b"\xfe\xed\xfe\xed"
 _ARCHIVES = (b"PK\x03\x04", b"\x1f\x8b")
 """Magic numbers of .zip and .tar.gz archives, in which CAs deliver their files."""
 _INSTEAD = {
-    "REQUEST": "the request for a certificate: take what the CA made of it",
-    "TRUSTED": "OpenSSL's own form of one: convert it with openssl x509 -in FILE",
+    "REQUEST": "a certificate request: use the certificate that the CA issued for it",
+    "TRUSTED": "a certificate in OpenSSL's trusted format: convert it with openssl x509 -in FILE",
     "PUBLIC": "only the public half of a key",
     "KEY": "a key",
     "CERTIFICATE": "a certificate",
@@ -167,7 +167,7 @@ def _key(kind: str, data: bytes, password: bytes | None) -> bytes | None:
             return None
         load = serialization.load_pem_private_key
         if kind.startswith("OPENSSH"):
-            raise ValueError("it is a key of SSH, and of no certificate")
+            raise ValueError("it is an SSH key, not a certificate's key")
     else:
         container = _container(data, password)
         if container is not None:
@@ -200,10 +200,10 @@ def _missing(what: str, kinds: set[str], content: bytes) -> str:
     if content.startswith(_JAVA):
         return "it is a Java keystore: convert it with keytool -importkeystore"
     if content.startswith(_ARCHIVES):
-        return "it is an archive: unpack it, and name the files that were in it"
+        return "it is an archive: unpack it, and specify the files in it"
     if not kinds:
         return "it is damaged or cut off: an END line is missing"
     for word, there in _INSTEAD.items():
         if any(word in kind for kind in kinds):
             return f"there is no {what} in it, but {there}"
-    return f"there is no {what} in it; {_FORMS} are read"
+    return f"there is no {what} in it; supported formats: {_FORMS}"

@@ -90,9 +90,9 @@ def _unreadable(data: bytes, error: UnicodeDecodeError, odd: re.Match[bytes] | N
     if error.start >= len(data) - 3 and error.reason == "unexpected end of data":
         return TextError("the text is cut off within a character", where)
     if odd is None:
-        problem = "this letter is not in UTF-8, as the rest is; save it all as UTF-8"
+        problem = "this character is not UTF-8, unlike the rest; save it all as UTF-8"
         return TextError(problem, where)
-    problem = "this letter is in no encoding that can be told for sure; save it as UTF-8"
+    problem = "the encoding of this character can't be determined; save it as UTF-8"
     return TextError(problem, position(data[: odd.start()].decode("latin-1"), odd.start()))
 
 
@@ -106,7 +106,7 @@ def decode(data: bytes) -> str:
         return data[skip:].decode(encoding)
     except UnicodeDecodeError as error:
         before = data[skip : skip + error.start].decode(encoding, "replace")
-        problem = f"it begins as {encoding.upper()}, and this is not; save it as UTF-8"
+        problem = f"it begins as {encoding.upper()}, but this part is not; save it as UTF-8"
         raise TextError(problem, position(before, len(before))) from None
 
 

@@ -33,11 +33,11 @@ _SURROGATE = re.compile(r"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F].
 _WORDS: Mapping[str, Any] = {"true": True, "false": False, "null": None}
 _TYPOGRAPHIC = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u201b\u2032\u2033«»"
 _IN_STRING = (
-    ("Unterminated", 'a text begins here and has no " at its end'),
-    ("control", 'a line end or tab within a text; is a " missing? Else write \\n or \\t'),
+    ("Unterminated", 'a string begins here and has no closing "'),
+    ("control", 'a line break or tab in a string; is a " missing? Otherwise write \\n or \\t'),
 )
 """Explains json's messages about errors in strings."""
-_ESCAPE = "\\ begins no escape here; a \\ itself is written \\\\"
+_ESCAPE = "\\ is not a valid escape here; write a backslash as \\\\"
 _CLOSED_BY = {"{": "}", "[": "]"}
 
 
@@ -71,7 +71,7 @@ def parse_as_node(source: bytes | str) -> Any:
     try:
         return json.loads(text)  # noqa: TID251 - the one way in
     except RecursionError:
-        raise ValueError("objects and lists lie too deep in one another") from None
+        raise ValueError("objects and lists are nested too deeply") from None
 
 
 def _parse(text: str) -> Any:
@@ -127,10 +127,10 @@ def _terse_error(text: str, error: Exception) -> TextError:
     if isinstance(error, json.JSONDecodeError):
         return TextError(error.msg, position(text, error.pos))
     if isinstance(error, RecursionError):
-        return TextError("objects and lists lie too deep in one another", Position(1, 1))
+        return TextError("objects and lists are nested too deeply", Position(1, 1))
     key = str(error)
     last = max(text.rfind(json.dumps(key, ensure_ascii=False)), 0)
-    return DuplicateKeyError(f'"{key}" is there twice; remove one of them', position(text, last))
+    return DuplicateKeyError(f'"{key}" appears twice; remove one of them', position(text, last))
 
 
 def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -160,12 +160,10 @@ class _Reader:
     def whole(self) -> Any:
         """Return the text's only value."""
         if not self._next():
-            raise self._error("there is nothing in it; an object {...} was expected")
+            raise self._error("it is empty; an object {...} was expected")
         value = self._value()
         if self._next():
-            raise self._error(
-                f"{self._word()} stands behind the end; is a bracket closed too early?"
-            )
+            raise self._error(f"{self._word()} comes after the end; is a bracket closed too early?")
         return value
 
     def _error(self, problem: str, at: int | None = None) -> TextError:
@@ -188,7 +186,7 @@ class _Reader:
         first = self._next()
         if first in ("{", "["):
             if len(self._path) >= DEPTH_MAX:
-                raise self._error(f"more than {DEPTH_MAX} objects and lists lie in one another")
+                raise self._error(f"objects and lists are nested more than {DEPTH_MAX} deep")
             return self._object() if first == "{" else self._list()
         if first == '"':
             return self._string()
@@ -208,7 +206,7 @@ class _Reader:
             raise self._error(f"{word} is written {word.lower()}")
         if word in ("", ",", "}", "]", ":"):
             raise self._error(f"a value is missing before {word or 'the end'}")
-        raise self._error(f'{word} is no value; a text stands in quotes, as "{word}"')
+        raise self._error(f'{word} is not a value; strings need quotes, as in "{word}"')
 
     def _check_quote(self) -> None:
         quote = self._text[self._at : self._at + 1]
@@ -239,7 +237,7 @@ class _Reader:
             path = ".".join((*self._path, key))
             if key in found:
                 first = position(self._text, self.keys[path])
-                problem = f'"{key}" is there twice, first in {first}; remove one of them'
+                problem = f'"{key}" appears twice, first in {first}; remove one of them'
                 raise DuplicateKeyError(problem, position(self._text, at))
             self.keys[path] = at
             self._path.append(key)
@@ -254,15 +252,15 @@ class _Reader:
         if first != '"':
             self._check_quote()
             if not first:
-                raise self._error("{ begins here and has no } at its end", begin)
+                raise self._error("{ begins here and has no closing }", begin)
             if first == ",":
-                raise self._error("there is a comma too many")
+                raise self._error("there is an extra comma")
             raise self._error(
-                f'{self._word()} is no key; a key stands in quotes, as "{self._word()}"'
+                f'{self._word()} is not a key; keys need quotes, as in "{self._word()}"'
             )
         key, end = self._string(), self._at
         if self._next() != ":":
-            raise self._error(f'a colon is missing behind "{key}"', end)
+            raise self._error(f'a colon is missing after "{key}"', end)
         self._at += 1
         return key
 
@@ -272,7 +270,7 @@ class _Reader:
         self._at += 1
         while (first := self._next()) != "]":
             if not first:
-                raise self._error("[ begins here and has no ] at its end", begin)
+                raise self._error("[ begins here and has no closing ]", begin)
             self._path.append(str(len(found)))
             self.keys[".".join(self._path)] = self._at
             found.append(self._value())
@@ -292,12 +290,10 @@ class _Reader:
             return
         if not first:
             raise self._error(
-                f"{bracket} begins here and has no {_CLOSED_BY[bracket]} at its end", begin
+                f"{bracket} begins here and has no closing {_CLOSED_BY[bracket]}", begin
             )
         if first in "}]":
             where = position(self._text, begin)
             wanted = _CLOSED_BY[bracket]
-            raise self._error(
-                f"{first} stands where {wanted} belongs, for the {bracket} in {where}"
-            )
+            raise self._error(f"found {first} instead of {wanted}, for the {bracket} in {where}")
         raise self._error(f"a comma is missing here, before {self._word()}", end)

@@ -19,7 +19,7 @@ class SentenceTests(SynchronousTestCase):
         """Each state has its words, and only what somebody has asked for is a trouble."""
         for expected, trouble, values in (
             (
-                "the last good one is 10h 0m old, and was res",
+                "the last good one is 10h 0m old, and passed a test",
                 False,
                 {"good": NIGHT, "checked": NIGHT},
             ),

@@ -58,7 +58,7 @@ class CertTests(CliCase):
         """In depth; an unknown one is an error with advice."""
         self.certificate_admin.put("shop.example", fingerprint="ab12")
         shown = self.ood("cert", "show", "shop.example").out
-        self.assertIn("shop.example is valid; it ends 2027-01-31", shown)
+        self.assertIn("shop.example is valid; it expires 2027-01-31", shown)
         self.assertIn("sha256   ab12", shown)
         missing = self.ood("cert", "show", "x/../y")
         self.assertEqual(missing.status, 1)
@@ -120,7 +120,7 @@ class CertTests(CliCase):
         self.certificate_admin.put("shop.example")
         self.assertIn("2027-04-30", self.ood("cert", "renew", "shop.example").out)
         self.assertIn("2027-04-30", self.ood("cert", "revoke", "shop.example").out)
-        self.assertIn("is removed", self.ood("cert", "remove", "shop.example").out)
+        self.assertIn("was removed", self.ood("cert", "remove", "shop.example").out)
         self.assertEqual(self.certificate_admin.kept, {})
 
     def test_help(self) -> None:

@@ -130,7 +130,7 @@ class FormingTests(CliCase):
         self.cluster.machines = (HERE, OTHER)
         result = self.ood("cluster", "leave")
         self.assertEqual(result.status, 0, result.err)
-        self.assertIn("sites go on", result.out)
+        self.assertIn("sites keep running", result.out)
         self.assertNotIn("cluster address", result.out)
 
     def test_leave_by_force(self) -> None:
@@ -180,7 +180,7 @@ class BackupTests(CliCase):
         path = Path(self.mktemp())
         path.write_text("{")
         self.cluster.machines = ()
-        self.assertIn("no backup", self.ood("cluster", "restore", str(path)).err)
+        self.assertIn("not a cluster backup", self.ood("cluster", "restore", str(path)).err)
         self.assertEqual(self.cluster.orders, [])
 
 

@@ -85,7 +85,7 @@ class DeployTests(CliCase):
         self.assertNotIn("rollback", [call[0] for call in self.controller.calls])
         for release, copy, before in (("cwd", "0", "cwd"), (None, "2", "cwd"), ("R2", "3", "R1")):
             typed = ["rollback", "shop.example", *filter(None, [release]), "--data", "--yes"]
-            way_back = f"To take that back: ood rollback shop.example {before} --data"
+            way_back = f"To undo that: ood rollback shop.example {before} --data"
             self.assertIn(way_back, self.ood(*typed).out)
             self.assertEqual(self.controller.calls[-1], ("rollback", "shop.example", copy))
         self.assertIn("there are copies of: R1, cwd, R2", self.ood(*typed[:2], "R9", "--data").err)

@@ -94,7 +94,7 @@ class MisuseTests(CliCase):
             ("config -s a", "option '-s' requires 2 arguments (see: ood help config)"),
             ("cert add", "missing argument 'CERTIFICATE' (see: ood help cert add)"),
             ("cert lost x y", "there is no command 'lost'; did you mean: ood cert list"),
-            ("cert xyz", "there is no command 'xyz'; there are: list, show, add,"),
+            ("cert xyz", "there is no command 'xyz'; commands: list, show, add,"),
         ):
             result = self.ood(*words.split())
             self.assertEqual((result.status, result.out), (2, ""))

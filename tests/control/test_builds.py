@@ -87,7 +87,7 @@ class BuildsTests(SynchronousTestCase):
         """Of a build that was running when ood was killed it is said that it failed."""
         self.begin()
         (build,) = Builds(self.place, self.apps.__contains__).listed("shop")
-        self.assertEqual((build.state, build.reason), ("failed", "ood ended before it did"))
+        self.assertEqual((build.state, build.reason), ("failed", "ood exited during the build"))
 
     def test_kept(self) -> None:
         """The oldest ones go; no name leads out of the directory."""

@@ -66,7 +66,7 @@ class BackupTests(SynchronousTestCase):
         restored = service.ood("restore", "docs", "--yes")
         self.assertIn("docs: errorPages.404: /no/such.html is not used", restored)
         service.ood("config", "-a", "docs", "--unset", "errorPages")
-        back = re.search("To take that back: ood (.*)", restored)
+        back = re.search("To undo that: ood (.*)", restored)
         self.assertEqual(self.read(), {"old"})
         assert back is not None
         service.ood(*back[1].split(), "--yes")

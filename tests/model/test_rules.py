@@ -95,7 +95,7 @@ class KindTests(SynchronousTestCase):
     def test_rewrites(self) -> None:
         self.assertEqual({"/a/*": "/b/*"}, self.set("rewrites./a/*", "/b/*").rewrites)
         self.assertEqual({"/a": "/b?c=1"}, self.set("rewrites./a", "/b?c=1").rewrites)
-        self.refused("rewrites./a/*", "/../b/*", "holds //, /./ or /../")
+        self.refused("rewrites./a/*", "/../b/*", "contains //, /./ or /../")
         self.refused("rewrites./a", "/b/*", "does not end in /*")
         self.refused("rewrites./a", "b", "does not begin with /")
 
@@ -138,7 +138,7 @@ class KindTests(SynchronousTestCase):
         for name, text, problem in (
             ("/a", "", "must have some of"),
             ("/a", "allow", "is not KEY=VALUE"),
-            ("/a", "instances=2", "possible are"),
+            ("/a", "instances=2", "allowed:"),
             ("/a", "rateLimit=fast", "has a rateLimit that"),
             ("*.js", "basicAuth=off", "for headers only"),
             ("a", "deny=all", "does not begin with /"),

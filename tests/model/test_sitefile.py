@@ -42,7 +42,7 @@ class SiteFileTests(TestCase):
             ),
             ('{\n "instances" 0}', ("ood.json, line 2", "a colon is missing")),
             ("[]", ("ood.json: is not an object",)),
-            ('{"env": {"A": "M\ufffdller"}}', ("ood.json, line 1, column 17", "not in UTF-8")),
+            ('{"env": {"A": "M\ufffdller"}}', ("ood.json, line 1, column 17", "not UTF-8")),
         ):
             with self.assertRaises(InvalidError) as caught:
                 read(ood_json=text)
@@ -74,7 +74,7 @@ class SiteFileTests(TestCase):
         ):
             found = read(ood_json={"instances": 2, key: value})
             self.assertEqual(found.config, {"instances": 2}, key)
-            self.assertIn(f"ood.json, line 3: {key} is not taken", found.notes[0])
+            self.assertIn(f"ood.json, line 3: {key} is ignored", found.notes[0])
         own = {"domains": ["www.shop.example"], "redirects": {"/old": "/new"}, "interpreter": "npm"}
         own |= {"watch": ["..data", "src/../lib"], "errorPages": {"404": "404.html"}}
         self.assertEqual(set(read(ood_json=own).config), set(own))

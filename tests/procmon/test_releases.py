@@ -641,7 +641,7 @@ class MakingTests(ReleasesCase):
         first = await self.build()
         (record,) = self.releases.listed("app", first)
         self.assertEqual((record.config, record.config_file), ({"instances": 2}, "package.json"))
-        self.assertIn("user is not taken", record.notes[-1])
+        self.assertIn("user is ignored", record.notes[-1])
         self.app = structs.replace(self.app, release=first)
         (self.site / "node_modules").mkdir(exist_ok=True)
         self.assertEqual(await self.build(if_new=True), first)

@@ -21,8 +21,8 @@ SAMPLES = {
     "crlf": "",
     "typed-bool": "",
     "units": "",
-    "dup-app": 'config.json can\'t be used: line 8, column 5: "a.test" is there twice',
-    "dup-key": 'line 16, column 7: "env" is there twice, first in line 11, column 7',
+    "dup-app": 'config.json can\'t be used: line 8, column 5: "a.test" appears twice',
+    "dup-key": 'line 16, column 7: "env" appears twice, first in line 11, column 7',
     "missing-comma": 'line 10, column 28: a comma is missing here, before "env"',
     "smartquotes": "line 10, column 7: “ is a typographic quote",
 }

@@ -118,12 +118,12 @@ class RefusedTests(FormsCase):
         for content, words in (
             (self.key, "but a key"),
             (self.private.private_bytes(DER, PKCS8, PLAIN), "no certificate in it"),
-            (request, "the request for a certificate"),
+            (request, "a certificate request"),
             (damaged, "is damaged"),
             (b"\xfe\xed\xfe\xed\0\0\0\2", "Java keystore"),
             (b"PK\x03\x04\x14\0", "unpack it"),
             (b"", "it is empty"),
-            (b"rubbish", "no certificate in it; PEM, DER"),
+            (b"rubbish", "no certificate in it; supported formats: PEM, DER"),
             (self.pem[:300], "cut off"),
         ):
             with self.subTest(words), self.assertRaisesRegex(ValueError, words):
@@ -139,7 +139,7 @@ class RefusedTests(FormsCase):
         for content, words in (
             (self.pem, "but a certificate"),
             (self.certificates[0].public_bytes(DER), "no private key in it"),
-            (ssh, "a key of SSH"),
+            (ssh, "an SSH key"),
             (public, "only the public half"),
             (make_pair(["a.test"], now)[1][:90], "cut off"),
         ):

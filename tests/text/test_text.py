@@ -17,13 +17,13 @@ ENCODINGS = (
 )  # fmt: skip
 
 REFUSED = (
-    ("Привет".encode("windows-1251"), "line 1, column 1: this letter"),
-    (b"a\r\nb: " + "żółw".encode("iso-8859-2"), "line 2, column 4: this letter"),
-    ("Müller".encode("cp850"), "line 1, column 2: this letter"),
-    ("Müller".encode("mac-roman"), "line 1, column 2: this letter"),
+    ("Привет".encode("windows-1251"), "line 1, column 1: the encoding"),
+    (b"a\r\nb: " + "żółw".encode("iso-8859-2"), "line 2, column 4: the encoding"),
+    ("Müller".encode("cp850"), "line 1, column 2: the encoding"),
+    ("Müller".encode("mac-roman"), "line 1, column 2: the encoding"),
     (
         "Köln, ".encode() + b"M\xfcller",
-        "line 1, column 8: this letter is not in UTF-8, as the rest",
+        "line 1, column 8: this character is not UTF-8, unlike the rest",
     ),
     ("é".encode() + "日".encode()[:2], "line 1, column 2: the text is cut off within"),
     (b"\xef\xbb\xbfM\xfcller", "line 1, column 2: it begins as UTF-8"),
@@ -38,36 +38,36 @@ READ = (
 )
 
 FAULTS = (
-    ("", "line 1, column 1: there is nothing in it"),
-    ('{"a": 1,\r\n "b": {"c": 1,\r\n "c": 2}}', 'line 3, column 2: "c" is there twice'),
+    ("", "line 1, column 1: it is empty"),
+    ('{"a": 1,\r\n "b": {"c": 1,\r\n "c": 2}}', 'line 3, column 2: "c" appears twice'),
     ('{"a": 1\n "b": 2}', 'line 1, column 8: a comma is missing here, before "b"'),
-    ('{"a": 1,, "b": 2}', "line 1, column 9: there is a comma too many"),
+    ('{"a": 1,, "b": 2}', "line 1, column 9: there is an extra comma"),
     ('{“a”: 1}', 'line 1, column 2: “ is a typographic quote; write "'),
     ('{"a": \u2018b\u2019}', 'line 1, column 7: \u2018 is a typographic quote; write "'),
     ("{'a': 1}", "line 1, column 2: ' is the wrong quote"),
-    ("{a: 1}", 'line 1, column 2: a is no key; a key stands in quotes, as "a"'),
+    ("{a: 1}", 'line 1, column 2: a is not a key; keys need quotes, as in "a"'),
     ('{"a": True}', "line 1, column 7: True is written true"),
-    ('{"a": yes}', 'line 1, column 7: yes is no value; a text stands in quotes, as "yes"'),
-    ('{"a": NaN}', "line 1, column 7: NaN is no value"),
-    ('{"a": 012}', "line 1, column 7: 012 is no value"),
+    ('{"a": yes}', 'line 1, column 7: yes is not a value; strings need quotes, as in "yes"'),
+    ('{"a": NaN}', "line 1, column 7: NaN is not a value"),
+    ('{"a": 012}', "line 1, column 7: 012 is not a value"),
     ('{"a": }', "line 1, column 7: a value is missing before }"),
-    ('{"a" 1}', 'line 1, column 5: a colon is missing behind "a"'),
-    ('{"a": "b\n}', "line 1, column 9: a line end or tab within a text"),
-    ('{"a": "b', 'line 1, column 7: a text begins here and has no " at its end'),
-    ('{"a": "C:\\x"}', "line 1, column 10: \\ begins no escape here"),
-    ('{"a": [1}', "line 1, column 9: } stands where ] belongs, for the [ in line 1, column 7"),
-    ('{"a": {"b": 1}', "line 1, column 1: { begins here and has no } at its end"),
-    ('{"a": 1}}', "line 1, column 9: } stands behind the end"),
+    ('{"a" 1}', 'line 1, column 5: a colon is missing after "a"'),
+    ('{"a": "b\n}', "line 1, column 9: a line break or tab in a string"),
+    ('{"a": "b', 'line 1, column 7: a string begins here and has no closing "'),
+    ('{"a": "C:\\x"}', "line 1, column 10: \\ is not a valid escape here"),
+    ('{"a": [1}', "line 1, column 9: found } instead of ], for the [ in line 1, column 7"),
+    ('{"a": {"b": 1}', "line 1, column 1: { begins here and has no closing }"),
+    ('{"a": 1}}', "line 1, column 9: } comes after the end"),
     ("/* {}", "line 1, column 1: a comment begins here and never ends"),
-    ("[" * 5000, "line 1, column 101: more than 100 objects and lists"),
+    ("[" * 5000, "line 1, column 101: objects and lists are nested more than 100"),
 )  # fmt: skip
 
 SAMPLE_FAULTS = {
-    "config-dup-app.json": 'line 8, column 5: "a.test" is there twice, first in line 7',
-    "config-dup-key.json": 'line 16, column 7: "env" is there twice, first in line 11',
+    "config-dup-app.json": 'line 8, column 5: "a.test" appears twice, first in line 7',
+    "config-dup-key.json": 'line 16, column 7: "env" appears twice, first in line 11',
     "config-missing-comma.json": 'line 10, column 28: a comma is missing here, before "env"',
     "config-smartquotes.json": "line 10, column 7: “ is a typographic quote",
-    "service-dup.json": 'line 7, column 15: "drain" is there twice',
+    "service-dup.json": 'line 7, column 15: "drain" appears twice',
 }
 
 

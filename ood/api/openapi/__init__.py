@@ -80,8 +80,8 @@ def _metrics_paths() -> Schema:
         "/metrics": {
             "get": {
                 "operationId": "read_metrics",
-                "summary": "What ood measures, in Prometheus' text format; without the token, if "
-                "the setting metricsAccess says so, on this machine.",
+                "summary": "Metrics in Prometheus' text format; local requests need no token if "
+                "the setting metricsAccess is loopback.",
                 "parameters": [],
                 "responses": {"200": {"description": "OK", "content": text}, **refusals},
                 "security": [{"token": []}, {}],

@@ -20,13 +20,13 @@ ROUTES: tuple[tuple[str, str, str, str, str, str], ...] = (
     ("list_services", "get", "/services", "All services.", "", "[L4Service]"),
     ("add_service", "post", "/services", "Add a service.", "L4Service", "L4Service"),
     ("set_services", "put", "/services", "Set all services.", "[L4Service]", "[L4Service]"),
-    ("list_draining", "get", "/services/draining", "What drains.", "", "[L4Draining]"),
+    ("list_draining", "get", "/services/draining", "Draining servers.", "", "[L4Draining]"),
     ("get_service", "get", SERVICE_PATH, "One service.", "", "L4Service"),
     ("set_service", "put", SERVICE_PATH, "Replace a service.", "L4Service", "L4Service"),
     ("remove_service", "delete", SERVICE_PATH, "Remove a service.", "", "L4Success"),
     ("list_servers", "get", f"{SERVICE_PATH}/servers", "A service's servers.", "", "[L4Server]"),
     ("add_server", "post", f"{SERVICE_PATH}/servers", "Add a server.", "L4Server", "L4Server"),
-    ("set_servers", "put", f"{SERVICE_PATH}/servers", "Set them.", "[L4Server]", "[L4Server]"),
+    ("set_servers", "put", f"{SERVICE_PATH}/servers", "Set all.", "[L4Server]", "[L4Server]"),
     ("get_server", "get", SERVER_PATH, "One server.", "", "L4Server"),
     ("set_server", "put", SERVER_PATH, "Change a server.", "L4Server", "L4Server"),
     ("remove_server", "delete", SERVER_PATH, "Remove a server.", "", "L4Success"),
@@ -126,7 +126,7 @@ def layer4_schemas() -> Schema:
         properties = schemas[name]["properties"]
         properties["id"] = {"type": "string", "readOnly": True}
         properties["statistics"] = {"type": "object", "readOnly": True}
-    interface = "In place of host: a network interface, whose IPv4 address it is."
+    interface = "Instead of host: a network interface, whose IPv4 address is used."
     schemas["L4Service"]["properties"]["interface"] = text(interface, writeOnly=True)
     # a firewall mark has neither host nor port
     schemas["L4Service"]["required"] = []

@@ -12,7 +12,7 @@ OPERATIONS = (
         "list_machines",
         "GET /machines",
         "The machines of a cluster with their clocks, certificates and addresses; there is no such "
-        "route on a machine that stands alone.",
+        "route on a standalone machine.",
         "MachineList",
         role=Role.VIEWER,
         errors=(404,),
@@ -49,7 +49,7 @@ FIELDS: Mapping[str, Schema] = {
     "WorkerStatus": {"machine": _MACHINE},
     "LogLine": {"machine": _MACHINE},
     "DeathReport": {"machine": _MACHINE},
-    "DeathList": {"silent": _list_of(TEXT, "machines that don't answer; theirs are missing.")},
+    "DeathList": {"silent": _list_of(TEXT, "unreachable machines, whose deaths are missing.")},
 }
 """Additional properties of responses in a cluster, by schema."""
 

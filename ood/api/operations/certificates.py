@@ -22,7 +22,7 @@ def _file(description: str, *, required: bool = False) -> ValueType:
         if not value and required:
             raise ValueError("is missing")
         if value and not isinstance(value, str):
-            raise ValueError("is no text")
+            raise ValueError("is not a string")
         if value and not value.startswith("/"):
             raise ValueError(f"{value} is not an absolute path")
         return value or ""
@@ -34,12 +34,12 @@ NEW_CERTIFICATE = Body(
     "NewCertificate",
     {
         "cert": _file(
-            "The certificate (PEM, DER, PKCS#7 or PKCS#12), and those between it and a root.",
+            "The certificate (PEM, DER, PKCS#7 or PKCS#12), and any intermediates.",
             required=True,
         ),
         "key": _file("Its private key; it may be in the same file.", required=True),
-        "chain": _file("Those between it and a root, if they are in a file of their own."),
-        "passwordFile": _file("Its first line opens the others, if they have a password."),
+        "chain": _file("Intermediate certificates, if they are in a separate file."),
+        "passwordFile": _file("File with the password of the others in its first line."),
     },
     ("cert", "key"),
 )

@@ -25,7 +25,7 @@ FORCE_QUERY = (
 
 
 def _no_founder() -> IClusterFounder:
-    raise UnavailableError("this service makes no clusters")
+    raise UnavailableError("this service can't create clusters")
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class ClusterHandlers(Handlers):
     def _admin(self) -> IClusterAdmin:
         if self._access.admin is None:
             raise NotFoundError(
-                "this machine is in no cluster",
+                "this machine is not in a cluster",
                 "to make one: ood cluster create; to join one: ood cluster join",
             )
         return self._access.admin
@@ -138,7 +138,7 @@ class ClusterHandlers(Handlers):
 
 
 class AddressHandlers(Handlers):
-    """:ivar addresses: None: this machine is in no cluster."""
+    """:ivar addresses: None outside a cluster."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -147,7 +147,9 @@ class AddressHandlers(Handlers):
     @property
     def _floating(self) -> IFloatingAddresses:
         if self.addresses is None:
-            raise NotFoundError("this machine is in no cluster", "to make one: ood cluster create")
+            raise NotFoundError(
+                "this machine is not in a cluster", "to make one: ood cluster create"
+            )
         return self.addresses
 
     @operation("GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,))

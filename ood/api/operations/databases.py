@@ -15,7 +15,7 @@ DUMPS_QUERY = (
     Parameter("dumps", FLAG, "The program that writes a dump to its standard output.", False),
 )
 
-_NO_TEXT = "is no text"
+_NO_TEXT = "is not a string"
 NEW_DATABASE = Body(
     "NewDatabase",
     {
@@ -79,7 +79,5 @@ class DatabaseHandlers(Handlers):
 
     @operation("POST /apps/{app}/databases/{engine}/load", status=204, body=DUMP, errors=(409, 502))
     async def load_database(self, request: WebRequest, app: str, engine: str) -> None:
-        """Replace the content of a database by a dump; after a failure it has its previous
-        content.
-        """
+        """Replace the contents of a database with a dump; a failure changes nothing."""
         await self._of(app).load(app, engine, DUMP.read(request)["path"])

@@ -46,7 +46,7 @@ HOURS_DEFAULT = 24
 _LINES = Parameter(
     "lines",
     whole_number(0, LOG_LINES_MAX),
-    f"How many of the last lines; {LOG_LINES_DEFAULT} if absent.",
+    f"Number of last lines; {LOG_LINES_DEFAULT} if absent.",
     LOG_LINES_DEFAULT,
 )
 _STREAM = Parameter("stream", one_of(*LOG_STREAMS), "Only lines of this stream.")
@@ -104,7 +104,7 @@ EVENTS_QUERY = (
     Parameter(
         "kinds",
         _SOME_KINDS,
-        f"Only these kinds, with commas between them: {', '.join(_KINDS)}.",
+        f"Only these kinds, separated by commas: {', '.join(_KINDS)}.",
         frozenset(),
     ),
     Parameter("app", ANY_TEXT, "Only events about this app."),

@@ -55,7 +55,7 @@ class PageHandlers(Handlers):
 
     @operation("GET /users", "UserList", role=Role.VIEWER)
     async def list_users(self, _request: WebRequest) -> object:
-        """Who may log in to the web page."""
+        """The users of the web page."""
         return {"users": self._users.listed()}
 
     @operation("PUT /users/{user}", "User", body=USER_CHANGES, errors=(409,))

@@ -68,7 +68,7 @@ class ServiceHandlers(Handlers):
 
     @operation("GET /version", "Version", role=Role.VIEWER)
     async def get_version(self, _request: WebRequest) -> object:
-        """What runs here."""
+        """Versions of ood, Python and Twisted."""
         return {
             "ood": ood.__version__,
             "python": platform.python_version(),

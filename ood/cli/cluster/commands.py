@@ -105,13 +105,13 @@ def _explain_status(status: Value) -> list[str]:
     needed = len(machines) // 2 + 1
     if status["removed"]:
         return [
-            "The other machines have removed this one. Its sites go on. "
-            f"To have it stand alone: {LEAVE}"
+            "The other machines have removed this one. Its sites keep running. "
+            f"To make it standalone: {LEAVE}"
         ]
     if not status["majority"]:
         return [
             f"This machine can't reach a majority of the {count(len(machines), 'machine')}. Its "
-            "sites go on, and nothing can be changed until it can.",
+            "sites keep running, but nothing can be changed until it can.",
             f"If the others have removed it: {LEAVE}",
         ]
     unreachable = [one["name"] for one in machines if not one["answering"]]
@@ -121,12 +121,12 @@ def _explain_status(status: Value) -> list[str]:
         remove = f"ood cluster remove {quote(unreachable[0])}"
         lines.append(f"{', '.join(unreachable)}: if gone for good: {remove}")
     if spare:
-        lines.append(f"{count(spare, 'machine')} can fail, and the others go on.")
+        lines.append(f"{count(spare, 'machine')} can fail without affecting the others.")
     elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
         lines.append(f"To stay up when a machine fails, add {missing}: ood cluster invite")
     else:
-        lines.append("If one more fails, sites go on, but nothing can be changed.")
+        lines.append("If one more fails, sites keep running, but nothing can be changed.")
     versions = {one["version"] for one in machines if one["version"]}
     if len(versions) > 1:
         lines.append("The machines run different versions of ood; update all to the same.")
@@ -149,7 +149,7 @@ def _explain_status(status: Value) -> list[str]:
     help="Certificates of its CA (PEM), unless the system trusts it.",
 )
 @click.option(
-    "--etcd-cert", metavar="FILE", type=FILE, help="Certificate and key to show there (PEM)."
+    "--etcd-cert", metavar="FILE", type=FILE, help="Client certificate and key for it (PEM)."
 )
 @click.option(
     "--etcd-login", metavar="FILE", type=FILE, help="User and password for it: NAME:PASSWORD."
@@ -217,7 +217,7 @@ async def invite_command(session: CommandContext) -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Leave although no majority responds, if the other machines are gone for good.",
+    help="Leave even without a majority, if the other machines are gone for good.",
 )
 async def leave_command(session: CommandContext, force: bool) -> None:
     """Remove this machine from its cluster.
@@ -240,8 +240,8 @@ async def remove(session: CommandContext, machine: str) -> None:
     else:
         session.output.say(f"{machine} is no longer in the cluster.")
         session.output.sentence(
-            "It still knows what the machines shared, such as keys of certificates. If others "
-            "may have its disk, replace them: ood help cluster.md"
+            "It still holds shared secrets, such as certificate keys. If others "
+            "could read its disk, replace them: ood help cluster.md"
         )
         session.output.advise("To replace it: ood cluster invite")
 
@@ -268,7 +268,7 @@ async def address(session: CommandContext, addresses: Sequence[str], off: bool) 
                 path = f"{ADDRESSES}/{url_quote(address.partition('/')[0], safe='')}"
                 await session.client.ask("DELETE", path, timeout=ADD_SECONDS)
         else:
-            with session.waiting(f"bringing {address} to a machine"):
+            with session.waiting(f"assigning {address} to a machine"):
                 await _add_address(session, address)
     await _show_addresses(session)
 
@@ -294,8 +294,8 @@ async def _show_addresses(session: CommandContext) -> None:
     if output.json:
         output.value({"addresses": addresses})
     elif not addresses:
-        output.say("No address moves between the machines.")
-        output.advise("To have one do so: sudo ood cluster address IP")
+        output.say("There are no floating addresses.")
+        output.advise("To add one: sudo ood cluster address IP")
     else:
         rows = [[one["address"], ", ".join(one["machines"]) or "nowhere"] for one in addresses]
         output.table(("address", "machine"), rows)
@@ -330,7 +330,7 @@ async def backup(session: CommandContext, file: str) -> None:
     try:
         replace_file(path, json.dumps(content).encode() + b"\n")
     except OSError as error:
-        hint = remedy(error, "name a file that you may write")
+        hint = remedy(error, "specify a file that you can write to")
         raise BackupError(f"can't write {path}: {error.strerror}", hint) from None
     if session.output.json:
         session.output.value({"file": str(path)})
@@ -368,5 +368,5 @@ def read_backup(file: str) -> dict[str, Any]:
     except ValueError:
         content = None
     if not isinstance(content, dict):
-        raise BackupError(f"{file} is no backup of a cluster", "name a file of ood cluster backup")
+        raise BackupError(f"{file} is not a cluster backup", "use a file from ood cluster backup")
     return content

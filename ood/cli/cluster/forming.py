@@ -27,7 +27,7 @@ Value = Mapping[str, Any]
 
 async def create_cluster(session: CommandContext, path: str, body: dict[str, Any]) -> None:
     """Create a single-machine cluster, and show how to add the next machine."""
-    with session.waiting("making a cluster of this machine"):
+    with session.waiting("creating a cluster"):
         await _become_member(session, f"/cluster{path}", body)
     if not session.output.json:
         session.output.say("This machine is a cluster now. To add another one, run there:")
@@ -79,7 +79,8 @@ async def invite(session: CommandContext) -> None:
     session.output.say(f"  {line}")
     until = invitation["expires"][:16].replace("T", " ")
     session.output.sentence(
-        f"The token lets in one machine, until {until} UTC. A small machine that only votes joins "
+        f"The token is valid for one machine, until {until} UTC. A small machine that only "
+        "votes joins "
         "with --witness."
     )
 
@@ -93,7 +94,7 @@ async def leave(session: CommandContext, *, force: bool) -> None:
     if session.output.json:
         session.output.value({"left": True})
     else:
-        session.output.say("This machine is in no cluster any more; its sites go on.")
+        session.output.say("This machine has left the cluster; its sites keep running.")
         _show_floating(session, floating, "machines of the old cluster may still have it")
 
 
@@ -159,6 +160,6 @@ async def _wait_for_restart(
             return status  # type: ignore[no-any-return]
         if clock.seconds() > deadline:
             raise failure or UnavailableError(
-                "ood doesn't reach a majority of the machines yet", "see: ood cluster, ood doctor"
+                "ood can't reach a majority of the machines yet", "see: ood cluster, ood doctor"
             )
         await session.sleep(POLL_SECONDS)

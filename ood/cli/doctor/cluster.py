@@ -48,7 +48,7 @@ def check_data(facts: MachineFacts) -> Iterator[Finding]:
     servers = [one["name"] for one in facts.cluster.get("machines", ()) if not one["witness"]]
     for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
-            text = f"{name} has files of its own on each machine: {', '.join(app.shared)}"
+            text = f"{name} has separate files on each machine: {', '.join(app.shared)}"
             fix = f"to run it on one: ood config -a {quote(name)} -s machines {quote(servers[0])}"
             yield Finding(WARN, "data", text, fix)
 

@@ -29,13 +29,13 @@ def server_of(text: str) -> tuple[str, str]:
 @click.option(
     "--address",
     metavar="HOST",
-    help="Where this machine reaches its sites  [default: as ssh does]",
+    help="Address to forward visitors to  [default: the one that ssh uses]",
 )
 def move(invocation: Invocation, app: str, server: str, address: str | None) -> None:
     """Move a site to another machine with ood, with its data, databases and certificates.
 
-    It runs until most is copied; then its visitors wait for some seconds. This machine sends
-    them there until you change the DNS records. USER is the one that ood runs as there.
+    The site keeps running until most data is copied; then visitors wait a few seconds. This
+    machine forwards them until you change the DNS records. USER is the user that ood runs as there.
     """
     from ood.cli.move.moving import Peer, move
     from ood.cli.remote import SshError, tunnel

@@ -252,7 +252,7 @@ class _Move:
             if status["urls"]:
                 await self._configure()
         except OodError as error:  # the site has moved, even if some settings are missing
-            self._session.output.remark(f"the settings there may lack something: {error}")
+            self._session.output.remark(f"some settings may not have been copied: {error}")
         return last
 
     async def _cut_over(self, upstream: str) -> None:
@@ -268,7 +268,7 @@ class _Move:
                 self._has_cut_over = False
                 raise
             raise UncertainError(
-                f"{error.message} in the moment in which {self._app} changed its machine",
+                f"{error.message} while {self._app} was switching machines",
                 f"see where it is: ood status {quote(self._app)}; if it still runs here, delete it "
                 "there",
             ) from None
@@ -305,7 +305,7 @@ def check_reachable(address: str, target: Mapping[str, Any]) -> None:
     except OSError as error:
         raise UnreachableError(
             f"this machine can't send visitors to {address}, port {port}: {error}",
-            "open that port there for this machine, or name another address with --address",
+            "open that port there for this machine, or specify another address with --address",
         ) from None
 
 
@@ -336,16 +336,14 @@ async def _show_result(
     host = peer.ssh.host
     output.sentence(f"{app} is on {host} now.")
     if copy["outside"]:
-        output.sentence(
-            f"Links lead to more of its files, which are still here: {', '.join(copy['outside'])}"
-        )
+        output.sentence(f"These link targets were not moved: {', '.join(copy['outside'])}")
     if status["upstreams"]:
         output.sentence(
             f"This machine sends its visitors there. Point its DNS records to {peer.address}, and "
-            f"when nobody comes here any more: ood delete {quote(app)} --purge"
+            f"once no more visitors arrive here: ood delete {quote(app)} --purge"
         )
     release = copy["release"] or OWN_DIRECTORY
     output.advise(
-        "To return to this machine, without what is written there from now on: "
+        "To return to this machine, losing what is written there from now on: "
         f"ood rollback {quote(app)} {quote(release)} --data"
     )

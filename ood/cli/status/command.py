@@ -89,7 +89,8 @@ def _statuses() -> dict[str, dict[str, str]]:
         "Exit status": {
             "0": "every started app is online with all its workers or upstream servers",
             "1": "the status could not be determined",
-            "3": "an app has a problem (being stopped or in maintenance is none), or backups that "
+            "3": "an app has a problem (being stopped or in maintenance doesn't count), or "
+            "backups that "
             "were set up have failed or are late",
         }
     }
@@ -179,7 +180,7 @@ def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:
     if state == "off":
         return "Backups: off"
     if state == "none":
-        return "There are no backups. To have one each night: sudo ood backup"
+        return "There are no backups. To make one every night: sudo ood backup"
     if state == "failed":
         hint = f" ({status['hint']})" if status["hint"] else ""
         tried = f" {age(status['tried'], now)} ago" if status["tried"] else ""
@@ -191,5 +192,5 @@ def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:
     if state == "waiting" and status["next"]:
         text = f"Backups: the first one begins at {moment(status['next'])}"
     elif status["checked"]:
-        text += f", and was restored for a test {age(status['checked'], now)} ago"
+        text += f", and passed a test restore {age(status['checked'], now)} ago"
     return text + (where if status["sameMachine"] else "")

@@ -224,7 +224,7 @@ def job_sentence(app: Mapping[str, Any]) -> str:
     if not app["running"]:
         return f"is {app['state']}"
     if app["state"] == "online":
-        return "runs now"
+        return "is running"
     last = "" if job["lastRun"] is None else f"last run {_run_outcome(job['lastRun'])}"
     if job["nextRun"] is None:
         following = "runs only when started"

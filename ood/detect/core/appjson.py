@@ -47,7 +47,7 @@ def left_out(project: Project, app: str, source: str) -> Iterator[str]:
     """
     later = _scripts(project).get("postdeploy")
     if later:
-        yield f"{FILE}'s postdeploy isn't run ({later}); predeploy, or release: in a Procfile, is"
+        yield f"{FILE}'s postdeploy isn't run ({later}); use predeploy, or release: in a Procfile"
     jobs = project.settings(FILE).get("cron")
     for job in map(texts, jobs if isinstance(jobs, list) else ()):
         command, schedule = job.get("command", ""), job.get("schedule", "")

@@ -324,12 +324,14 @@ def _kind(name: str) -> str:
 def question(engines: Sequence[str]) -> Question:
     """Return a question asking whether to create the databases that the site needs."""
     titles = " and ".join(TITLES[engine] for engine in engines)
-    text = f"It needs {titles}. Shall ood install what is missing of that, and create a database?"
+    text = f"It needs {titles}. Should ood create a database, and install its server if necessary?"
     yes = Choice(",".join(engines), "yes")
-    return Question(DATABASE, text, (yes, Choice(NONE, "no, I set the variables for another one")))
+    return Question(
+        DATABASE, text, (yes, Choice(NONE, "no, I will set the variables for another one"))
+    )
 
 
 def advice(name: str, engine: str) -> str:
     """Return advice instead of a question, for users who can't be asked now."""
     command = f"ood database add {quote(name)} {quote(engine)}"
-    return f"it needs {TITLES[engine]}; for a database there: {command}"
+    return f"it needs {TITLES[engine]}; to create a database: {command}"

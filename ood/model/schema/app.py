@@ -102,7 +102,7 @@ APP_KEYS: Mapping[str, Key] = {
         "Path for health checks of new workers and of upstream servers; a status from 200 "
         "to 399 is healthy.",
     ),
-    "healthTimeout": Key(valuetypes.DURATION, "Time that a health check has to succeed."),
+    "healthTimeout": Key(valuetypes.DURATION, "Timeout of a health check."),
     "hangTimeout": Key(
         valuetypes.DURATION,
         "Time a worker can be silent while other visitors wait for it, before it is replaced; 0 is "
@@ -128,8 +128,8 @@ APP_KEYS: Mapping[str, Key] = {
     ),
     "memoryLimit": Key(
         valuetypes.SIZE,
-        "Memory that a worker and its child processes can't exceed: the kernel ends a process that "
-        "would.",
+        "Memory that a worker and its child processes can't exceed: the kernel kills a process "
+        "that tries.",
     ),
     "cpuLimit": Key(
         appvalues.PROCESSORS, "Processor time that a worker and its child processes can use."
@@ -164,8 +164,8 @@ APP_KEYS: Mapping[str, Key] = {
     ),
     "partOf": Key(
         APP,
-        "The site that this app is a part of, such as its API: what starts, stops, restarts, "
-        "updates, rolls back or deletes the site does the same with the app.",
+        "The site that this app is a part of, such as its API: it is started, stopped, restarted, "
+        "updated, rolled back and deleted together with the site.",
     ),
     "openPorts": Key(
         appvalues.PORTS,
@@ -215,9 +215,7 @@ APP_KEYS: Mapping[str, Key] = {
         "Choices made when the sources were examined.",
         set_by="ood init and ood deploy",
     ),
-    "origins": Key(
-        appvalues.TEXTS, "Where values come from that nobody has set.", set_by="ood deploy"
-    ),
+    "origins": Key(appvalues.TEXTS, "Origins of values that no user has set.", set_by="ood deploy"),
 }
 
 

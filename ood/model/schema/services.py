@@ -71,7 +71,7 @@ MOST_SERVERS = 4093
 
 def _text(value: Any) -> str:
     if not isinstance(value, str):
-        raise ValueError(f"{show(value)} is not a text")
+        raise ValueError(f"{show(value)} is not a string")
     return value
 
 
@@ -98,7 +98,7 @@ def _seconds(value: Any) -> float:
 
 def _words(value: Any) -> tuple[str, ...]:
     if not isinstance(value, list | tuple) or not all(isinstance(word, str) for word in value):
-        raise ValueError("is not a list of texts")
+        raise ValueError("is not a list of strings")
     return tuple(value)
 
 
@@ -137,11 +137,11 @@ def _known(problem: str, *words: str) -> ValueType:
     return ValueType(parse, "")
 
 
-TEXT = ValueType(_text, "a text")
+TEXT = ValueType(_text, "a string")
 HOST = ValueType(_host, "an IPv4 or IPv6 address")
 PORT = integer(0, LARGEST_PORT)
 SECONDS = ValueType(_seconds, f"seconds, {SHORTEST_CHECK_SECONDS} to {LONGEST_CHECK_SECONDS:.0f}")
-WIRE_TEXT = ValueType(_wire_text, "a text")
+WIRE_TEXT = ValueType(_wire_text, "a string")
 ANYTHING = ValueType(lambda value: value, "")
 """Accepts any value; for nested objects, which are validated separately."""
 RESPONSE_ONLY = frozenset({"id", "statistics"})
@@ -335,9 +335,9 @@ def _service(raw: object, at: str, faults: list[Fault], leeway: Leeway) -> Servi
             fields.wrong("host", f"{fields['host']} has no meaning with a mark", f"{ALL_IPV4}, ::")
     else:
         fields.need("host", "port")
-        fields.refuse(["mark"], "goes with type fwmark")
+        fields.refuse(["mark"], "requires type fwmark")
     if kind != "tcp":
-        fields.refuse(["proxy_protocol"], "goes with type tcp")
+        fields.refuse(["proxy_protocol"], "requires type tcp")
     if "check" in fields:
         fields["check"] = _check(fields["check"], f"{at}.check" if at else "check", faults)
     values = {"host": ALL_IPV4, "port": 0, **fields.of(Service), "servers": ()}
@@ -393,9 +393,9 @@ def _server(raw: object, at: str, service: Service, faults: list[Fault], leeway:
 
 
 def _check_app(fields: _Fields, service: Service) -> None:
-    fields.refuse(["host", "port"], "goes without app: ood knows where its apps answer")
+    fields.refuse(["host", "port"], "can't be combined with app: ood knows its apps' addresses")
     if service.type != "tcp":
-        fields.wrong("app", f"apps answer over tcp, not for type {service.type}")
+        fields.wrong("app", f"apps require type tcp, not {service.type}")
     if fields.get("forwarder", "m") not in {"m", ANY_FORWARDER}:
         fields.wrong("forwarder", BAD_FORWARDER)
     fields["forwarder"] = "m"
@@ -419,11 +419,15 @@ def _check(raw: object, at: str, faults: list[Fault]) -> Check:
     fields = _Fields(CHECK_KEYS, raw, at, faults)
     check = Check(**fields.of(Check))
     if (check.type == "script") != bool(check.script):
-        fields.wrong("script", "goes with type script, and only with it", "a command, arguments")
+        fields.wrong(
+            "script",
+            "is required for type script, and not allowed otherwise",
+            "a command, arguments",
+        )
     if check.type not in {"tcp", "udp"}:
-        fields.refuse(["send", "expect"], "goes with type tcp or udp")
+        fields.refuse(["send", "expect"], "requires type tcp or udp")
     if check.expect and not check.send and check.type == "udp":
-        fields.wrong("expect", "needs send: a UDP server speaks only when it is asked")
+        fields.wrong("expect", "needs send: a UDP server only sends replies")
     if not check.path.startswith("/") or any(ord(letter) <= 32 for letter in check.path):
         fields.wrong("path", f"{show(check.path)} is not valid", "a path that begins with /")
     if any(ord(letter) <= 32 for letter in check.host):

@@ -59,7 +59,7 @@ SETTINGS_KEYS: Mapping[str, Key] = {
     ),
     "notify": Key(
         NOTIFY,
-        "Programs and webhooks that are told about events; URLs are stored in full, but "
+        "Programs and webhooks that are notified of events; URLs are stored in full, but "
         "shown masked.",
     ),
     "errorPages": Key(
@@ -109,20 +109,18 @@ SETTINGS_KEYS: Mapping[str, Key] = {
         "File with the root certificates for verifying the CA's server.",
     ),
     "nodeMirror": Key(
-        HTTPS_URL, "Mirror of https://nodejs.org/dist, from which versions of Node come."
+        HTTPS_URL, "Mirror of https://nodejs.org/dist, for downloading versions of Node."
     ),
     "buildTimeout": Key(
         valuetypes.DURATION,
-        "Time that each command has which installs or builds a site; 0 is no limit.",
+        "Timeout of each command that installs or builds a site; 0 is no limit.",
     ),
     "backupTo": Key(
         PLACE, "Where backups go; ood backup --to sets it, and shows the recovery key."
     ),
-    "backupDaily": Key(
-        valuetypes.integer(1, COUNT_MAX), "Backups to keep: the last ones of this many days, ..."
-    ),
-    "backupWeekly": Key(valuetypes.integer(0, COUNT_MAX), "... of this many weeks ..."),
-    "backupMonthly": Key(valuetypes.integer(0, COUNT_MAX), "... and of this many months."),
+    "backupDaily": Key(valuetypes.integer(1, COUNT_MAX), "Number of daily backups to keep."),
+    "backupWeekly": Key(valuetypes.integer(0, COUNT_MAX), "Number of weekly backups to keep."),
+    "backupMonthly": Key(valuetypes.integer(0, COUNT_MAX), "Number of monthly backups to keep."),
 }
 
 

@@ -181,7 +181,7 @@ RULE_KEYS: Mapping[str, Key] = {
     ),
     "rules": Key(
         rulevalues.RULES,
-        "Other values of some of these settings for the requests below a path; headers also for "
+        "Overrides some of these settings for requests below a path; headers also for "
         "files with an extension.",
     ),
     "basicAuth": Key(rulevalues.USERS, "Users who can log in with HTTP Basic authentication."),

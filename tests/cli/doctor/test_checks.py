@@ -439,7 +439,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         cluster.check_data,
         {**a_cluster({}, {}), "document": WRITING},
         WARN,
-        "files of its own on each machine: notes.db",
+        "separate files on each machine: notes.db",
         "-s machines server1",
     ),
     (cluster.check_floating, floating("server1"), OK, "is on server1", ""),

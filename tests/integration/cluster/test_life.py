@@ -131,7 +131,7 @@ class CutOffTests(MachinesCase):
 
         one.environment["PATH"] = path
         one.start()
-        self.assertIn("in no cluster", one.run("cluster").stderr)
+        self.assertIn("not in a cluster", one.run("cluster").stderr)
         one.ood("cluster", "create")
         wait_until(partial(one.sees, "server1"), "it is a cluster")
         self.assertNotIn("sleep 1000", one.shell("ps", "ax"))
