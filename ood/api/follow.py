@@ -14,7 +14,7 @@ from zope.interface import implementer
 from ood.api.problems import WebRequest, encode, problem
 from ood.api.types import LINES_TYPE
 from ood.errors import OodError
-from ood.model.release import Step
+from ood.model.release import OnStep, Step
 
 BACKLOG_BYTES_MAX = 1 << 20
 """Maximum backlog per client; further objects are dropped.
@@ -163,7 +163,7 @@ class ProgressStream(Generic[T]):
         self._ended = False
 
     async def run(
-        self, begin: Callable[[Callable[[Step], None]], Deferred[T]], last_of: Callable[[T], object]
+        self, begin: Callable[[OnStep], Deferred[T]], last_of: Callable[[T], object]
     ) -> None:
         """Run the work and stream its progress.
 

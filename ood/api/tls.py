@@ -12,9 +12,8 @@ from zope.interface import implementer
 
 from ood.errors import StartupError
 from ood.model.apitls import ApiTls
+from ood.model.document import HTTPS_PORT
 from ood.text.certificates import read_certificates, read_key
-
-HTTPS_PORT = 443
 
 
 @implementer(IOpenSSLContextFactory)

@@ -20,10 +20,9 @@ from ood.common.paths import backups_place
 from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
-from ood.interfaces.backups import Told
 from ood.interfaces.data import ISiteData
 from ood.model.document import App
-from ood.model.release import Step
+from ood.model.release import OnStep, Step
 
 Configure = Callable[[str | None, Mapping[str, Any]], Awaitable[object]]
 """Applies changes to the settings or to an app's configuration."""
@@ -38,7 +37,7 @@ class Progress:
     :ivar step: the current step.
     """
 
-    def __init__(self, clock: IReactorTime, told: Told) -> None:
+    def __init__(self, clock: IReactorTime, told: OnStep) -> None:
         self._clock = clock
         self._told = told
         self._began = clock.seconds()

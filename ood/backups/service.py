@@ -25,10 +25,11 @@ from ood.common.clock import stamp, wall_time
 from ood.common.recordfile import RecordFile
 from ood.events import EventBus
 from ood.interfaces import IStore
-from ood.interfaces.backups import IBackups, Told
+from ood.interfaces.backups import IBackups
 from ood.interfaces.data import ISiteData
 from ood.model.backups import OFF, BackupSet, BackupStatus, Restored, RestoreOrder, is_elsewhere
 from ood.model.document import App, Document
+from ood.model.release import OnStep
 
 T = TypeVar("T")
 
@@ -152,15 +153,15 @@ class Backups(TaskService):
         )
         return self.status()
 
-    def make(self, told: Told) -> Deferred[BackupStatus]:
+    def make(self, told: OnStep) -> Deferred[BackupStatus]:
         self._context.record.change(wanted=True)
         return self.tracked(lambda: self._done(backup.make, told))
 
-    def check(self, told: Told) -> Deferred[BackupStatus]:
+    def check(self, told: OnStep) -> Deferred[BackupStatus]:
         return self.tracked(lambda: self._done(backup.check, told))
 
     async def _done(
-        self, work: Callable[[BackupContext, Progress], Awaitable[None]], told: Told
+        self, work: Callable[[BackupContext, Progress], Awaitable[None]], told: OnStep
     ) -> BackupStatus:
         await self._exclusively(work, told)
         return self.status()
@@ -173,11 +174,11 @@ class Backups(TaskService):
             restic = await self._context.repositories.open(place or self._context.place, key)
             return plan.sets_of(await restic.snapshots())
 
-    def restore(self, order: RestoreOrder, told: Told) -> Deferred[Restored]:
+    def restore(self, order: RestoreOrder, told: OnStep) -> Deferred[Restored]:
         return self.tracked(lambda: self._exclusively(partial(restore.restore, order), told))
 
     async def _exclusively(
-        self, work: Callable[[BackupContext, Progress], Awaitable[T]], told: Told
+        self, work: Callable[[BackupContext, Progress], Awaitable[T]], told: OnStep
     ) -> T:
         """Run an operation once no other is in progress."""
         await self._lock.acquire()

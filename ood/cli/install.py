@@ -25,7 +25,6 @@ from ood.cli.session import Invocation
 from ood.cli.switchover import bring_up
 from ood.cli.systemd import (
     AT_NEXT_START,
-    SYSTEM_PATH,
     UNIT_NAME,
     WRITTEN,
     Installation,
@@ -34,7 +33,7 @@ from ood.cli.systemd import (
 )
 from ood.common.atomic import replace_file
 from ood.common.paths import DOCUMENT_FILE, NODES_DIRECTORY, SYSTEM_HOME, VERSIONS_DIRECTORY
-from ood.common.system import EDGE_USER
+from ood.common.system import EDGE_USER, SYSTEM_PATH
 from ood.errors import OodError, StartupError, StoreError
 from ood.model.document import Document
 from ood.model.nodeversions import SYSTEM
@@ -279,7 +278,7 @@ def keep_node(unit: str, home: Path) -> None:
     :param unit: the earlier unit's text.
     """
     kept = home / NODES_DIRECTORY / SYSTEM
-    if kept.exists() or shutil.which("node", path=":".join(SYSTEM_PATH)):
+    if kept.exists() or shutil.which("node", path=SYSTEM_PATH):
         return
     path = re.search(r'^Environment="?PATH=([^"\n]*)', unit, re.MULTILINE)
     program = re.search(r"^ExecStart=(\S+)/bin/twistd ", unit, re.MULTILINE)

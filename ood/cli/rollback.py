@@ -17,9 +17,7 @@ from ood.cli.session import CommandContext
 from ood.cli.text import age, local_time
 from ood.common.clock import wall_time
 from ood.errors import NotFoundError
-
-OWN_DIRECTORY = "cwd"
-"""Name for an app's own directory where a release is expected."""
+from ood.model.release import OWN_DIRECTORY
 
 
 @command(

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ood.common.cgroups import CONTROLLERS, UNIT
+from ood.common.system import SYSTEM_PATH
 from ood.net.systemd import STOP_SECONDS_MAX
 
 UNIT_NAME = "ood.service"
@@ -20,8 +21,6 @@ OPEN_FILES_MAX = 1_048_576
 """Open files of ood and of each worker: a busy site has a socket for every visitor."""
 SOCKETS_KEPT_MAX = 16
 """Maximum number of sockets that systemd stores for ood; two ports in two families need four."""
-SYSTEM_PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
-"""Default PATH of services."""
 
 # Needed to switch users, change owners, signal apps' processes, bind ports below 1024, read sites'
 # private files, raise limits, set up IPVS, claim and announce floating addresses, and drop the
@@ -75,7 +74,7 @@ def search_path(installation: Installation) -> str:
     found = [str(installation.twistd.parent)]
     if installation.node is not None:
         found.insert(0, str(installation.node.parent))
-    return ":".join(dict.fromkeys((*SYSTEM_PATH, *found)))
+    return ":".join(dict.fromkeys((*SYSTEM_PATH.split(":"), *found)))
 
 
 def quoted(text: str) -> str:

@@ -27,7 +27,17 @@ from ood.errors import (
 )
 from ood.interfaces import IBuilds
 from ood.model.names import parse_app_name
-from ood.model.release import CANCELLED, FAILED, QUESTION, RUNNING, SUCCEEDED, Build, Order, Step
+from ood.model.release import (
+    CANCELLED,
+    FAILED,
+    QUESTION,
+    RUNNING,
+    SUCCEEDED,
+    Build,
+    OnStep,
+    Order,
+    Step,
+)
 from ood.model.status import AppStatus
 
 BUILDS_KEPT = 20
@@ -35,8 +45,7 @@ BUILDS_KEPT = 20
 LOG_BYTES_MAX = 4 << 20
 """Size at which a build's output is truncated, so that a loop can't fill the disk."""
 
-Told = Callable[[Step], None]
-Work = Callable[[Told], Awaitable[AppStatus]]
+Work = Callable[[OnStep], Awaitable[AppStatus]]
 
 _encode = msgspec.json.Encoder().encode
 
@@ -103,7 +112,7 @@ class Builds:
         self._running: dict[str, tuple[_Recording, Deferred[AppStatus]]] = {}
         self._without_app: dict[str, Build] = {}
 
-    def record(self, app: str, order: Order, report: Told, work: Work) -> Deferred[AppStatus]:
+    def record(self, app: str, order: Order, report: OnStep, work: Work) -> Deferred[AppStatus]:
         """Call ``work``, which builds an app, and record the steps that it reports.
 
         Work that fails before its first step isn't recorded.

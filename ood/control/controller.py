@@ -21,7 +21,7 @@ from ood.common.background import deferred
 from ood.control.checks import check_has_workers, check_no_routes_to, check_scalable
 from ood.control.configuration import NEEDS_FILES, Configuration
 from ood.control.datacopies import DataCopies
-from ood.control.deployments import DeploymentProgress, Deployments, Told
+from ood.control.deployments import DeploymentProgress, Deployments
 from ood.control.firstrelease import InitialDeployments
 from ood.control.machines import Machines, RemoteRequest, keeps_node
 from ood.control.nodejs_versions import NodejsVersions
@@ -35,7 +35,7 @@ from ood.model.death import DeathList
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import KeptCopy, Order, Release
+from ood.model.release import KeptCopy, OnStep, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.schema import scaled
 from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
@@ -202,9 +202,9 @@ class Controller:
         return Deferred.fromCoroutine(self._configuration.add(name, values))
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], told: Told
+        self, name: str, order: Order, values: Mapping[str, Any], told: OnStep
     ) -> Deferred[AppStatus]:
-        async def work(told: Told) -> AppStatus:
+        async def work(told: OnStep) -> AppStatus:
             await self._initial.init(
                 name, order, values, DeploymentProgress(told, self._parts.clock)
             )
@@ -212,11 +212,11 @@ class Controller:
 
         return self._recorded(name, order, told, work)
 
-    def deploy(self, name: str, order: Order, told: Told) -> Deferred[AppStatus]:
+    def deploy(self, name: str, order: Order, told: OnStep) -> Deferred[AppStatus]:
         async def here() -> AppStatus:
             return self._statuses.of(name)
 
-        async def work(told: Told) -> AppStatus:
+        async def work(told: OnStep) -> AppStatus:
             await self._deployments.deploy(name, order, told)
             ask = RemoteRequest("GET", f"/apps/{name}")
             return self._with_missed(await self.machines.carry_out(name, here, ask, AppStatus))
@@ -227,8 +227,8 @@ class Controller:
         self,
         name: str,
         order: Order,
-        told: Told,
-        work: Callable[[Told], Coroutine[Any, Any, AppStatus]],
+        told: OnStep,
+        work: Callable[[OnStep], Coroutine[Any, Any, AppStatus]],
     ) -> Deferred[AppStatus]:
         if self._parts.builds is None:
             return Deferred.fromCoroutine(work(told))

@@ -12,9 +12,6 @@ from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
 from ood.model.release import KeptCopy
 
-OWN_DIRECTORY = "cwd"
-"""Name that stands for the app's own directory in ``rollback``; never a release name."""
-
 
 class UpdateCopy:
     """The copy of a site's data taken before one update.

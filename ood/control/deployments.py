@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import to_the_end
 from ood.control.checks import check_files, check_has_files, check_index
-from ood.control.datacopies import OWN_DIRECTORY, DataCopies, UpdateCopy
+from ood.control.datacopies import DataCopies, UpdateCopy
 from ood.control.machines import Machines
 from ood.control.origins import notes, on_release, remembered, with_written, without_release
 from ood.control.parts import Parts, changed
@@ -32,10 +32,12 @@ from ood.events import Event
 from ood.model.document import App
 from ood.model.release import (
     KEEPING,
+    OWN_DIRECTORY,
     REMOVING,
     REPLACING,
     STARTING,
     SWITCHING,
+    OnStep,
     Order,
     Release,
     Step,
@@ -43,10 +45,8 @@ from ood.model.release import (
 from ood.model.schema import changed_app
 from ood.model.written import Written
 
-Told = Callable[[Step], None]
 
-
-def _of_part(name: str, report: Told) -> Told:
+def _of_part(name: str, report: OnStep) -> OnStep:
     """Return a function that reports steps as those of a site's part."""
 
     def prefixed(step: Step) -> None:
@@ -59,7 +59,7 @@ def _of_part(name: str, report: Told) -> Told:
 class DeploymentProgress:
     """Reports the progress of a deployment, with the time since it began."""
 
-    def __init__(self, report: Told, clock: IReactorTime) -> None:
+    def __init__(self, report: OnStep, clock: IReactorTime) -> None:
         self._report = report
         self._clock = clock
         self._began = clock.seconds()
@@ -108,7 +108,7 @@ class Deployments:
         parts = document.parts(name) if source is not None else ()
         return [one for one in parts if document.apps[one].source == source]
 
-    async def deploy(self, name: str, order: Order, report: Told) -> None:
+    async def deploy(self, name: str, order: Order, report: OnStep) -> None:
         """Deploy a site's parts and then the site; roll the parts back on failure."""
         before: dict[str, str | None] = {}
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
@@ -148,7 +148,7 @@ class Deployments:
 
     # -- one app
 
-    async def _deploy(self, name: str, order: Order, report: Told) -> None:
+    async def _deploy(self, name: str, order: Order, report: OnStep) -> None:
         """Create and activate a release.
 
         It can be cancelled until the new workers are started.

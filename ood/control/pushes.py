@@ -19,7 +19,7 @@ from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.model.pushes import PushHook, address_of, is_signed, may_be_git, read_push, secret_of
-from ood.model.release import Order, Step
+from ood.model.release import OnStep, Order
 from ood.model.status import AppStatus
 
 BUSY_SECONDS = 5.0
@@ -27,7 +27,7 @@ BUSY_SECONDS = 5.0
 BUSY_TRIES_MAX = 720
 """Enough retries for an hour: no deployment takes longer."""
 
-Deploy = Callable[[str, Order, Callable[[Step], None]], "Deferred[AppStatus]"]
+Deploy = Callable[[str, Order, OnStep], "Deferred[AppStatus]"]
 
 
 class PushHooks(Service):

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
 from ood.model.backups import BackupSet, BackupStatus, Restored, RestoreOrder
 from ood.model.moves import MoveOrder, MoveState, MoveStep
-from ood.model.release import Step
-
-Told = Callable[[Step], None]
-"""Called with progress."""
+from ood.model.release import OnStep
 
 
 class IBackups(Interface):
@@ -32,10 +27,10 @@ class IBackups(Interface):
         :param key: recovery key of existing backups; may be empty.
         """
 
-    def make(report: Told) -> Deferred[BackupStatus]:
+    def make(report: OnStep) -> Deferred[BackupStatus]:
         """Create a backup of everything."""
 
-    def check(report: Told) -> Deferred[BackupStatus]:
+    def check(report: OnStep) -> Deferred[BackupStatus]:
         """Restore the newest backup into a temporary directory, and test it."""
 
     def saved(place: str, key: str) -> Deferred[list[BackupSet]]:
@@ -45,7 +40,7 @@ class IBackups(Interface):
         :param key: their recovery key; empty if this machine has it.
         """
 
-    def restore(order: RestoreOrder, report: Told) -> Deferred[Restored]:
+    def restore(order: RestoreOrder, report: OnStep) -> Deferred[Restored]:
         """Restore sites, after copying their present data."""
 
 
@@ -55,7 +50,7 @@ class IMoves(Interface):
     Each Deferred fails with :class:`~ood.errors.OodError`.
     """
 
-    def begin(app: str, order: MoveOrder, report: Told) -> Deferred[MoveState]:
+    def begin(app: str, order: MoveOrder, report: OnStep) -> Deferred[MoveState]:
         """Begin a move; fires at its end.
 
         If the Deferred is cancelled before the last step, the move is undone.

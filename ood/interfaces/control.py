@@ -13,7 +13,7 @@ from ood.model.death import DeathList
 from ood.model.document import Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import Build, KeptCopy, Order, Release, Step
+from ood.model.release import Build, KeptCopy, OnStep, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.status import AppStatus, CacheStatus, LogLine
 
@@ -102,7 +102,7 @@ class IController(Interface):
         """
 
     def init_from(
-        name: str, order: Order, values: Mapping[str, Any], report: Callable[[Step], None]
+        name: str, order: Order, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[AppStatus]:
         """Create an app with a first release from a source; fires when it can be started.
 
@@ -123,7 +123,7 @@ class IController(Interface):
     def restart(name: str) -> Deferred[AppStatus]:
         """Replace the app's workers without interruption; start it if it is stopped."""
 
-    def deploy(name: str, order: Order, report: Callable[[Step], None]) -> Deferred[AppStatus]:
+    def deploy(name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
         """Create and activate a release; fires when its workers answer.
 
         After a failure the old release remains active, and the new one is removed. It can be

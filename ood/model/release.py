@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -10,6 +10,9 @@ import msgspec
 from ood.model.document import App
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import DATA, HOSTS, PORT, URL, fill
+
+OWN_DIRECTORY = "cwd"
+"""Stands for the app's own directory where a release is expected; never a release's name."""
 
 KEEPING = "keeping a copy of its data"
 STARTING = "starting it beside the old one"
@@ -63,6 +66,10 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     elapsed_ms: int
     line: str = ""
     note: str = ""
+
+
+OnStep = Callable[[Step], None]
+"""Called with the progress of a long operation."""
 
 
 class Commit(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -285,14 +285,7 @@ def unverified(upstreams: Iterable[Upstream]) -> tuple[str, ...]:
 
 
 def _upstreams(value: Any) -> tuple[Upstream, ...]:
-    if isinstance(value, str):
-        text = value.strip()
-        if valuetypes.is_json_list(text):
-            value = valuetypes.from_json(text)
-        else:
-            value = [part for part in text.split(",") if part.strip()]
-    if not isinstance(value, list | tuple):
-        raise ValueError("is not a list")
+    value = valuetypes.as_list(value, lambda text: [one for one in text.split(",") if one.strip()])
     if len(value) > UPSTREAMS_MAX:
         raise ValueError(f"has {len(value)} items, more than {UPSTREAMS_MAX}")
     found = tuple(one if isinstance(one, Upstream) else _upstream(one) for one in value)

@@ -20,7 +20,7 @@ from ood.model.document import App, Document, free_port
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import KeptCopy, Order, Release, Step
+from ood.model.release import KeptCopy, OnStep, Order, Release, Step
 from ood.model.rules import Maintenance
 from ood.model.schema import (
     APP_KEYS,
@@ -97,7 +97,7 @@ class MemoryController:
         return self._carry_out(work, "init", name)
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], report: Callable[[Step], None]
+        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[AppStatus]:
         """Add an app from a source, and report one step and one note."""
 
@@ -131,9 +131,7 @@ class MemoryController:
     def restart(self, name: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name, running=True), "restart", name)
 
-    def deploy(
-        self, name: str, order: Order, report: Callable[[Step], None]
-    ) -> Deferred[AppStatus]:
+    def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
         """Report two steps, wait if held, and run a release with the next number."""
 
         def work() -> AppStatus:

@@ -55,7 +55,7 @@ def parse_json(source: bytes | str) -> Any:
     :raises DoubledKeyError: an object has a key twice.
     :raises TextError: the text is invalid; with position and reason.
     """
-    text = source.removeprefix("\ufeff") if isinstance(source, str) else decode(source)
+    text = _text_of(source)
     value = _parse(text)
     if _SURROGATE.search(text):
         _check_surrogates(text, value)
@@ -67,11 +67,15 @@ def parse_as_node(source: bytes | str) -> Any:
 
     :raises ValueError: Node would refuse it, too.
     """
-    text = source.removeprefix("\ufeff") if isinstance(source, str) else decode(source)
+    text = _text_of(source)
     try:
         return json.loads(text)  # noqa: TID251 - the one way in
     except RecursionError:
         raise ValueError("objects and lists are nested too deeply") from None
+
+
+def _text_of(source: bytes | str) -> str:
+    return source.removeprefix("\ufeff") if isinstance(source, str) else decode(source)
 
 
 def _parse(text: str) -> Any:
@@ -94,7 +98,7 @@ def positions(source: bytes | str) -> Mapping[str, Position]:
 
     :raises TextError: as :func:`parse_json`.
     """
-    text = source.removeprefix("\ufeff") if isinstance(source, str) else decode(source)
+    text = _text_of(source)
     if len(text) > EXPLAINED_CHARACTERS_MAX:
         return {}
     reader = _Reader(text)

@@ -10,9 +10,9 @@ from zope.interface import implementer
 
 from ood.api.site import Api
 from ood.errors import OodError, UnavailableError
-from ood.interfaces.backups import IBackups, Told
+from ood.interfaces.backups import IBackups
 from ood.model.backups import GOOD, BackupSet, BackupStatus, Restored, RestoreOrder
-from ood.model.release import Step
+from ood.model.release import OnStep, Step
 from tests.api.support import TOKEN, ApiCase
 
 ROOT = "/api/v1/backups"
@@ -36,7 +36,7 @@ class MemoryBackups:
         self.orders.append((place, key))
         return succeed(STATUS)
 
-    def make(self, told: Told) -> Deferred[BackupStatus]:
+    def make(self, told: OnStep) -> Deferred[BackupStatus]:
         told(Step(step="saving shop", elapsed_ms=1))
         return succeed(STATUS)
 
@@ -46,7 +46,7 @@ class MemoryBackups:
         self.orders.append((place, key))
         return succeed([BackupSet(name="20260102-030405", time="", machine="a", sites=())])
 
-    def restore(self, order: RestoreOrder, told: Told) -> Deferred[Restored]:
+    def restore(self, order: RestoreOrder, told: OnStep) -> Deferred[Restored]:
         self.orders.append(order)
         told(Step(step="restoring shop", elapsed_ms=1))
         return fail(self.failure) if self.failure else succeed(Restored(time="", sites=("shop",)))

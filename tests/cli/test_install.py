@@ -22,8 +22,8 @@ from ood.cli.client import NEW_VERSION
 from ood.cli.install import Machine, install, uninstall
 from ood.cli.output import Output
 from ood.cli.session import Invocation
-from ood.cli.systemd import AT_NEXT_START, SYSTEM_PATH, WRITTEN, Installation, unit_text
-from ood.common.system import EDGE_USER
+from ood.cli.systemd import AT_NEXT_START, WRITTEN, Installation, unit_text
+from ood.common.system import EDGE_USER, SYSTEM_PATH
 from ood.errors import OodError
 from ood.procmon.system.command import NodeRuntime
 from tests.cli.support import CliCase
@@ -259,9 +259,9 @@ class InstallTests(SynchronousTestCase):
         """Install another ood's unit; return where that ood was."""
         earlier = self.base / "earlier"
         unit = Installation(earlier / "bin/twistd", Path("/"), Path(path) / "node")
-        text = unit_text(unit).replace(":".join(SYSTEM_PATH), "/nowhere")  # there may be a Node
+        text = unit_text(unit).replace(SYSTEM_PATH, "/nowhere")  # there may be a Node
         self.machine.unit.write_text(text)
-        self.patch(module, "SYSTEM_PATH", ())
+        self.patch(module, "SYSTEM_PATH", "")
         return earlier
 
     def test_earlier_node(self) -> None:

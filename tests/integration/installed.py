@@ -11,7 +11,7 @@ import os
 import shutil
 from pathlib import Path
 
-from ood.cli.systemd import SYSTEM_PATH
+from ood.common.system import SYSTEM_PATH
 from tests.integration.upgraded import DPKG, apt, run
 from tests.support.container import GIVEN
 from tests.support.http import Client, get
@@ -48,7 +48,7 @@ def lose_server() -> None:
 
 def main() -> None:
     """Print what was there at each moment."""
-    os.environ["PATH"] = ":".join(SYSTEM_PATH)
+    os.environ["PATH"] = SYSTEM_PATH
     del os.environ["PYTHONPATH"]
     Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images forbid services to start
     run("sh", "-ec", f"cp -a {DPKG} {DPKG}.own; rm -r {DPKG}; mv {DPKG}.own {DPKG}")

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from ood.cli.systemd import SYSTEM_PATH
+from ood.common.system import SYSTEM_PATH
 from tests.support.container import GIVEN
 from tests.support.http import get
 from tests.support.load import SERVER, Load
@@ -116,7 +116,7 @@ def upgrade(install: Callable[[], None]) -> dict[str, object]:
 
 def main() -> None:
     """Print what became of each release."""
-    os.environ["PATH"] = ":".join(SYSTEM_PATH)
+    os.environ["PATH"] = SYSTEM_PATH
     del os.environ["PYTHONPATH"]
     for program in ("node", "npm"):  # what this machine has is no part of it
         while place := shutil.which(program):

@@ -14,9 +14,10 @@ from ood.api.operation import Handlers, Role, available, operation, stopping
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body, parse_order
 from ood.errors import Fault, InvalidError
-from ood.interfaces.backups import IBackups, IMoves, Told
+from ood.interfaces.backups import IBackups, IMoves
 from ood.model.backups import PLACE, BackupPlace, RestoreOrder
 from ood.model.moves import MoveOrder, MoveState, MoveStep
+from ood.model.release import OnStep
 
 T = TypeVar("T")
 
@@ -75,7 +76,7 @@ class BackupHandlers(Handlers):
         order = msgspec.structs.replace(order, place=_checked(order.place))
         return await self._follow(request, lambda report: self._backups.restore(order, report))
 
-    async def _follow(self, request: WebRequest, begin: Callable[[Told], Deferred[T]]) -> bytes:
+    async def _follow(self, request: WebRequest, begin: Callable[[OnStep], Deferred[T]]) -> bytes:
         stream: ProgressStream[T] = ProgressStream(request, detached=True)
         with self._open(stream.follower):
             await stream.run(

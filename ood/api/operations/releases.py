@@ -20,14 +20,14 @@ from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query
 from ood.api.snapshot import Plain
 from ood.errors import Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import IBuilds, IController
-from ood.model.release import Order, Step
+from ood.model.release import OnStep, Order, Step
 from ood.model.status import AppStatus
 
 FOLLOWERS_MAX = 64
 """Maximum number of followed builds: each keeps a connection and a backlog in memory."""
 
 
-Begin = Callable[[Callable[[Step], None]], "Deferred[AppStatus]"]
+Begin = Callable[[OnStep], "Deferred[AppStatus]"]
 """``begin(told)`` starts a deployment."""
 
 
@@ -120,9 +120,7 @@ class ReleaseHandlers(AppCommands):
             request, app, partial(self._started, app, begin) if start else begin
         )
 
-    def _started(
-        self, app: str, begin: Begin, report: Callable[[Step], None]
-    ) -> Deferred[AppStatus]:
+    def _started(self, app: str, begin: Begin, report: OnStep) -> Deferred[AppStatus]:
         """Start a newly created app; its status shows whether it started."""
 
         async def work() -> AppStatus:

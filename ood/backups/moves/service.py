@@ -15,8 +15,9 @@ from ood.backups.moves.departure import Departure
 from ood.backups.moves.side import MoveContext, Side
 from ood.common.background import Background, TaskService, to_the_end
 from ood.errors import ConflictError, NotFoundError
-from ood.interfaces.backups import IMoves, Told
+from ood.interfaces.backups import IMoves
 from ood.model.moves import RECEIVE, MoveOrder, MoveState, MoveStep
+from ood.model.release import OnStep
 
 
 @implementer(IMoves)
@@ -56,10 +57,10 @@ class Moves(TaskService):
         stopped = super().stopService()
         return self._background.stop().addCallback(lambda _: stopped)
 
-    def begin(self, app: str, order: MoveOrder, told: Told) -> Deferred[MoveState]:
+    def begin(self, app: str, order: MoveOrder, told: OnStep) -> Deferred[MoveState]:
         return self.tracked(lambda: self._run(app, order, told))
 
-    async def _run(self, name: str, order: MoveOrder, told: Told) -> MoveState:
+    async def _run(self, name: str, order: MoveOrder, told: OnStep) -> MoveState:
         if self._in_cluster():
             raise ConflictError(
                 "one of the machines is in a cluster, whose sites ood moves by itself",

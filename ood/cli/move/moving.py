@@ -21,7 +21,6 @@ from ood.cli.client import ApiClient, connect
 from ood.cli.move.transfer import full_copy, incremental_copy, send
 from ood.cli.progress import Steps
 from ood.cli.remote import SshTunnel
-from ood.cli.rollback import OWN_DIRECTORY
 from ood.cli.session import CommandContext
 from ood.cli.text import decimal_size
 from ood.common.clock import Periodic
@@ -41,6 +40,7 @@ from ood.model.moves import (
     LOAD,
     RECEIVE,
 )
+from ood.model.release import OWN_DIRECTORY
 
 CONNECT_SECONDS = 10.0
 """Timeout for connecting to the other machine's public port."""

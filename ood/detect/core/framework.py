@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
 from ood.detect.core.project import Project
+from ood.model.placeholders import fill
 
 GENERAL = 50
 """Rank of tools that other frameworks are built on, such as Vite."""
@@ -90,8 +91,8 @@ class Framework:
         for output in self.outputs:
             here = f"{project.directory}/" if project.directory else ""
             known = {"{out}": self.out.of(project), "{here}": here}
-            for found in project.matching(_filled(output.needs, known)):
-                star = _star(_filled(output.needs, known), found)
+            for found in project.matching(fill(output.needs, known)):
+                star = _star(fill(output.needs, known), found)
                 result = self._result(project, output, {**known, "*": star})
                 if result is not None:
                     yield result if safe else replace(result, prune=False)
@@ -99,24 +100,18 @@ class Framework:
     def _result(self, project: Project, output: Output, known: Mapping[str, str]) -> Result | None:
         serving = output.serving
         if isinstance(serving, Site):
-            served: Serving = replace(serving, directory=_filled(serving.directory, known))
+            served: Serving = replace(serving, directory=fill(serving.directory, known))
         else:
-            script = program(project, _filled(serving.script, known))
+            script = program(project, fill(serving.script, known))
             if script is None:
                 return None
-            args = tuple(_filled(one, known) for one in serving.args)
+            args = tuple(fill(one, known) for one in serving.args)
             served = replace(serving, script=script, args=args)
         copies = tuple(
-            Copy(_filled(one.source, known), _filled(one.target, known)) for one in output.copies
+            Copy(fill(one.source, known), fill(one.target, known)) for one in output.copies
         )
         title = f"{self.title}, {output.title}" if output.title else self.title
         return Result(title, served, project.directory, copies, output.prune)
-
-
-def _filled(text: str, known: Mapping[str, str]) -> str:
-    for name, value in known.items():
-        text = text.replace(name, value)
-    return text
 
 
 def _star(pattern: str, found: str) -> str:
