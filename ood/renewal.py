@@ -20,7 +20,7 @@ from ood.net.systemd import SystemdNotifier
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.system.inheritance import Inheritance
-from ood.succession import become_next, check_can, check_next
+from ood.succession import check_foreground, check_next, exec_next
 
 ANSWER_SECONDS = 0.2
 """Time allowed for responding to the client that requested the replacement."""
@@ -62,15 +62,15 @@ class Renewal:
 
         :raises UnavailableError: the new version doesn't start, or this one can't be replaced now.
         """
-        check_can()
+        check_foreground()
         await deferToThread(check_next, str(self._home.path))
         self._workers.saved()
         if self._begun:
             return  # it was already requested
         self._begun = True
-        self._background.run("taking the next version", self._take_next())
+        self._background.run("taking the next version", self._upgrade())
 
-    async def _take_next(self) -> None:
+    async def _upgrade(self) -> None:
         await deferLater(self._clock, ANSWER_SECONDS)
         try:
             await self._hand_over()
@@ -93,4 +93,4 @@ class Renewal:
             self._edges.kept,
             store=store if store >= 0 else None,
         )
-        become_next(left, {**os.environ, **self._systemd.environment()})
+        exec_next(left, {**os.environ, **self._systemd.environment()})

@@ -60,11 +60,11 @@ def taken_over(fdstore: FdStore, left: Inheritance | None, run: Path) -> Inherit
         if left.workers:
             _log.info("an ood was killed; {count} workers go on", count=len(left.workers))
     if left.store is not None:
-        fdstore.follow(left.store)
+        fdstore.supersede(left.store)
     return left
 
 
-def become_next(left: Inheritance, environ: dict[str, str]) -> None:
+def exec_next(left: Inheritance, environ: dict[str, str]) -> None:
     """Execute the installed version; never returns unless it raises.
 
     :param environ: the environment with which this process was started.
@@ -77,7 +77,7 @@ def become_next(left: Inheritance, environ: dict[str, str]) -> None:
     os.execve(sys.executable, arguments, {**environ, VARIABLE: str(memory)})  # noqa: S606
 
 
-def check_can() -> None:
+def check_foreground() -> None:
     """Check whether this process can be replaced.
 
     :raises UnavailableError: ood runs as a twistd daemon, without ``--nodaemon``.
@@ -98,6 +98,6 @@ def check_next(home: str) -> None:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NewVersionError(f"the new version of ood can't be run: {error}") from None
     if done.returncode:
-        said = done.stderr.strip().splitlines()
-        reason = said[-1] if said else f"status {done.returncode}"
+        lines = done.stderr.strip().splitlines()
+        reason = lines[-1] if lines else f"status {done.returncode}"
         raise NewVersionError(f"the new version of ood doesn't start: {reason}")

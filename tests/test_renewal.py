@@ -16,7 +16,7 @@ from ood.renewal import ANSWER_SECONDS, Renewal
 class RenewalTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.signals: list[int] = []
-        self.patch(renewal, "check_can", lambda: None)
+        self.patch(renewal, "check_foreground", lambda: None)
         self.patch(renewal, "check_next", lambda _home: None)
         self.patch(renewal, "deferToThread", lambda call, *more: succeed(call(*more)))
         self.patch(signal, "raise_signal", self.signals.append)
@@ -41,7 +41,7 @@ class RenewalTests(SynchronousTestCase):
     def test_twice(self) -> None:
         """Whoever else asks for it meanwhile gets the same answer, and it happens once."""
         become = Mock()
-        self.patch(renewal, "become_next", become)
+        self.patch(renewal, "exec_next", become)
         for _ in range(2):
             self.successResultOf(self.renewal.renew())
         self.clock.advance(ANSWER_SECONDS)

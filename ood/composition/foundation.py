@@ -75,8 +75,8 @@ class Foundation:
     def listeners(self, document: Document) -> list[tuple[str, int]]:
         """Return where ood and its apps listen for TCP; the empty host means every address."""
         ports = self.settings.ports(root=os.geteuid() == 0)
-        own = [self.settings.api_port, *(app.port for app in document.apps.values())]
-        return [*(("", port) for port in ports if port), *((LOOPBACK, port) for port in own)]
+        loopback = [self.settings.api_port, *(app.port for app in document.apps.values())]
+        return [*(("", port) for port in ports if port), *((LOOPBACK, port) for port in loopback)]
 
 
 def _port(sockets: Sequence[socket.socket]) -> int:

@@ -81,7 +81,7 @@ if TYPE_CHECKING:
     from ood.cluster.features.lifecycle.damaged import DamagedCluster
 
 
-class DocumentInForce:
+class EffectiveDocument:
     """:param overrides: command line options that replace settings, by their key.
     :param placed: returns an app with its real working directory.
     """
@@ -184,7 +184,7 @@ class Parts:
             databases=self.databases,
             settings=lambda: self.store.document.settings,
         )
-        self.in_force = DocumentInForce(base.overrides, self.releases.placed)
+        self.effective = EffectiveDocument(base.overrides, self.releases.placed)
         context = MonitorContext(
             self.reactor,
             self.clock,

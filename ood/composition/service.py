@@ -161,12 +161,12 @@ def make_service(parts: Parts) -> OodService:
     )
 
     def converge(document: Document) -> None:
-        in_force = parts.in_force.of(document)
-        parts.traffic.converge(in_force)
-        parts.certificates.converge(in_force.sites())
-        parts.edges.converge(in_force.sites())
+        effective = parts.effective.of(document)
+        parts.traffic.converge(effective)
+        parts.certificates.converge(effective.sites())
+        parts.edges.converge(effective.sites())
         for part in (parts.apps, parts.nodes, parts.balancer, parts.notifier, parts.backups):
-            part.converge(in_force)
+            part.converge(effective)
 
     store.subscribe(ConfigChangePublisher(parts.events, store.document))
     store.subscribe(converge)

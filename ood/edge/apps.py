@@ -90,27 +90,29 @@ class ProxyApp(_AppWithoutProgram):
 
     def status(self) -> AppStatus:
         """Return the status as the first edge sees it, with request counts from all edges."""
-        told = [self.reports[edge] for edge in sorted(self.reports)]
-        if not told:
+        reports = [self.reports[edge] for edge in sorted(self.reports)]
+        if not reports:
             return self._status("launching")
-        return self._status(told[0].state, trouble=told[0].trouble, upstreams=_added(told))
+        return self._status(
+            reports[0].state, trouble=reports[0].trouble, upstreams=_summed(reports)
+        )
 
 
-def _added(told: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
+def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
     """Return the servers as seen by the first edge, with the sums of all edges' counts."""
-    every: dict[str, list[UpstreamStatus]] = {one.address: [] for one in told[0].upstreams}
-    for status in told:
+    every: dict[str, list[UpstreamStatus]] = {one.address: [] for one in reports[0].upstreams}
+    for status in reports:
         for one in status.upstreams:
             if one.address in every:
                 every[one.address].append(one)
     return tuple(
         msgspec.structs.replace(
-            ones[0],
-            busy=sum(one.busy for one in ones),
-            requests=sum(one.requests for one in ones),
-            failures=sum(one.failures for one in ones),
+            statuses[0],
+            busy=sum(one.busy for one in statuses),
+            requests=sum(one.requests for one in statuses),
+            failures=sum(one.failures for one in statuses),
         )
-        for ones in every.values()
+        for statuses in every.values()
     )
 
 
@@ -134,7 +136,7 @@ class ProxyApps:
                 apps[name].converge(document)
         self.apps = apps
 
-    def learn(self, edge: int, status: AppStatus) -> None:
+    def record(self, edge: int, status: AppStatus) -> None:
         """Process an edge's report about an app's servers."""
         if status.name in self.apps:
             self.apps[status.name].reports[edge] = status
@@ -158,12 +160,12 @@ class StaticApp(_AppWithoutProgram):
     def status(self) -> AppStatus:
         """Return its state, which depends on whether its directory exists."""
         app = self._app
-        there = _can_be_read(app.cwd)
+        readable = _is_readable(app.cwd)
         return self._status(
-            "online" if there else "errored",
+            "online" if readable else "errored",
             cwd=app.cwd,
             release=app.release or "",
-            trouble=() if there else (f"cwd: {app.cwd} is no directory that can be read",),
+            trouble=() if readable else (f"cwd: {app.cwd} is no directory that can be read",),
         )
 
 
@@ -180,7 +182,7 @@ class StaticApps:
         }
 
 
-def _can_be_read(directory: str) -> bool:
+def _is_readable(directory: str) -> bool:
     try:
         with userfiles.directory(directory):
             return True

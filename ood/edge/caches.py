@@ -24,7 +24,7 @@ class EdgeCaches:
         self._uses: defaultdict[str, dict[int, m.CacheUse]] = defaultdict(dict)
         self._ended: defaultdict[str, tuple[int, int]] = defaultdict(lambda: (0, 0))
 
-    def learn(self, edge: int, use: m.CacheUse) -> None:
+    def record(self, edge: int, use: m.CacheUse) -> None:
         self._uses[use.app][edge] = use
 
     def gone(self, edge: int) -> None:

@@ -27,7 +27,7 @@ class EdgeCounts:
         self._totals: dict[int, m.Totals] = {}
         self._in_flight: dict[tuple[int, AppTraffic], int] = {}  # not by name: it may be reused
 
-    def take(self, edge: int, counted: m.Counted) -> None:
+    def add_counts(self, edge: int, counted: m.Counted) -> None:
         """Add the difference since an edge's last report."""
         self._totals[edge] = counted.totals
         for app in counted.apps:
@@ -49,10 +49,10 @@ class EdgeCounts:
             size=counts.size,
         )
 
-    def take_lines(self, told: m.AccessLines) -> None:
-        log = self._access.of(told.app)
-        log.lost += told.lost
-        for instance, line in told.lines:
+    def add_lines(self, message: m.AccessLines) -> None:
+        log = self._access.of(message.app)
+        log.lost += message.lost
+        for instance, line in message.lines:
             log.add(line, instance)
 
     def gone(self, edge: int) -> None:

@@ -42,7 +42,7 @@ SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
 END_SLACK_SECONDS = 5.0
 """Grace period for an edge to exit, beyond its own limit."""
-SETTINGS_SHOWN = (
+SETTINGS_FIELDS = (
     "http_port",
     "https_port",
     "access_log",
@@ -52,7 +52,7 @@ SETTINGS_SHOWN = (
     "proxy_protocol",
 )
 """Settings that edges need."""
-APP_SHOWN = (
+APP_FIELDS = (
     *RULE_FIELDS,
     *("type", "running", "port", "cwd", "domains", "default", "access_log", "sticky"),
     *("upstreams", "balance", "max_fails", "fail_timeout", "wake_on_checks"),
@@ -115,10 +115,10 @@ class Edges(Service):
     ) -> None:
         self._clock = clock
         self._parts = parts
-        self._visitors = [*http, *https]
+        self._public = [*http, *https]
         self._machines: socket.socket | None = None
         self._signer = 0
-        self._sites = ShownSites()
+        self._sites = RedactedSites()
         self._document = Document()
         self._count: int | None = None
         self._retired = False
@@ -126,7 +126,9 @@ class Edges(Service):
         self.totals = parts.counts.totals
         self._background = Background()
         self._edges = EdgeProcesses(reactor, clock, launch, begin, self)
-        self._probes = EdgeProbes(clock, self._background, self._edges.staying, self._edges.replace)
+        self._probes = EdgeProbes(
+            clock, self._background, self._edges.accepting, self._edges.replace
+        )
         self._sync = EdgeSync(lambda: self._edges)
         self.caches = EdgeCaches(lambda: self._edges)
         self._certificates = EdgeCertificates(self._sync.state, lambda _: None)
@@ -137,7 +139,7 @@ class Edges(Service):
         )
         self._openable = AllowedFiles(clock, launch.allow)
         self._ports = AppPorts(clock, self._sync.listen, self._sync.unlisten, parts.remark)
-        parts.certificates.subscribe(self._certificates_changed, self._validating)
+        parts.certificates.subscribe(self._certificates_changed, self._send_challenges)
         self.servers = ProxyApps(self._servers_settled, parts.counts.traffic)
         for scheme, sockets in (("http", http), ("https", https)):
             for sock in sockets:
@@ -149,21 +151,21 @@ class Edges(Service):
         super().startService()  # type: ignore[no-untyped-call]
         self._workers.start()
         self._workers.send()
-        self._edges.want(self._count)
+        self._edges.scale_to(self._count)
         self._probes.start()
         kept, self.kept = self.kept, {}
         for descriptor, app in kept.items():
             sock = socket.socket(fileno=descriptor)
-            self._pass_on(m.MisroutedRequests(app) if app else m.Adopt(0), sock)
+            self._send_socket(m.MisroutedRequests(app) if app else m.Adopt(0), sock)
 
     async def settle(self) -> None:
         """Stop accepting; return once the existing connections have been served."""
         self._probes.stop()
         shared = [] if self._machines is None else [self._machines]
-        for sock in (*self._visitors, *shared):
+        for sock in (*self._public, *shared):
             self._sync.unlisten(sock)
             sock.close()
-        self._visitors = []
+        self._public = []
         self._ports.close()
         seconds = limits.SETTLE_SECONDS + SETTLE_SLACK_SECONDS
         asked = [edge.ask(m.Settle).addTimeout(seconds, self._clock) for edge in self._edges]
@@ -192,7 +194,7 @@ class Edges(Service):
 
     def listening(self) -> tuple[int, ...]:
         """Return the public listening sockets."""
-        return tuple(sock.fileno() for sock in self._visitors)
+        return tuple(sock.fileno() for sock in self._public)
 
     async def close(self) -> None:
         self._edges.close()
@@ -206,31 +208,33 @@ class Edges(Service):
         self._document = document
         self.caches.keep(document.apps)
         self._https_policy.converge(document)
-        self._show_sites()
-        self._show_certificates()
+        self._send_sites()
+        self._send_certificates()
         self._ports.converge(document)
         if self.running:
-            self._edges.want(self._count)
+            self._edges.scale_to(self._count)
 
-    def _show_sites(self) -> None:
-        shown = self._sites.shown(self._document)
-        servers = {(name, one.address) for name, app in shown.apps.items() for one in app.upstreams}
+    def _send_sites(self) -> None:
+        redacted = self._sites.redacted(self._document)
+        servers = {
+            (name, one.address) for name, app in redacted.apps.items() for one in app.upstreams
+        }
         known = self._sync.state.health
         self._sync.replace(
-            settings=shown.settings,
-            sites=shown.apps,
+            settings=redacted.settings,
+            sites=redacted.apps,
             pushes=self._parts.pushes(),
             health={server: one for server, one in known.items() if server in servers},
         )
 
-    def _show_certificates(self) -> None:
+    def _send_certificates(self) -> None:
         if self._sync.replace(**served(self._parts.certificates), signer=self._signer):
             self._certificates.changed()
             self._parts.reserved_changed()
 
     def greet(self, edge: EdgeProcess) -> None:
         """Send a new edge the whole state, its listening sockets last."""
-        self._lead()
+        self._elect_health_checker()
         self._sync.greet(edge)
         self._workers.greet(edge)
         self._sync.open_ports(edge)
@@ -259,7 +263,7 @@ class Edges(Service):
             self._sync.listen(sock, scheme=MACHINES)
         if self._sites.absent != absent:
             self._sites.absent = frozenset(absent)
-            self._show_sites()
+            self._send_sites()
 
     @property
     def cookie_secret(self) -> bytes:
@@ -279,10 +283,10 @@ class Edges(Service):
     def _certificates_changed(self) -> None:
         """Send the certificates to the edges, which drop those signed earlier."""
         self._signer += 1
-        self._show_certificates()
-        self._validating()
+        self._send_certificates()
+        self._send_challenges()
 
-    def _validating(self) -> None:
+    def _send_challenges(self) -> None:
         tokens, challenges = self._parts.certificates.validations()
         self._sync.replace(tokens=dict(tokens), challenges=dict(challenges))
 
@@ -297,14 +301,14 @@ class Edges(Service):
 
     def adopt(self, app: str, sock: socket.socket) -> None:  # noqa: ARG002 its next request decides
         """Give a client's idle connection to an edge."""
-        heir: Backend | None = getattr(sock, "preferred_worker", None)
-        self._pass_on(m.Adopt(0 if heir is None else heir.number), sock)
+        target: Backend | None = getattr(sock, "preferred_worker", None)
+        self._send_socket(m.Adopt(0 if target is None else target.number), sock)
 
     def misrouted_requests(self, app: str, sock: socket.socket) -> None:
         """Pass a stream of requests for other hosts, which a worker of ``app`` got, to an edge."""
-        self._pass_on(m.MisroutedRequests(app), sock)
+        self._send_socket(m.MisroutedRequests(app), sock)
 
-    def _pass_on(self, message: m.ToEdge, sock: socket.socket) -> None:
+    def _send_socket(self, message: m.ToEdge, sock: socket.socket) -> None:
         edge = self._edges.next()
         if edge is None and self._retired:
             self.kept[sock.detach()] = (
@@ -324,9 +328,9 @@ class Edges(Service):
     def gone(self, edge: EdgeProcess) -> None:
         for part in (self._workers, self._parts.counts, self.servers, self.caches):
             part.gone(edge.number)
-        self._lead()
+        self._elect_health_checker()
 
-    def _lead(self) -> None:
+    def _elect_health_checker(self) -> None:
         """Elect the edge that runs the tasks needed only once."""
         first = self._edges.first()
         if first is not None:
@@ -341,17 +345,17 @@ class Edges(Service):
                 pass  # deleted app; also keeps made-up names out of paths
             case m.Counted():
                 apps = tuple(one for one in message.apps if not one.app or one.app in known)
-                parts.counts.take(number, msgspec.structs.replace(message, apps=apps))
+                parts.counts.add_counts(number, msgspec.structs.replace(message, apps=apps))
             case m.AccessLines():
-                parts.counts.take_lines(message)
+                parts.counts.add_lines(message)
             case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
-                self._workers.learn(number, message)
+                self._workers.record(number, message)
             case m.Wake(app=app):
                 parts.wake(app)
             case m.CacheUse():
-                self.caches.learn(number, message)
+                self.caches.record(number, message)
             case m.Servers(status=status):
-                self.servers.learn(number, status)
+                self.servers.record(number, status)
             case m.ServerHealth(app=app, address=address, health=health):
                 self._sync.send(Update(EdgeState(health={(app, address): health})), but=edge)
             case m.AppLogLine():
@@ -365,10 +369,12 @@ class Edges(Service):
             case _:
                 pass
 
-    def _log(self, number: int, told: m.Log) -> None:
-        level = LogLevel.lookupByName(told.level)
-        source = told.source
-        self.log.emit(level, "edge {number}: {text}", number=number, text=told.text, source=source)
+    def _log(self, number: int, message: m.Log) -> None:
+        level = LogLevel.lookupByName(message.level)
+        source = message.source
+        self.log.emit(
+            level, "edge {number}: {text}", number=number, text=message.text, source=source
+        )
 
     def _remark(self, edge: EdgeProcess, remark: m.AppLogLine) -> None:
         if remark.kind and edge is not self._edges.first():
@@ -388,7 +394,7 @@ def served(part: CertificatesPart) -> dict[str, dict[str, Any]]:
     }
 
 
-class ShownSites:
+class RedactedSites:
     """Documents for edges, without secrets of apps or the service.
 
     :ivar absent: apps whose files this machine doesn't have. Edges see them as programs without
@@ -399,16 +405,16 @@ class ShownSites:
         self._known: Mapping[str, tuple[App, App]] = {}
         self.absent: frozenset[str] = frozenset()
 
-    def shown(self, document: Document) -> Document:
+    def redacted(self, document: Document) -> Document:
         """Return the edges' part of a document; an unchanged app stays the same object."""
         before, known = self._known, {}
         for name, app in document.apps.items():
             entry = before.get(name)
             if entry is None or entry[0] is not app:
-                entry = (app, _only(app, APP_SHOWN))
+                entry = (app, _only(app, APP_FIELDS))
             known[name] = entry
         self._known = known
-        settings = _only(document.settings, SETTINGS_SHOWN)
+        settings = _only(document.settings, SETTINGS_FIELDS)
         apps = {name: one for name, (_, one) in known.items()}
         for name in self.absent & apps.keys():
             apps[name] = msgspec.structs.replace(apps[name], type=NODE, upstreams=())

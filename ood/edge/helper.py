@@ -147,11 +147,11 @@ def _serve(launching: socket.socket, keeping: socket.socket) -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # only the service stops it and the edges
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # edges needn't be reaped
-    forking, store = _Forking(launching), StoreProcess()
+    forking, store = _ForkLoop(launching), StoreProcess()
     keeping.setblocking(False)
     with keeping:
-        while store.hear_all(keeping):
-            forking.turn(keeping)
+        while store.receive_all(keeping):
+            forking.run_once(keeping)
     hung = forking.close()
     store.outlive_service()
     if not hung:
@@ -160,7 +160,7 @@ def _serve(launching: socket.socket, keeping: socket.socket) -> None:
     os._exit(0)
 
 
-class _Forking:
+class _ForkLoop:
     """Forks edges, and serves their requests to open files."""
 
     def __init__(self, control: socket.socket) -> None:
@@ -171,16 +171,16 @@ class _Forking:
         with suppress(OSError):  # only root may, and not everywhere
             OOM_SCORE.write_text(OOM_SCORE_ADJUSTMENT, "utf-8")
 
-    def turn(self, other: socket.socket) -> None:
+    def run_once(self, other: socket.socket) -> None:
         """Wait for requests or for data on ``other``; handle the requests."""
         control = () if self._control.fileno() < 0 else (self._control,)
-        asked = self._opener.wait(other, *control)
-        while self._hear():
+        requests = self._opener.wait(other, *control)
+        while self._receive():
             pass  # before the answer, because the service may then rely on it
-        for edge, request in asked:
+        for edge, request in requests:
             self._opener.answer(edge, request)
 
-    def _hear(self) -> bool:
+    def _receive(self) -> bool:
         """Handle the service's next request; return False if there is none."""
         if self._control.fileno() < 0:
             return False
@@ -205,24 +205,24 @@ class _Forking:
 
     def _fork(self, sock: socket.socket, begin: m.Begin) -> int:
         """Start an edge; return its PID."""
-        asking = self._opener.admit() if os.geteuid() == 0 else None
-        with sock, asking or nullcontext():
+        opener = self._opener.admit() if os.geteuid() == 0 else None
+        with sock, opener or nullcontext():
             pid = os.fork()
             if pid == 0:
-                self._become_edge(sock, begin, asking)
+                self._become_edge(sock, begin, opener)
         return pid
 
     def _become_edge(
-        self, sock: socket.socket, begin: m.Begin, asking: socket.socket | None
+        self, sock: socket.socket, begin: m.Begin, opener: socket.socket | None
     ) -> None:
         status = 1
         try:
-            close_others(*(one.fileno() for one in (sock, asking) if one is not None))
+            close_others(*(one.fileno() for one in (sock, opener) if one is not None))
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             with suppress(OSError):  # some containers can't write there
                 OOM_SCORE.write_text(self._oom_score, "utf-8")
             setproctitle(f"ood edge {begin.number}")
-            run(sock, begin, asking)
+            run(sock, begin, opener)
             status = 0
         except Exception:
             traceback.print_exc()  # the service only sees that the edge ends

@@ -10,7 +10,7 @@ from ood.model.apptypes import PROXY, STATIC
 from ood.model.document import Document
 from ood.proxy.opener import Kind, Openable
 
-KEPT_SECONDS = 10.0
+GRACE_SECONDS = 10.0
 """How long a removed file stays allowed, because edges are updated later, and current requests may
 still need it.
 """
@@ -19,8 +19,8 @@ still need it.
 def openable(document: Document) -> Openable:
     """Return the files that edges need for ``document``, whether or not they can read them."""
     found: dict[Kind, set[str]] = {"site": set(), "socket": set(), "tls": set()}
-    for kind, place in _needed(document):
-        found[kind].add(place)
+    for kind, path in _needed(document):
+        found[kind].add(path)
     return found
 
 
@@ -48,7 +48,7 @@ class AllowedFiles:
     def __init__(self, clock: IReactorTime, allow: Callable[[Openable], None]) -> None:
         self._clock = clock
         self._allow = allow
-        self._wanted = self._told = openable(Document())
+        self._wanted = self._allowed = openable(Document())
         self._timer: IDelayedCall | None = None
 
     def converge(self, document: Document) -> None:
@@ -57,16 +57,16 @@ class AllowedFiles:
         if wanted == self._wanted:
             return
         self._wanted = wanted
-        self._told = {kind: self._told[kind] | wanted[kind] for kind in wanted}
-        self._allow(self._told)
+        self._allowed = {kind: self._allowed[kind] | wanted[kind] for kind in wanted}
+        self._allow(self._allowed)
         self.stop()
-        if self._told != wanted:
-            self._timer = self._clock.callLater(KEPT_SECONDS, self._forget)
+        if self._allowed != wanted:
+            self._timer = self._clock.callLater(GRACE_SECONDS, self._revoke)
 
-    def _forget(self) -> None:
+    def _revoke(self) -> None:
         self._timer = None
-        self._told = self._wanted
-        self._allow(self._told)
+        self._allowed = self._wanted
+        self._allow(self._allowed)
 
     def stop(self) -> None:
         if self._timer is not None:

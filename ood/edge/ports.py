@@ -21,7 +21,7 @@ class AppPorts:
 
     :param opened: called with each socket and its app; the socket stays open here until ``closed``.
     :param closed: called with a socket on which edges must stop accepting.
-    :param trouble: called with an app, and why its port can't be bound.
+    :param failed: called with an app, and why its port can't be bound.
     """
 
     log = Logger()
@@ -31,16 +31,16 @@ class AppPorts:
         clock: IReactorTime,
         opened: Callable[[socket.socket, str], None],
         closed: Callable[[socket.socket], None],
-        trouble: Callable[[str, str], None],
+        failed: Callable[[str, str], None],
     ) -> None:
         self._clock = clock
         self._opened = opened
         self._closed = closed
-        self._trouble = trouble
+        self._failed = failed
         self._wanted: dict[str, int] = {}
         self._occupied: dict[str, tuple[int, StartupError]] = {}
         self._retry: IDelayedCall | None = None
-        self._over = False
+        self._stopped = False
         self.open: dict[str, socket.socket] = {}
 
     def converge(self, document: Document) -> None:
@@ -51,7 +51,7 @@ class AppPorts:
         self._open_missing()
 
     def close(self) -> None:
-        self._over = True
+        self._stopped = True
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
@@ -73,7 +73,7 @@ class AppPorts:
     def _open_missing(self) -> None:
         """Listen on every port that is still missing; try again later if one is taken."""
         before, self._occupied = self._occupied, {}
-        for name, port in self._wanted.items() if not self._over else ():
+        for name, port in self._wanted.items() if not self._stopped else ():
             if name not in self.open:
                 self._open_one(name, port, *before.get(name, ()))
         if self._occupied and self._retry is None:
@@ -97,7 +97,7 @@ class AppPorts:
             self._occupied[name] = port, error
             if str(error) != str(why):  # log it only once
                 self.log.error("{error}", error=str(error))
-                self._trouble(name, str(error))
+                self._failed(name, str(error))
             return
         self.open[name] = sock
         self._opened(sock, name)

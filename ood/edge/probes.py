@@ -58,28 +58,30 @@ class EdgeProbes:
         self._probing = True
         try:
             for edge in self._edges():
-                await self._look_at(edge)
+                await self._check(edge)
         finally:
             self._probing = False
 
-    async def _look_at(self, edge: EdgeProcess) -> None:
+    async def _check(self, edge: EdgeProcess) -> None:
         """Probe an edge, and retry once, since a busy machine may just have been slow.
 
         An edge that has never served is not replaced: its successor would do no better.
         """
-        edge.silence = await self._probe(edge) and await self._probe(edge)
-        if not edge.silence:
+        edge.probe_error = await self._probe(edge) and await self._probe(edge)
+        if not edge.probe_error:
             edge.served = True
-        elif edge.served and not edge.leaving:
-            self.log.error("edge {number} is replaced: {why}", number=edge.number, why=edge.silence)
+        elif edge.served and not edge.draining:
+            self.log.error(
+                "edge {number} is replaced: {why}", number=edge.number, why=edge.probe_error
+            )
             self._replace(edge)
 
     async def _probe(self, edge: EdgeProcess) -> str:
         """Return the probe's error; empty if the edge serves all ports, or can't be asked."""
         others = [one for one in self._edges() if one is not edge]
-        resting = [one.ask(m.Pause).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
+        paused = [one.ask(m.Pause).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
         try:
-            results = await DeferredList(resting, consumeErrors=True)
+            results = await DeferredList(paused, consumeErrors=True)
             if all(success for success, _ in results):
                 await edge.ask(m.Probe).addTimeout(ANSWER_SECONDS, self._clock)
         except OodError as error:

@@ -21,21 +21,21 @@ from ood.net.link import Link
 from ood.proxy import messages as m
 from ood.proxy.state import EdgeState, Update
 
-LOOK_SECONDS = 1.0
+CHECK_SECONDS = 1.0
 """Interval between hang checks; an edge reports something each second."""
-SILENT_LOOKS_MAX = 10
+MISSED_CHECKS_MAX = 10
 """Consecutive silent checks after which an edge counts as hung.
 
 Not a duration: a service that was stalled itself, by a slow disk for example, hasn't read what its
 edges sent meanwhile.
 """
-YOUNG_SECONDS = 5.0
+UPTIME_SECONDS_MIN = 5.0
 """An edge that exits sooner than this has failed to start, so its successor is delayed."""
-PAUSE_SECONDS = 1.0
+RESTART_DELAY_SECONDS = 1.0
 """Delay before an edge that died young is replaced."""
-USUAL_MAX = 4
+DEFAULT_COUNT_MAX = 4
 """Default limit for the number of edges: most sites' workers need the other processors more."""
-ROOMY_BYTES = 1_000_000_000
+SMALL_MACHINE_BYTES = 1_000_000_000
 """A machine with less memory has one edge by default."""
 
 
@@ -45,12 +45,12 @@ class EdgeProcess:
     :ivar number: unique number, also among earlier edges.
     :ivar send: sends it a message.
     :ivar kill: kills it.
-    :ivar began: when it was started.
-    :ivar silent_looks: hang checks since its last message.
+    :ivar started: when it was started.
+    :ivar missed_checks: hang checks since its last message.
     :ivar up: whether it has sent a message.
-    :ivar leaving: whether it was asked to end.
+    :ivar draining: whether it was asked to end.
     :ivar served: whether it has served visitors on every port.
-    :ivar silence: ports that didn't respond to the last probe.
+    :ivar probe_error: ports that didn't respond to the last probe.
     :ivar ended: fires when it has exited.
     """
 
@@ -60,12 +60,12 @@ class EdgeProcess:
         self.number = number
         self.send = link.send
         self.kill = kill
-        self.began = now
-        self.silent_looks = 0
-        self.up = self.leaving = self.served = False
-        self.silence = ""
+        self.started = now
+        self.missed_checks = 0
+        self.up = self.draining = self.served = False
+        self.probe_error = ""
         self.ended: Deferred[None] = Deferred()
-        self._asked: dict[int, Deferred[None]] = {}
+        self._pending: dict[int, Deferred[None]] = {}
         self._numbers = itertools.count(1)
 
     def ask(self, request: Callable[..., m.ToEdge], *more: str) -> Deferred[None]:
@@ -75,12 +75,12 @@ class EdgeProcess:
         """
         number = next(self._numbers)
         waiting: Deferred[None] = Deferred()
-        self._asked[number] = waiting
+        self._pending[number] = waiting
         self.send(request(number, *more))
         return waiting
 
     def answered(self, done: m.Done) -> None:
-        waiting = self._asked.pop(done.number, None)
+        waiting = self._pending.pop(done.number, None)
         if waiting is not None and not waiting.called:
             if done.error:
                 waiting.errback(WorkerError(done.error, done.hint))
@@ -89,7 +89,7 @@ class EdgeProcess:
 
     def gone(self) -> None:
         """Handle the edge's exit."""
-        for number in [*self._asked]:
+        for number in [*self._pending]:
             self.answered(m.Done(number, "the process for connections has ended"))
         self.ended.callback(None)
 
@@ -130,24 +130,24 @@ class EdgeProcesses:
         self._edges: dict[int, EdgeProcess] = {}
         self._wanted = 0
         self._failed = False
-        self._looks = Periodic(clock, LOOK_SECONDS, self._look)
-        self._pause: IDelayedCall | None = None
+        self._checks = Periodic(clock, CHECK_SECONDS, self._kill_hung)
+        self._restart_delay: IDelayedCall | None = None
 
     def __iter__(self) -> Iterator[EdgeProcess]:
         return iter([*self._edges.values()])
 
     def next(self) -> EdgeProcess | None:
         """Return the next edge in round-robin order."""
-        edges = self.staying()
+        edges = self.accepting()
         return edges[next(self._turns) % len(edges)] if edges else None
 
     def first(self) -> EdgeProcess | None:
         """Return the edge that reports events which all edges detect."""
         return next(iter(self._edges.values()), None)
 
-    def staying(self) -> list[EdgeProcess]:
+    def accepting(self) -> list[EdgeProcess]:
         """Return the edges that accept connections."""
-        return [edge for edge in self if not edge.leaving]
+        return [edge for edge in self if not edge.draining]
 
     def obstacle(self) -> str:
         """Return why no edge takes visitors' connections; empty if one does."""
@@ -160,35 +160,35 @@ class EdgeProcesses:
     def trouble(self) -> tuple[str, ...]:
         """Return the obstacle, except during the first start, and any unresponsive ports."""
         obstacle = self.obstacle() if self._failed else ""
-        silent = sorted({edge.silence for edge in self.staying() if edge.silence})
-        return (f"no connections: {obstacle}", *silent) if obstacle else tuple(silent)
+        errors = sorted({edge.probe_error for edge in self.accepting() if edge.probe_error})
+        return (f"no connections: {obstacle}", *errors) if obstacle else tuple(errors)
 
-    def want(self, count: int | None) -> None:
+    def scale_to(self, count: int | None) -> None:
         """Set the number of edges; by default as many as fit this machine."""
         if not self._wanted:
-            self._looks.start()
-        self._wanted = count or usual_count()
-        self._have_enough()
+            self._checks.start()
+        self._wanted = count or default_count()
+        self._scale()
 
-    def _have_enough(self) -> None:
+    def _scale(self) -> None:
         """Start missing edges; if there are too many, the newest ones accept no new clients."""
-        edges = self.staying()
-        if self._pause is None:
+        edges = self.accepting()
+        if self._restart_delay is None:
             for _ in range(self._wanted - len(edges)):
                 self._start()
         for edge in edges[self._wanted :]:
-            self._dismiss(edge)
+            self._drain(edge)
 
-    def _dismiss(self, edge: EdgeProcess) -> None:
-        edge.leaving = True
+    def _drain(self, edge: EdgeProcess) -> None:
+        edge.draining = True
         for other in self:
             other.send(Update(removed={"peers": (edge.number,)}))
         edge.send(m.Retire())
 
     def replace(self, edge: EdgeProcess) -> None:
         """Replace the edge; it ends once its clients have left."""
-        self._dismiss(edge)
-        self._have_enough()
+        self._drain(edge)
+        self._scale()
 
     def _start(self) -> None:
         number = next(self._numbers)
@@ -207,12 +207,12 @@ class EdgeProcesses:
         self._edges[number] = edge
         link.start()
         self._owner.greet(edge)
-        for other in self.staying():
+        for other in self.accepting():
             if other is not edge:
-                _introduce(edge, other)
+                _connect_peers(edge, other)
 
     def _received(self, edge: EdgeProcess, message: m.FromEdge, sock: socket.socket | None) -> None:
-        edge.silent_looks, edge.up = 0, True
+        edge.missed_checks, edge.up = 0, True
         if sock is not None:
             sock.close()  # edges never send sockets
         if isinstance(message, m.Done):
@@ -220,11 +220,11 @@ class EdgeProcesses:
         else:
             self._owner.received(edge, message)
 
-    def _look(self) -> None:
+    def _kill_hung(self) -> None:
         """Kill edges that hang."""
         for edge in self:
-            edge.silent_looks += 1
-            if edge.silent_looks > SILENT_LOOKS_MAX:
+            edge.missed_checks += 1
+            if edge.missed_checks > MISSED_CHECKS_MAX:
                 self.log.error("edge {number} does not respond; it is replaced", number=edge.number)
                 edge.kill()
 
@@ -235,39 +235,39 @@ class EdgeProcesses:
         edge.kill()  # it may still run, and send invalid data
         self._owner.gone(edge)
         edge.gone()
-        if edge.leaving:
+        if edge.draining:
             return
         self.log.error("edge {number} has ended; another one is started", number=edge.number)
-        if self._clock.seconds() - edge.began >= YOUNG_SECONDS:
-            self._have_enough()
+        if self._clock.seconds() - edge.started >= UPTIME_SECONDS_MIN:
+            self._scale()
             return
         self._failed = True
-        if self._pause is None:
-            self._pause = self._clock.callLater(PAUSE_SECONDS, self._go_on)
+        if self._restart_delay is None:
+            self._restart_delay = self._clock.callLater(RESTART_DELAY_SECONDS, self._restart)
 
-    def _go_on(self) -> None:
-        self._pause = None
-        self._have_enough()
+    def _restart(self) -> None:
+        self._restart_delay = None
+        self._scale()
 
     def retire(self) -> None:
         """Stop all edges once their clients have left."""
         self._wanted = 0
         self._cancel()
         for edge in self:
-            edge.leaving = True
+            edge.draining = True
             edge.send(m.Retire())
 
     def _cancel(self) -> None:
-        self._looks.stop()
-        if self._pause is not None and self._pause.active():
-            self._pause.cancel()
+        self._checks.stop()
+        if self._restart_delay is not None and self._restart_delay.active():
+            self._restart_delay.cancel()
 
     async def stop(self, seconds: float) -> None:
         """Stop all edges; kill those that take longer than ``seconds``."""
         self._cancel()
         edges = [*self]
         for edge in edges:
-            edge.leaving = True
+            edge.draining = True
             edge.send(m.Stop())
         kill = self._clock.callLater(seconds, lambda: [edge.kill() for edge in edges])
         await DeferredList([edge.ended for edge in edges])
@@ -278,7 +278,7 @@ class EdgeProcesses:
         self._launch.close()
 
 
-def _introduce(one: EdgeProcess, other: EdgeProcess) -> None:
+def _connect_peers(one: EdgeProcess, other: EdgeProcess) -> None:
     """Connect two edges, which share connections and caches."""
     for section in ("peers", "caches"):
         here, there = socket.socketpair()
@@ -289,8 +289,8 @@ def _introduce(one: EdgeProcess, other: EdgeProcess) -> None:
                 edge.send(Update(state), sock.fileno())
 
 
-def usual_count() -> int:
+def default_count() -> int:
     """Return the default number of edges for this machine."""
-    if psutil.virtual_memory().total < ROOMY_BYTES:
+    if psutil.virtual_memory().total < SMALL_MACHINE_BYTES:
         return 1
-    return min(len(os.sched_getaffinity(0)), USUAL_MAX)
+    return min(len(os.sched_getaffinity(0)), DEFAULT_COUNT_MAX)

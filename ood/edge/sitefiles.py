@@ -21,7 +21,7 @@ from ood.proxy.state import COMMON, SiteFiles
 from ood.proxy.static.files import open_to_all
 from ood.text.encoding import TextError, decode
 
-LOOK_SECONDS = 5.0
+POLL_SECONDS = 5.0
 """How often files are checked for changes: one system call each, in a thread."""
 CLIENT_CA_BYTES_MAX = 1 << 20
 """Maximum size of a client CA file: five times the system's bundle."""
@@ -45,15 +45,15 @@ class NamedFiles(msgspec.Struct, frozen=True):
 class ReadFiles(msgspec.Struct, frozen=True):
     """Content of a site's files.
 
-    :ivar troubles: files that can't be used, with reasons.
-    :ivar whole: whether every file could be read.
+    :ivar errors: files that can't be used, with reasons.
+    :ivar complete: whether every file could be read.
     """
 
     named: NamedFiles
     stamps: tuple[_Stamp, ...]
     files: SiteFiles
-    troubles: tuple[str, ...]
-    whole: bool
+    errors: tuple[str, ...]
+    complete: bool
 
 
 def _stamp(path: str) -> _Stamp:
@@ -71,26 +71,30 @@ def read_files(
     found = {}
     for name, named in wanted.items():
         before, stamps = known.get(name), named.stamps()
-        if before is None or not before.whole or (before.named, before.stamps) != (named, stamps):
+        if (
+            before is None
+            or not before.complete
+            or (before.named, before.stamps) != (named, stamps)
+        ):
             before = _read(named, stamps)
         found[name] = before
     return found
 
 
 def _read(named: NamedFiles, stamps: tuple[_Stamp, ...]) -> ReadFiles:
-    pages, troubles = read_pages(named.cwd, named.error_pages)
-    redirects, whole = None, not troubles
+    pages, errors = read_pages(named.cwd, named.error_pages)
+    redirects, complete = None, not errors
     if named.redirects:
         path = os.path.join(named.cwd, named.redirects)
         try:
-            listed, odd = read_redirects(decode(read_public(path, REDIRECTS_FILE_BYTES_MAX)))
+            listed, invalid = read_redirects(decode(read_public(path, REDIRECTS_FILE_BYTES_MAX)))
         except (OSError, TextError) as error:
             reason = (isinstance(error, OSError) and error.strerror) or error
-            troubles.append(f"redirectsFile: {path} is not used: {reason}")
-            whole = False
+            errors.append(f"redirectsFile: {path} is not used: {reason}")
+            complete = False
         else:
             redirects = listed
-            troubles += (f"redirectsFile: {path}: {one}" for one in odd)
+            errors += (f"redirectsFile: {path}: {one}" for one in invalid)
     client_ca = b""
     if named.client_ca:
         path = os.path.join(named.cwd, named.client_ca)
@@ -99,10 +103,10 @@ def _read(named: NamedFiles, stamps: tuple[_Stamp, ...]) -> ReadFiles:
             load_pem_x509_certificates(client_ca)
         except (OSError, ValueError) as error:
             reason = (isinstance(error, OSError) and error.strerror) or "it has no certificate"
-            troubles.append(f"clientCa: {path} can't be used, so nobody has access: {reason}")
-            client_ca, whole = b"", False
+            errors.append(f"clientCa: {path} can't be used, so nobody has access: {reason}")
+            client_ca, complete = b"", False
     files = SiteFiles(pages, redirects, client_ca)
-    return ReadFiles(named, stamps, files, tuple(troubles), whole)
+    return ReadFiles(named, stamps, files, tuple(errors), complete)
 
 
 class SiteFilesWatch:
@@ -139,7 +143,7 @@ class SiteFilesWatch:
         if document.settings.error_pages:
             wanted[COMMON] = NamedFiles("/", document.settings.error_pages)
         if self._wanted is None:
-            self._take(read_files(wanted, {}))
+            self._publish(read_files(wanted, {}))
         elif wanted == self._wanted:
             return
         self._wanted = wanted
@@ -148,12 +152,12 @@ class SiteFilesWatch:
     def trouble(self, app: str) -> tuple[str, ...]:
         """Return the errors in an app's files and in the files for all apps."""
         read = (self._found.get(name) for name in (COMMON, app))
-        return tuple(text for one in read if one is not None for text in one.troubles)
+        return tuple(text for one in read if one is not None for text in one.errors)
 
     def stop(self) -> None:
         self._wanted = {}
 
-    def _take(self, found: Mapping[str, ReadFiles]) -> None:
+    def _publish(self, found: Mapping[str, ReadFiles]) -> None:
         self._found = found
         self._changed({name: one.files for name, one in found.items()})
 
@@ -161,10 +165,10 @@ class SiteFilesWatch:
         while self._wanted is wanted:
             found = await self.in_thread(read_files, wanted, self._found) if wanted else {}
             if self._wanted is wanted and found != self._found:
-                self._take(found)
+                self._publish(found)
             if not wanted:
                 return
-            await deferLater(self._clock, LOOK_SECONDS)
+            await deferLater(self._clock, POLL_SECONDS)
 
 
 def read_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[str]]:
@@ -173,19 +177,19 @@ def read_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], li
     :param cwd: the base of relative paths.
     """
     pages: dict[str, bytes] = {}
-    troubles: list[str] = []
+    errors: list[str] = []
     for name, path in paths.items():
         where = os.path.join(cwd, path)
         try:
             pages[name] = read_public(where, ERROR_PAGE_BYTES_MAX)
         except OSError as error:
             reason = error.strerror or str(error)
-            troubles.append(f"errorPages.{name}: {where} is not used: {reason}")
-    return pages, troubles
+            errors.append(f"errorPages.{name}: {where} is not used: {reason}")
+    return pages, errors
 
 
-def read_public(path: str, longest: int) -> bytes:
-    """Return the content of a file of up to ``longest`` bytes.
+def read_public(path: str, limit: int) -> bytes:
+    """Return the content of a file of up to ``limit`` bytes.
 
     This process may be root, while the directory may belong to the app's user. So the file, and
     every directory to which links lead, has to be accessible to everybody.
@@ -197,7 +201,7 @@ def read_public(path: str, longest: int) -> bytes:
         real = os.path.dirname(os.readlink(f"/proc/self/fd/{descriptor}"))
         if not open_to_all(os.path.dirname(path), os.fsencode(real)):
             raise OSError(0, "a symbolic link leads to a directory that is not open to everybody")
-        content = file.read(longest + 1)
-    if len(content) > longest:
-        raise OSError(0, f"it is longer than {longest >> 10} KiB")
+        content = file.read(limit + 1)
+    if len(content) > limit:
+        raise OSError(0, f"it is longer than {limit >> 10} KiB")
     return content

@@ -58,19 +58,19 @@ class SentWorker:
         self.worker = endpoint.backend
         self.port = port
         self._users: dict[int, m.Use] = {}
-        self._givers: set[int] = set()
+        self._senders: set[int] = set()
 
-    def may_be_given(self, edge: int) -> None:
+    def add_sender(self, edge: int) -> None:
         """Record that ``edge`` may give the process connections."""
-        self._givers.add(edge)
-        self.worker.givers = len(self._givers)
+        self._senders.add(edge)
+        self.worker.givers = len(self._senders)
 
-    def is_left(self, edge: int) -> None:
+    def remove_sender(self, edge: int) -> None:
         """Record that ``edge`` gives the process no more connections, and none is in transit."""
-        self._givers.discard(edge)
-        self.worker.givers = len(self._givers)
+        self._senders.discard(edge)
+        self.worker.givers = len(self._senders)
 
-    def is_used(self, edge: int, use: m.Use | None) -> None:
+    def set_use(self, edge: int, use: m.Use | None) -> None:
         """Record how an edge uses the process; None means that the edge has exited."""
         if use is None:
             self._users.pop(edge, None)
@@ -105,7 +105,7 @@ class WorkerSync:
         self._changed: dict[str, None] = {}
         self._soon: IDelayedCall | None = None
         self._timer = Periodic(clock, LOADS_SECONDS, self._send_loads)
-        self._ways = itertools.count(1)
+        self._channels = itertools.count(1)
         self.available_changed: Callable[[], None] = lambda: None
 
     def start(self) -> None:
@@ -133,11 +133,11 @@ class WorkerSync:
         self._soon = None
         changed, self._changed = self._changed, {}
         for app in changed:
-            self._look(app)
+            self._send_app(app)
         self.available_changed()
 
     def available(self) -> dict[str, int]:
-        """Return the apps that can take requests, each with the number of its workers' places."""
+        """Return the apps that can take requests, each with the number of its worker slots."""
         found: dict[str, int] = {}
         for app, numbers in self._by_app.items():
             states = [self._sync.state.workers[number] for number in numbers]
@@ -145,7 +145,7 @@ class WorkerSync:
                 found[app] = max(state.instance for state in states) + 1
         return found
 
-    def _look(self, app: str) -> None:
+    def _send_app(self, app: str) -> None:
         pool, known = self._endpoints(app), self._sync.state
         endpoints = [] if pool is None else pool.all
         new = [one for one in endpoints if one.backend.number not in self._sent]
@@ -167,11 +167,11 @@ class WorkerSync:
         if not states:
             del self._by_app[app]
         for edge in self._sync.edges():
-            self._note_giver(edge, changed.workers)
+            self._add_sender(edge, changed.workers)
         self._sync.send(Update(changed, removed))
         for endpoint in new:
             for edge in self._sync.edges():
-                self._open_way(edge, endpoint)
+                self._open_channel(edge, endpoint)
         for number in gone:
             port = self._sent.pop(number).port
             if port is not None:
@@ -203,17 +203,17 @@ class WorkerSync:
             owner,
         )
 
-    def _note_giver(self, edge: Receiver, states: Mapping[int, WorkerState]) -> None:
+    def _add_sender(self, edge: Receiver, states: Mapping[int, WorkerState]) -> None:
         """Record which of these processes an edge may give connections to."""
         for number, state in states.items():
             if state.accepting or state.lingers:
-                self._sent[number].may_be_given(edge.number)
+                self._sent[number].add_sender(edge.number)
 
-    def _open_way(self, edge: Receiver, endpoint: Endpoint) -> None:
+    def _open_channel(self, edge: Receiver, endpoint: Endpoint) -> None:
         """Open a socket channel between a process and an edge, if the process uses channels."""
         if isinstance(endpoint, JoinedEndpoint):
             opened = partial(self._opened, edge, endpoint.backend.number)
-            endpoint.request_channel(next(self._ways), opened)
+            endpoint.request_channel(next(self._channels), opened)
 
     def _opened(self, edge: Receiver, number: int, sock: socket.socket) -> None:
         state = self._sync.state.workers.get(number)
@@ -223,9 +223,9 @@ class WorkerSync:
 
     def greet(self, edge: Receiver) -> None:
         """Open channels to all processes for an edge that already knows of them."""
-        self._note_giver(edge, self._sync.state.workers)
+        self._add_sender(edge, self._sync.state.workers)
         for sent in self._sent.values():
-            self._open_way(edge, sent.endpoint)
+            self._open_channel(edge, sent.endpoint)
 
     def _send_loads(self) -> None:
         known = self._sync.state.loads
@@ -242,7 +242,7 @@ class WorkerSync:
 
     # -- messages from edges
 
-    def learn(
+    def record(
         self, edge: int, message: m.Use | m.Drained | m.OutOfDescriptors | m.Misbehaved
     ) -> None:
         """Process an edge's message about a process."""
@@ -251,10 +251,10 @@ class WorkerSync:
             return
         match message:
             case m.Use():
-                sent.is_used(edge, message)
+                sent.set_use(edge, message)
             case m.Drained():
                 if not (state.accepting or state.lingers):
-                    sent.is_left(edge)
+                    sent.remove_sender(edge)
             case m.OutOfDescriptors():
                 if isinstance(sent.endpoint, HandoffEndpoint):
                     sent.endpoint.descriptor_dropped()
@@ -264,8 +264,8 @@ class WorkerSync:
 
     def gone(self, edge: int) -> None:
         for sent in self._sent.values():
-            sent.is_left(edge)
-            sent.is_used(edge, None)
+            sent.remove_sender(edge)
+            sent.set_use(edge, None)
 
 
 def _availability(pool: EndpointPool) -> Availability:

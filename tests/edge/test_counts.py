@@ -46,7 +46,7 @@ class Counting:
     def tell(self, message: m.FromEdge) -> None:
         sent = m.FROM_EDGE.decode(msgspec.msgpack.encode(message))
         if isinstance(sent, m.Counted):
-            self._counts.take(self._number, sent)
+            self._counts.add_counts(self._number, sent)
 
 
 class CountsTests(SynchronousTestCase):
@@ -108,5 +108,5 @@ class CountsTests(SynchronousTestCase):
         for in_flight in (5, 1):
             traffic.converge(Document())
             traffic.converge(Document(apps={"shop": App(port=3000)}))
-            counts.take(1, m.Counted(m.Totals(), (m.AppCounts("shop", in_flight, {}, {}),)))
+            counts.add_counts(1, m.Counted(m.Totals(), (m.AppCounts("shop", in_flight, {}, {}),)))
             self.assertEqual(traffic.of("shop").in_flight, in_flight)

@@ -80,6 +80,8 @@ class ReceivedTests(EdgesCase):
             edges.received(edge, m.AppLogLine(app, "text"))
             edges.received(edge, m.Counted(m.Totals(), (m.AppCounts(app, 1, {}, {}),)))
         parts.remark.assert_called_once_with("shop", "text")
-        parts.counts.take_lines.assert_called_once()
-        counted = [one.app for call in parts.counts.take.mock_calls for one in call.args[1].apps]
+        parts.counts.add_lines.assert_called_once()
+        counted = [
+            one.app for call in parts.counts.add_counts.mock_calls for one in call.args[1].apps
+        ]
         self.assertEqual(counted, ["", "shop"])

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edge.openable import KEPT_SECONDS, AllowedFiles, openable
+from ood.edge.openable import GRACE_SECONDS, AllowedFiles, openable
 from ood.model.document import App, Document
 from ood.model.upstreams import UPSTREAMS
 from ood.proxy.opener import Openable
@@ -46,7 +46,7 @@ class OpenableTests(SynchronousTestCase):
         for root in ("/a", "/b", "/b", "/c"):
             news.converge(Document(apps={"docs": site(root)}))
         self.assertEqual([{"/a"}, {"/a", "/b"}, {"/a", "/b", "/c"}], [one["site"] for one in told])
-        clock.advance(KEPT_SECONDS)
+        clock.advance(GRACE_SECONDS)
         self.assertEqual({"/c"}, told[-1]["site"])
         self.assertEqual([], clock.getDelayedCalls())
         news.converge(Document())

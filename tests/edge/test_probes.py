@@ -20,8 +20,8 @@ class Edge:
     :ivar heard: the kinds of messages that it got.
     """
 
-    leaving = served = False
-    silence = ""
+    draining = served = False
+    probe_error = ""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -69,10 +69,10 @@ class EdgeProbesTests(SynchronousTestCase):
         self.look()
         first.answers = ["late", ""]
         self.look()
-        self.assertEqual((self.replaced, first.silence), ([], ""))
+        self.assertEqual((self.replaced, first.probe_error), ([], ""))
         first.answers = ["nobody answers", "nobody answers"]
         self.look()
-        self.assertEqual((self.replaced, first.silence), ([first], "nobody answers"))
+        self.assertEqual((self.replaced, first.probe_error), ([first], "nobody answers"))
         self.assertEqual(len(self.flushLoggedErrors()), 0)
 
     def test_one_that_never_served(self) -> None:
@@ -80,7 +80,7 @@ class EdgeProbesTests(SynchronousTestCase):
         first, _ = self.edges
         first.answers = ["nobody answers"] * 2
         self.look()
-        self.assertEqual((self.replaced, first.silence), ([], "nobody answers"))
+        self.assertEqual((self.replaced, first.probe_error), ([], "nobody answers"))
 
     def test_one_that_hangs(self) -> None:
         """Nothing is known then; that it hangs is seen elsewhere."""
@@ -88,5 +88,5 @@ class EdgeProbesTests(SynchronousTestCase):
         first.hangs = True
         self.look()
         self.clock.pump([ANSWER_SECONDS] * 2)
-        self.assertEqual((self.replaced, first.silence, second.silence), ([], "", ""))
+        self.assertEqual((self.replaced, first.probe_error, second.probe_error), ([], "", ""))
         self.assertEqual(second.heard[-1], "Resume")

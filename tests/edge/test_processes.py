@@ -11,7 +11,12 @@ from twisted.internet.testing import MemoryReactor
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edge.processes import LOOK_SECONDS, PAUSE_SECONDS, SILENT_LOOKS_MAX, EdgeProcesses
+from ood.edge.processes import (
+    CHECK_SECONDS,
+    MISSED_CHECKS_MAX,
+    RESTART_DELAY_SECONDS,
+    EdgeProcesses,
+)
 from ood.net.link import Link
 from ood.proxy import messages as m
 
@@ -39,7 +44,7 @@ class ProcessesTests(SynchronousTestCase):
         """Each in turn, but for those that are leaving: they may be gone any moment."""
         edges = self.edges
         self.assertIsNone(edges.next())
-        edges.want(2)
+        edges.scale_to(2)
         first, second = edges.next(), edges.next()
         assert first is not None
         self.assertIsNot(first, second)
@@ -49,24 +54,24 @@ class ProcessesTests(SynchronousTestCase):
 
     def test_silence(self) -> None:
         """A stall of the service itself kills no edge; lasting silence does."""
-        self.edges.want(1)
+        self.edges.scale_to(1)
         (edge,) = self.edges
-        self.clock.advance(100 * LOOK_SECONDS)
+        self.clock.advance(100 * CHECK_SECONDS)
         edge.kill.assert_not_called()
-        self.clock.pump([LOOK_SECONDS] * SILENT_LOOKS_MAX)
+        self.clock.pump([CHECK_SECONDS] * MISSED_CHECKS_MAX)
         edge.kill.assert_called_once()
         self.edges.retire()
 
     def test_obstacle(self) -> None:
         """It is said why nobody takes connections; while they start, that is no trouble yet."""
         edges = self.edges
-        edges.want(1)
+        edges.scale_to(1)
         self.assertIn("are starting", edges.obstacle())
         self.assertEqual(edges.trouble(), ())
         self.end_all()
         self.assertIn("keep ending", edges.obstacle())
         self.assertIn("keep ending", edges.trouble()[0])
-        self.clock.advance(PAUSE_SECONDS)
+        self.clock.advance(RESTART_DELAY_SECONDS)
         edge: Link[m.FromEdge, m.ToEdge] = Link(
             MemoryReactor(),  # type: ignore[arg-type]
             self.clock,
@@ -85,11 +90,11 @@ class ProcessesTests(SynchronousTestCase):
     def test_one_that_ceases_to_serve(self) -> None:
         """It is told where it is silent; once it is replaced, it takes nobody new."""
         edges = self.edges
-        edges.want(1)
+        edges.scale_to(1)
         (edge,) = edges
-        edge.silence = "nobody answers on port 80 (IPv6)"
-        self.assertEqual(edges.trouble(), (edge.silence,))
+        edge.probe_error = "nobody answers on port 80 (IPv6)"
+        self.assertEqual(edges.trouble(), (edge.probe_error,))
         edges.replace(edge)
-        self.assertEqual((len(edges.staying()), edges.trouble()), (1, ()))
-        self.assertNotIn(edge, edges.staying())
+        self.assertEqual((len(edges.accepting()), edges.trouble()), (1, ()))
+        self.assertNotIn(edge, edges.accepting())
         edges.retire()

@@ -6,7 +6,7 @@ import socket
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edge.edges import ShownSites
+from ood.edge.edges import RedactedSites
 from ood.edge.sync import EdgeSync
 from ood.model.document import App, Document, Settings
 from ood.proxy import messages as m
@@ -64,19 +64,19 @@ class ShownTests(SynchronousTestCase):
             headers={"X-Shop": "yes"},
         )
         settings = Settings(acme_dns_hook=(secret,), trusted_proxies=("10.0.0.1",))
-        shown = ShownSites().shown(Document(settings=settings, apps={"shop": app}))
-        self.assertNotIn(secret, repr(shown))
-        self.assertEqual(shown.apps["shop"].headers, {"X-Shop": "yes"})
-        self.assertEqual(shown.settings.trusted_proxies, ("10.0.0.1",))
+        redacted = RedactedSites().redacted(Document(settings=settings, apps={"shop": app}))
+        self.assertNotIn(secret, repr(redacted))
+        self.assertEqual(redacted.apps["shop"].headers, {"X-Shop": "yes"})
+        self.assertEqual(redacted.settings.trusted_proxies, ("10.0.0.1",))
 
 
 class AbsentTests(SynchronousTestCase):
     def test_absent(self) -> None:
         """An app whose files are not here is a program without workers to edges."""
-        sites = ShownSites()
+        sites = RedactedSites()
         document = Document(apps={"docs": App(cwd="/srv/docs", type="static", domains=("a.b",))})
-        self.assertEqual(sites.shown(document), document)
+        self.assertEqual(sites.redacted(document), document)
         sites.absent = frozenset({"docs", "gone"})
-        (shown,) = sites.shown(document).apps.values()
-        self.assertEqual(shown.type, "node")
-        self.assertEqual(shown.hosts("docs"), document.apps["docs"].hosts("docs"))
+        (redacted,) = sites.redacted(document).apps.values()
+        self.assertEqual(redacted.type, "node")
+        self.assertEqual(redacted.hosts("docs"), document.apps["docs"].hosts("docs"))

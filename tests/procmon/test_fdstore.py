@@ -151,7 +151,7 @@ class FdStoreTests(SynchronousTestCase):
 
     def test_nobody_comes(self) -> None:
         """The worker is ended by its stop signal, not just cut off, with all that it started."""
-        self.patch(process, "PATIENCE_SECONDS", 0.0)
+        self.patch(process, "ORPHAN_SECONDS", 0.0)
         with subprocess.Popen(
             [sys.executable, "-c", POLITE],
             env={**os.environ, "OOD_TOKEN": "token"},

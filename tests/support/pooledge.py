@@ -55,7 +55,7 @@ class PoolEdge:
         if isinstance(message, m.Wake):
             self.wake(message.app)
             return
-        self._sync.learn(self.number, message)
+        self._sync.record(self.number, message)
 
     def close(self) -> None:
         self._sync.stop()

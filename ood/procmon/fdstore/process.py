@@ -33,7 +33,7 @@ from ood.procmon.system import processes
 from ood.procmon.system.inheritance import SavedWorker
 from ood.procmon.system.processtree import ProcessTree
 
-PATIENCE_SECONDS = 60.0
+ORPHAN_SECONDS = 60.0
 """How long workers keep running without a service: systemd needs one or two seconds, people take
 longer.
 """
@@ -96,7 +96,7 @@ class StoreProcess:
         self._stopping = self._over = False
         self._entries: dict[str, _Entry] = {}
 
-    def hear_all(self, service: socket.socket) -> bool:
+    def receive_all(self, service: socket.socket) -> bool:
         """Process the service's messages until the socket would block.
 
         Return False if the service has exited or no longer needs a store.
@@ -133,7 +133,7 @@ class StoreProcess:
         """Pass everything to the next services, or end the workers; nothing is kept afterwards."""
         while not self._over and (service := self._await_next()) is not None:
             with service:
-                self.hear_all(service)
+                self.receive_all(service)
         for name in [*self._entries]:
             self._forget(name)
         if self._next is not None:
@@ -148,23 +148,26 @@ class StoreProcess:
         poll = select.poll()
         for one in (self._next.fileno(), *outputs):
             poll.register(one, select.POLLIN)
-        patience = 0.0 if self._stopping else PATIENCE_SECONDS
-        deadline, ending = time.monotonic() + patience, -1
+        grace = 0.0 if self._stopping else ORPHAN_SECONDS
+        deadline, ending = time.monotonic() + grace, -1
         while True:
             left = None if ending >= 0 else max(deadline - time.monotonic(), 0) * 1000
             ready = {descriptor for descriptor, _ in poll.poll(left)}
             for pipe in outputs.keys() & ready:
                 if not outputs[pipe].read():
                     poll.unregister(pipe)
-            if self._next.fileno() in ready and (service := self._given(self._next)) is not None:
+            if (
+                self._next.fileno() in ready
+                and (service := self._hand_over(self._next)) is not None
+            ):
                 return service
             if ending in ready:
                 return None
             if ending < 0 and time.monotonic() >= deadline:
-                ending = begin_to_end(workers)
+                ending = _start_terminator(workers)
                 poll.register(ending, select.POLLIN)
 
-    def _given(self, listener: socket.socket) -> socket.socket | None:
+    def _hand_over(self, listener: socket.socket) -> socket.socket | None:
         """Pass everything to the connecting service; return the connection, or None if closed."""
         service, _ = listener.accept()
         raw = service.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
@@ -174,7 +177,7 @@ class StoreProcess:
         service.settimeout(ANSWER_SECONDS)
         try:
             for name, entry in self._entries.items():
-                _give(service, name, entry)
+                _send_entry(service, name, entry)
             m.send(service, m.AllKept())
         except OSError:
             service.close()
@@ -184,7 +187,7 @@ class StoreProcess:
         return service
 
 
-def _give(service: socket.socket, name: str, entry: _Entry) -> None:
+def _send_entry(service: socket.socket, name: str, entry: _Entry) -> None:
     read = [one.written() for one in entry.outputs]
     files = [file_with(data) for _, data in read]
     omitted = tuple(count for count, _ in read)
@@ -199,7 +202,7 @@ def _give(service: socket.socket, name: str, entry: _Entry) -> None:
 # -- without a next service
 
 
-def begin_to_end(contents: Sequence[int]) -> int:
+def _start_terminator(contents: Sequence[int]) -> int:
     """End workers in a separate process; return a descriptor that signals its exit.
 
     :param contents: files that describe them.

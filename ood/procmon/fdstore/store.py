@@ -76,7 +76,7 @@ class FdStore:
     def __init__(self, sock: socket.socket, pid: int) -> None:
         self._sock, self.pid = sock, pid
         sock.settimeout(ANSWER_SECONDS)
-        self._earlier: socket.socket | None = None
+        self._previous: socket.socket | None = None
         self._path: Path | None = None
         self._reactor: IReactorFDSet | None = None
         self._lost: Callable[[], None] = lambda: None
@@ -100,7 +100,7 @@ class FdStore:
             self._not_kept(error)
             return
         try:
-            self._tell(message, file, *descriptors)
+            self._send(message, file, *descriptors)
         finally:
             os.close(file)
 
@@ -111,18 +111,18 @@ class FdStore:
         self._keep(m.Keep(VISITORS), b"", sockets)
 
     def forget(self, token: str) -> None:
-        self._tell(m.Forget(_name(token)))
+        self._send(m.Forget(_name(token)))
 
     def forget_joining(self, directory: str) -> None:
-        self._tell(m.Forget(JOINING + directory))
+        self._send(m.Forget(JOINING + directory))
 
-    def _tell(self, message: m.Message, *descriptors: int) -> None:
+    def _send(self, message: m.Message, *descriptors: int) -> None:
         if self._sock.fileno() < 0:
             return
         try:
             m.send(self._sock, message, *descriptors)
         except (ConnectionError, TimeoutError):
-            self._end_of_it()
+            self._store_exited()
         except OSError as error:
             self._not_kept(error)
 
@@ -138,12 +138,12 @@ class FdStore:
 
     def doRead(self) -> None:
         """Detect the store's exit; it never sends anything to this service."""
-        self._end_of_it()
+        self._store_exited()
 
     def connectionLost(self, reason: Failure) -> None:
         """Do nothing: the reactor is stopping."""
 
-    def _end_of_it(self) -> None:
+    def _store_exited(self) -> None:
         self._close()
         self.log.error("the descriptor store has ended; workers would end with this process")
         self._lost()
@@ -155,9 +155,9 @@ class FdStore:
 
     # -- from one service to the next
 
-    def follow(self, earlier: int) -> None:
+    def supersede(self, previous: int) -> None:
         """Replace the store of an earlier version in this process."""
-        self._earlier = socket.socket(fileno=earlier)
+        self._previous = socket.socket(fileno=previous)
 
     def left_by_killed(self, run: Path) -> Inheritance:
         """Return what a killed service left behind; :meth:`lead` takes over from its store."""
@@ -168,7 +168,7 @@ class FdStore:
         except OSError:
             sock.close()
             return left  # it has exited, or never existed
-        self._earlier = sock
+        self._previous = sock
         try:
             message, descriptors = m.receive(sock)
             while isinstance(message, m.Kept):
@@ -187,24 +187,24 @@ class FdStore:
                 listener.bind(str(new))
                 new.chmod(0o600)
                 listener.listen(1)
-                self._tell(m.Lead(), listener.fileno())
+                self._send(m.Lead(), listener.fileno())
             new.rename(self._path)
         except OSError as error:
             self.log.error("workers can't continue if this process is killed: {why}", why=error)
-        if self._earlier is not None:
+        if self._previous is not None:
             with suppress(OSError):
-                m.send(self._earlier, m.Over())
-            self._earlier.close()
-            self._earlier = None
+                m.send(self._previous, m.Over())
+            self._previous.close()
+            self._previous = None
 
     def fileno(self) -> int:
-        """Return the descriptor for another version's :meth:`follow` in this process; -1: none."""
+        """Return the descriptor for the next version's :meth:`supersede`; -1 if there is none."""
         return self._sock.fileno()
 
     async def stopping(self) -> None:
         """Have the store release the listening sockets, and end workers that outlive us."""
-        self._tell(m.Forget(VISITORS))
-        self._tell(m.Stopping())
+        self._send(m.Forget(VISITORS))
+        self._send(m.Stopping())
 
     async def close(self) -> None:
         self.end()
@@ -215,7 +215,7 @@ class FdStore:
             with suppress(OSError):
                 self._path.unlink()
         self._lost = lambda: None
-        self._tell(m.Over())
+        self._send(m.Over())
         self._close()
         with suppress(ChildProcessError):  # twistd has become a daemon: the store isn't its child
             os.waitpid(self.pid, 0)
