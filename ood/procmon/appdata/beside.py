@@ -53,9 +53,9 @@ class KeptPaths:
 
     def with_new(self, paths: Iterable[str]) -> tuple[str, ...]:
         """Record additional paths; return all recorded paths."""
-        known = self._read()
-        kept = tuple(dict.fromkeys((*known, *paths)))
-        if kept != known:
+        recorded = self._read()
+        kept = tuple(dict.fromkeys((*recorded, *paths)))
+        if kept != recorded:
             self._file.write_bytes(msgspec.json.encode(kept))
         return kept
 

@@ -32,7 +32,7 @@ from ood.procmon.appdata.beside import DIRECTORY, UP, KeptPaths, files_beside, w
 from ood.procmon.appdata.tree import DIRECTORY_MODE, Tree, change_owner
 from ood.procmon.appdata.users import SystemUsers, home_of
 from ood.procmon.core.usernames import PREFIX
-from ood.procmon.core.written import BESIDE_DATABASE, Files, Version, outermost, written
+from ood.procmon.core.written import SQLITE_SIDECARS, Files, Version, outermost, written
 from ood.procmon.system.accounts import SystemUser, find
 from ood.procmon.system.runner import Runner
 
@@ -137,12 +137,12 @@ class AppData(Service):
         assert app.release is not None, "only releases share data"
         return Path(release_directory(str(self._apps), name, app.release))
 
-    def _is_here(self, name: str, app: App) -> bool:
+    def _is_local(self, name: str, app: App) -> bool:
         """Whether the files of the app's release are on this machine; a new machine has none."""
         return app.release is not None and os.path.isdir(self._release(name, app))
 
     def _written(self, name: str, app: App) -> Written:
-        if not self._is_here(name, app):
+        if not self._is_local(name, app):
             return Written()
         release = self._release(name, app)
         with Tree(release, find(app.user, app.group), app.directory) as tree:
@@ -161,7 +161,7 @@ class AppData(Service):
             new = stack.enter_context(Tree(self._release(name, app), account, app.directory))
             _write_manifest(self._release(name, app), app.directory, new, account)
             old = None
-            if before is not None and self._is_here(name, before):
+            if before is not None and self._is_local(name, before):
                 old = stack.enter_context(
                     Tree(self._release(name, before), account, before.directory)
                 )
@@ -179,7 +179,7 @@ class AppData(Service):
         with ExitStack() as stack:
             new = stack.enter_context(Tree(self._release(name, app), account))
             old, paths = None, kept.with_new(())
-            if before is not None and self._is_here(name, before):
+            if before is not None and self._is_local(name, before):
                 old = stack.enter_context(Tree(self._release(name, before), account))
                 manifest = _manifest(self._release(name, before))
                 paths = kept.with_new(written_beside(manifest, old, before.directory))
@@ -236,7 +236,7 @@ def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
 def _take(data: Tree, release: Tree, path: str) -> None:
     """Move ``path`` to the data directory, along with a database's auxiliary files."""
     data.take(release, path)
-    for end in BESIDE_DATABASE:
+    for end in SQLITE_SIDECARS:
         if release.is_real(path + end):
             data.take(release, path + end)
 

@@ -158,7 +158,7 @@ def _tar_entries(content: IO[bytes]) -> Iterator[Entry]:
     ) as file:
         for member in file:
             name = _tar_name(member.name)
-            known = {"mode": member.mode, "modified": float(member.mtime)}
+            metadata = {"mode": member.mode, "modified": float(member.mtime)}
             if member.isdir():
                 yield Entry(f"{name}/", mode=member.mode)
             elif member.issym():
@@ -166,7 +166,7 @@ def _tar_entries(content: IO[bytes]) -> Iterator[Entry]:
             elif member.islnk():
                 yield Entry(name, same_as=_tar_name(member.linkname))
             elif member.isfile():
-                yield Entry(name, file.extractfile(member), **known)  # type: ignore[arg-type]
+                yield Entry(name, file.extractfile(member), **metadata)  # type: ignore[arg-type]
             else:
                 raise ArchiveError(f"{name} is a device or a pipe", "leave it out")
 

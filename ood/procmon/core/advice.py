@@ -71,7 +71,7 @@ HEAP_USUAL_MB = 4096
 RESTART = " && ood restart {app}"
 REPEAT = "; then repeat the deployment"
 """Replaces ``RESTART`` for a failed release, because a restart would run the old one."""
-THERE = "cd {cwd} && "
+CD_TO_APP = "cd {cwd} && "
 AS_WORKER = f"ood config -a {{app}} -s type worker{RESTART}"
 """Converts a server to a worker, which doesn't listen."""
 MORE_TIME = f"ood config -a {{app}} -s listenTimeout 2m{RESTART}"
@@ -178,7 +178,7 @@ def missing_module(site: SiteFacts, name: str) -> str:
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
     if not package or package in site.packages:
         return "install the dependencies: ood deploy {app}"
-    command = f"{THERE}npm install {shlex.quote(package)}{RESTART}"
+    command = f"{CD_TO_APP}npm install {shlex.quote(package)}{RESTART}"
     return f"package.json doesn't list it, which is a fault of the app. To add it: {command}"
 
 
@@ -219,7 +219,7 @@ def no_file(site: SiteFacts, _: str) -> str:
     quoted = shlex.join((site.user, site.missing_directory))
     return (
         "its directory doesn't exist either. If the app keeps data there, create it, as root: "
-        f"{THERE}install -d -o {quoted}{RESTART}"
+        f"{CD_TO_APP}install -d -o {quoted}{RESTART}"
     )
 
 

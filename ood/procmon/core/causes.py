@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from shlex import quote
 
 from ood.procmon.core.advice import (
+    CD_TO_APP,
     ELSEWHERE,
     REPEAT,
     RESTART,
     SILENT,
-    THERE,
     UNKNOWN_SITE,
     UNSEEN,
     SiteFacts,
@@ -135,7 +135,7 @@ def explain(facts: ExitFacts) -> Cause:
 
 def _for_sources(advice: str) -> str:
     """Adapt advice to a removed release: only its sources still exist."""
-    adapted = advice.replace(THERE, "in its sources, ").replace("{cwd}", "its sources")
+    adapted = advice.replace(CD_TO_APP, "in its sources, ").replace("{cwd}", "its sources")
     return adapted.replace(RESTART, REPEAT)
 
 
@@ -146,11 +146,15 @@ OF_PAGES = frozenset({"refused", "no-host", "database-login", "database-rights",
 def explain_page(app: str, lines: Sequence[str]) -> Cause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
     text = "\n".join(map(without_colours, lines))
-    for known in ERRORS:
-        if known.kind in OF_PAGES and known.pattern.search(text):
-            subject = known.subject(text)
-            advice = _filled(known.advise(UNKNOWN_SITE, subject), {"app": app})
-            return Cause(known.kind, f"{known.text}: {subject}" if subject else known.text, advice)
+    for known_error in ERRORS:
+        if known_error.kind in OF_PAGES and known_error.pattern.search(text):
+            subject = known_error.subject(text)
+            advice = _filled(known_error.advise(UNKNOWN_SITE, subject), {"app": app})
+            return Cause(
+                known_error.kind,
+                f"{known_error.text}: {subject}" if subject else known_error.text,
+                advice,
+            )
     return None
 
 
@@ -282,11 +286,11 @@ def _by_exit(facts: ExitFacts) -> Cause:
     if name == "SyntaxError" and not position:
         position = _syntax_error_position(facts.err)
     error = _one_line(name, message, position)
-    known = _known_error(name, code, message, facts.err)
-    if known is not None:
-        subject = known.subject(message, "\n".join(facts.err))
-        text = f"{known.text}: {subject}" if subject else known.text
-        return Cause(known.kind, text, known.advise(facts.site, subject), error)
+    known_error = _known_error(name, code, message, facts.err)
+    if known_error is not None:
+        subject = known_error.subject(message, "\n".join(facts.err))
+        text = f"{known_error.text}: {subject}" if subject else known_error.text
+        return Cause(known_error.kind, text, known_error.advise(facts.site, subject), error)
     if error:
         return Cause("exception", "an uncaught exception", unset(facts.site), error)
     if any(HELP.match(line) for line in facts.log):
@@ -331,11 +335,11 @@ def _usage(facts: ExitFacts) -> Cause:
 
 def _by_logged(facts: ExitFacts, name: str, code: str, message: str) -> Cause:
     """Return the cause for an app that logged an error and exited."""
-    known = _known_error(name, code, message, ())
-    if known is not None:
-        subject = known.subject(message)
-        text = f"{known.text}: {subject}" if subject else known.text
-        return Cause(known.kind, text, known.advise(facts.site, subject))
+    known_error = _known_error(name, code, message, ())
+    if known_error is not None:
+        subject = known_error.subject(message)
+        text = f"{known_error.text}: {subject}" if subject else known_error.text
+        return Cause(known_error.kind, text, known_error.advise(facts.site, subject))
     text = f"it exited after an error that it logged: {_one_line('', message, '')}"
     return Cause("exit" if facts.code else "ended", text, unset(facts.site))
 
@@ -343,9 +347,18 @@ def _by_logged(facts: ExitFacts, name: str, code: str, message: str) -> Cause:
 def _known_error(name: str, code: str, message: str, err: Sequence[str]) -> KnownError | None:
     text = f"{name} {code} {message}".strip()
     if text:
-        return next((known for known in ERRORS if known.pattern.search(text)), None)
+        return next(
+            (known_error for known_error in ERRORS if known_error.pattern.search(text)), None
+        )
     lines = "\n".join(err)
-    return next((known for known in ERRORS if known.anywhere and known.pattern.search(lines)), None)
+    return next(
+        (
+            known_error
+            for known_error in ERRORS
+            if known_error.anywhere and known_error.pattern.search(lines)
+        ),
+        None,
+    )
 
 
 def _thrown(facts: ExitFacts) -> tuple[str, str, str, str]:

@@ -54,7 +54,7 @@ class KnownError:
         return self.advice if isinstance(self.advice, str) else self.advice(site, subject)
 
 
-def _known(
+def _error(
     kind: str, pattern: str, text: str, advice: str | Advise, *, anywhere: bool = False
 ) -> KnownError:
     return KnownError(kind, re.compile(pattern), text, advice, anywhere)
@@ -68,20 +68,20 @@ UNSET_VARIABLE = (
 """Phrases with which programs report an unset environment variable."""
 
 ERRORS: tuple[KnownError, ...] = (
-    _known(
+    _error(
         "address-in-use",
         r"address already in use (\S+)|EADDRINUSE",
         "the port is in use",
         taken_port,
     ),
-    _known(
+    _error(
         "no-address",
         r"listen EADDRNOTAVAIL[^\n]* (\S+)|listen EADDRNOTAVAIL",
         "it wants to listen on an address that this machine doesn't have",
         "have it listen on 127.0.0.1; many apps read the address from HOST: ood config -a {app} "
         f"-s env.HOST 127.0.0.1{RESTART}",
     ),
-    _known(
+    _error(
         "locked",
         r"LEVEL_LOCKED|LEVEL_DATABASE_NOT_OPEN|SQLITE_BUSY|database is locked|ELOCKED"
         r"|[Ll]ock file is already being held|(?:IO error: )?lock (\S+): Resource temporarily"
@@ -89,7 +89,7 @@ ERRORS: tuple[KnownError, ...] = (
         "another process has locked its files",
         "only one worker can use them at a time: ood scale {app} 1",
     ),
-    _known(
+    _error(
         "database-login",
         r"password authentication failed for user \"([^\"\n]+)\""
         r"|role \"([^\"\n]+)\" does not exist",
@@ -97,28 +97,28 @@ ERRORS: tuple[KnownError, ...] = (
         postgres_login,
         anywhere=True,
     ),
-    _known(
+    _error(
         "database-login",
         r"Access denied for user '([^'\n]+)'@",
         "the database refuses the login",
         mysql_login,
         anywhere=True,
     ),
-    _known(
+    _error(
         "no-database",
         r"database \"([^\"\n]+)\" does not exist",
         "the database doesn't exist",
         postgres_database,
         anywhere=True,
     ),
-    _known(
+    _error(
         "no-database",
         r"Unknown database '([^'\n]+)'",
         "the database doesn't exist",
         mysql_database,
         anywhere=True,
     ),
-    _known(
+    _error(
         "database-rights",
         r"permission denied for (schema \w+|table \w+)|must be owner of (\w+ \w+)",
         "its database user has no rights there",
@@ -126,7 +126,7 @@ ERRORS: tuple[KnownError, ...] = (
         f"USER'{RESTART}",
         anywhere=True,
     ),
-    _known(
+    _error(
         "configuration",
         r"(?i)(?:missing|no|(?:unable to|can(?:no|')t|could(?: not|n't)) (?:read|find|load|open))"
         r" (?:the |a |your )?config(?:uration)? file\b",
@@ -135,7 +135,7 @@ ERRORS: tuple[KnownError, ...] = (
         "and: ood restart {app}",
         anywhere=True,
     ),
-    _known(
+    _error(
         "tables",
         r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked|MigrationLocked"
         r"|[Mm]igration table is already locked",
@@ -143,7 +143,7 @@ ERRORS: tuple[KnownError, ...] = (
         "restore the database from a backup; if the site has no content yet, have it begin a new "
         "one: stop the app, remove the file or empty the database, and start it again",
     ),
-    _known(
+    _error(
         "newer-node",
         r"No such built-in module: (\S+)|ERR_UNKNOWN_BUILTIN_MODULE"
         r"|ReferenceError\W+(fetch|structuredClone|WebSocket|File|FormData|crypto|CustomEvent"
@@ -156,105 +156,105 @@ ERRORS: tuple[KnownError, ...] = (
         requires_newer,
         anywhere=True,
     ),
-    _known(
+    _error(
         "module-not-found",
         r"Cannot find module '([^']+)'|Cannot find package '([^']+)'"
         r"|MODULE_NOT_FOUND",
         "a file or package that it loads is missing",
         missing_module,
     ),
-    _known(
+    _error(
         "native-module",
         r"NODE_MODULE_VERSION|ERR_DLOPEN_FAILED|was compiled against a different Node",
         "a native module was built for another version of Node, or another system",
         "reinstall it for the current version: ood deploy {app}",
     ),
-    _known(
+    _error(
         "module-kind",
         r"Cannot use import statement|SyntaxError\W+Unexpected token 'export'",
         "its files are ES modules, but package.json says otherwise",
         f"cd {{cwd}} && npm pkg set type=module{RESTART}",
     ),
-    _known(
+    _error(
         "module-kind",
         r"(?:require|module|exports|__dirname|__filename) is not defined in ES module",
         "its files are CommonJS, but package.json says otherwise",
         f"cd {{cwd}} && npm pkg set type=commonjs{RESTART}",
     ),
-    _known(
+    _error(
         "module-kind",
         r"ERR_REQUIRE_ESM",
         "it loads an ES module with require(), which requires a newer version of Node",
         requires_newer,
     ),
-    _known(
+    _error(
         "file-kind",
         r"ERR_UNKNOWN_FILE_EXTENSION|ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX",
         "Node can't run this type of file",
         typescript,
     ),
-    _known(
+    _error(
         "json",
         r"^SyntaxError.* (?:in JSON|JSON input|valid JSON)",
         "it read something that is not valid JSON",
         "if that is a file of settings, correct it; the error or the code named there says which",
     ),
-    _known(
+    _error(
         "syntax",
         r"^SyntaxError",
         "its source code has a syntax error, or needs a newer version of Node",
         syntax,
     ),
-    _known(
+    _error(
         "not-allowed",
         r"EACCES|EPERM",
         "permission denied",
         permission_denied,
     ),
-    _known(
+    _error(
         "no-file",
         r"ENOENT: [^,]*, \w+ '([^']+)'|ENOENT",
         "a file doesn't exist",
         no_file,
     ),
-    _known(
+    _error(
         "refused",
         # The last phrase is ioredis's.
         r"ECONNREFUSED (\S+)|ECONNREFUSED|\bConnection is closed\.$",
         "a service that it needs refuses connections",
         refused,
     ),
-    _known(
+    _error(
         "no-host",
         r"(?:ENOTFOUND|EAI_AGAIN) (\S+)|ENOTFOUND|EAI_AGAIN",
         "a host name could not be resolved",
         "check the name, and whether DNS works on this machine: getent hosts NAME",
     ),
-    _known(
+    _error(
         "disk-full",
         r"ENOSPC",
         "the disk is full, or no inotify watches are left",
         "check with df -h; for watches: sysctl fs.inotify.max_user_watches",
     ),
-    _known(
+    _error(
         "too-many-files",
         r"EMFILE|ENFILE",
         "it had too many open files or connections",
         "look for some that are never closed; to see the limit: ulimit -n",
     ),
-    _known(
+    _error(
         "reset",
         r"ECONNRESET|EPIPE|ETIMEDOUT",
         "a connection broke, and the error was not handled",
         "handle 'error' events of every socket, request and stream",
     ),
-    _known(
+    _error(
         "openssl",
         r"ERR_OSSL_EVP_UNSUPPORTED",
         "it uses a cipher or hash that OpenSSL 3 has disabled",
         old_openssl,
     ),
-    _known(
+    _error(
         "variable",
         r"(?:[Ee]nvironment|[Ee]nv|ENV)(?: [Vv]ar(?:iable)?s?)?\b[^A-Z\n]{0,40}"
         r"\b(?!ERR_)([A-Z][A-Z0-9_]{2,})\b"
@@ -263,13 +263,13 @@ ERRORS: tuple[KnownError, ...] = (
         variable,
         anywhere=True,
     ),
-    _known(
+    _error(
         "rejection",
         r"ERR_UNHANDLED_REJECTION",
         "a rejected promise was not handled",
         "await it in a try block, or add a catch()",
     ),
-    _known(
+    _error(
         "bad-option",
         r"(?:^|\n)\S*node\S*: (?:bad option: )?(.*(?:option|argument|NODE_OPTIONS).*)",
         "Node rejected an option",

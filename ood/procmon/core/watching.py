@@ -89,8 +89,8 @@ class Debounce:
     @property
     def pause(self) -> float:
         """Minimum time between the last restart and the next one."""
-        over = self.in_a_row - IN_A_ROW_MAX
-        return min(SOON_SECONDS * 2.0 ** min(over, 10), PAUSE_SECONDS_MAX) if over >= 0 else 0.0
+        excess = self.in_a_row - IN_A_ROW_MAX
+        return min(SOON_SECONDS * 2.0 ** min(excess, 10), PAUSE_SECONDS_MAX) if excess >= 0 else 0.0
 
     def due(self) -> float | None:
         """Return when to restart; None if nothing has changed."""

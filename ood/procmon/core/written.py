@@ -44,7 +44,7 @@ MANIFESTS = frozenset(
 """Other files that count as sources."""
 PLACEHOLDERS = frozenset({".gitkeep", ".keep", ".gitignore", ".placeholder"})
 """Files that only keep a directory in a repository."""
-BESIDE_DATABASE = ("-wal", "-shm", "-journal")
+SQLITE_SIDECARS = ("-wal", "-shm", "-journal")
 """Suffixes of SQLite's auxiliary files, which belong with their database."""
 
 
@@ -54,7 +54,7 @@ def written(before: Files, now: Files) -> Written:
     held = _directories(path for path in before if posixpath.basename(path) not in PLACEHOLDERS)
     entries: dict[str, list[str]] = defaultdict(list)
     for path in changed:
-        if _matters(path, known=path in before):
+        if _matters(path, in_release=path in before):
             entries[path if path in before else _outermost_new(path, held)].append(path)
     siblings: dict[str, list[str]] = defaultdict(list)
     for entry in entries:
@@ -69,17 +69,17 @@ def written(before: Files, now: Files) -> Written:
     return Written(tuple(sorted(shared)), tuple(sorted(along)))
 
 
-def _matters(path: str, *, known: bool) -> bool:
+def _matters(path: str, *, in_release: bool) -> bool:
     """Whether the loss of a written file would matter.
 
-    :param known: whether it is part of the release.
+    :param in_release: whether it is part of the release.
     """
     *directories, name = path.split("/")
     if not GENERATED.isdisjoint(directories) or name.endswith(TRANSIENT):
         return False
-    if name.endswith(BESIDE_DATABASE):
+    if name.endswith(SQLITE_SIDECARS):
         return False  # they are moved with their database
-    return not known or not (name.endswith(CODE) or name in MANIFESTS)
+    return not in_release or not (name.endswith(CODE) or name in MANIFESTS)
 
 
 def _directories(paths: Iterator[str]) -> Collection[str]:

@@ -388,11 +388,11 @@ class NodeVersions(TaskService):
 
     async def _closest(self, allowed: Range, offer: _Offer, progress: Progress) -> str | None:
         """Return a version of the closest major; None if the machine's own is as close."""
-        known = [*self._installer.installed(), *offer.versions]
-        distance = min(map(allowed.distance, known), default=None)
+        available = [*self._installer.installed(), *offer.versions]
+        distance = min(map(allowed.distance, available), default=None)
         if distance is None or (offer.machine and allowed.distance(offer.machine) <= distance):
             return None
-        closest = [other for other in known if allowed.distance(other) == distance]
+        closest = [other for other in available if allowed.distance(other) == distance]
         return await self._fetch(of_major(*(other[0] for other in closest)), offer, progress)
 
     def newest(self, app: App) -> Deferred[NodeChoice | None]:

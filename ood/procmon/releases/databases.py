@@ -59,7 +59,7 @@ class Provided:
     migrates_at_start: bool = False
 
 
-ABOUT_LENGTH_MAX = 120
+DESCRIPTION_LENGTH_MAX = 120
 """Characters of a developer's description to show."""
 MKDIR_SECONDS_MAX = 60.0
 SECRET_BYTES = 32
@@ -111,13 +111,13 @@ def _directory_of(path: str) -> str:
     return posixpath.dirname(path) if posixpath.splitext(path)[1] else path
 
 
-def _missing_variables(project: Project, known: Collection[str], steps: Steps) -> Iterator[str]:
+def _missing_variables(project: Project, defined: Collection[str], steps: Steps) -> Iterator[str]:
     """Yield instructions for setting the variables that only the user can supply."""
     for name, description in appjson.needed_variables(project):
-        if name not in known:
+        if name not in defined:
             app = steps.context.env["OOD_APP"]
             setting = f"ood config -a {quote(app)} -s {quote(f'env.{name}')} VALUE"
-            yield f"it needs {name} ({description[:ABOUT_LENGTH_MAX]}): {setting}"
+            yield f"it needs {name} ({description[:DESCRIPTION_LENGTH_MAX]}): {setting}"
 
 
 FILE = f"file:{DATA}/site.db"
@@ -132,13 +132,13 @@ async def provide(
     :raises QuestionError: the user can be asked whether to create one.
     """
     site, wanted = SiteDatabases(project), order.answers.get(DATABASE, "")
-    present = databases.engines(name)
-    new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *present}]
+    existing = databases.engines(name)
+    new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
     notes: list[str] = []
     missing: tuple[str, ...] = ()
     if wanted in {"", ASK} and app.release is None:
         needs = site.needs(app.env)
-        missing = tuple(engine for engine in needs.engines if engine not in present)
+        missing = tuple(engine for engine in needs.engines if engine not in existing)
         if missing and wanted == ASK:
             asked = question(missing)
             raise QuestionError(asked.text, asked.option, asked.choices)
@@ -156,9 +156,9 @@ async def provide(
         if engine == REDIS and site.needs(()).usual_redis:
             notes.append(USUAL_REDIS)
     env: dict[str, str] = {}
-    for engine in (*present, *new):
+    for engine in (*existing, *new):
         env.update(site.variables(engine))
     own = {key: value for key, value in env.items() if key not in app.env}
-    known = with_databases(own, databases.placeholders(name))
-    steps.context = steps.context.with_variables(known)
+    resolved = with_databases(own, databases.placeholders(name))
+    steps.context = steps.context.with_variables(resolved)
     return Provided(env, tuple(notes), missing, migrates=bool(env))

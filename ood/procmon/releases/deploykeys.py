@@ -89,9 +89,9 @@ class DeployKey:
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             name = f"ood@{os.uname().nodename}"
             make = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name)
-            make_there = (*make, "-f", str(self._path))
+            command = (*make, "-f", str(self._path))
             own = find(None, None)
-            await self._steps.run(make_there, KEY_SECONDS_MAX, directory="/", account=own)
+            await self._steps.run(command, KEY_SECONDS_MAX, directory="/", account=own)
         return public.read_text("ascii").strip()
 
 

@@ -97,22 +97,22 @@ class ApiAddress:
         ports = f"{self.developers or self.port}|{self.port}"
         return rf"https?://(localhost|127\.0\.0\.1):({ports})(?!\d)"
 
-    def variables(self, project: Project, known: Container[str]) -> dict[str, str]:
+    def variables(self, project: Project, defined: Container[str]) -> dict[str, str]:
         """Return the variables that give a front end's build the API's address."""
-        examples = api_variables(project, known)
+        examples = api_variables(project, defined)
         return {name: re.sub(self._pattern, self._url, text) for name, text in examples.items()}
 
-    def variables_of_workers(self, project: Project, known: Container[str]) -> Mapping[str, str]:
+    def variables_of_workers(self, project: Project, defined: Container[str]) -> Mapping[str, str]:
         """Return the API variables for the front end's server, which passes some to browsers."""
         site = self.path if project.uses("nuxt") else f"{URL}{self.path}"
         public = {
             name: text.replace(self._url, site) if "PUBLIC_" in name else text
-            for name, text in self.variables(project, known).items()
+            for name, text in self.variables(project, defined).items()
         }
         for block in _PUBLIC.findall(project.configuration("nuxt.config")):
             for found in re.finditer(rf"(\w+)\s*:[^\n]*{self._pattern}([^\"'`\s,]*)", block):
                 name = f"NUXT_PUBLIC_{_CAPITAL.sub('_', found[1]).upper()}"
-                if name not in known:
+                if name not in defined:
                     public[name] = f"{site}{found[4]}"
         return public
 

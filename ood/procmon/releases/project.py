@@ -177,12 +177,12 @@ class ProjectBuild:
     async def _make_ready_with_api(self, plan: Plan) -> Detected:
         """Prepare a server-rendered front end that calls its own site's API."""
         assert self._api is not None
-        project, known = Project(self._files, plan.directory), self._steps.context.env
-        env = self._api.variables_of_workers(project, known)
+        project, variables = Project(self._files, plan.directory), self._steps.context.env
+        env = self._api.variables_of_workers(project, variables)
         for name, text in self._api.files(project).items():
             self._steps.write(os.path.join(plan.directory, name), text)
         self._steps.context = self._steps.context.with_variables(
-            self._api.variables(project, known)
+            self._api.variables(project, variables)
         )
         found = await self._make_ready(plan)
         if found.settings.get("type") == STATIC:
@@ -392,8 +392,8 @@ class ProjectBuild:
 
     async def _copy(self, directory: str, copy: Copy) -> None:
         """Copy files to the server that needs them."""
-        here = Path(self._steps.context.target, directory)
-        if not userfiles.exists(here / copy.source):
+        base = Path(self._steps.context.target, directory)
+        if not userfiles.exists(base / copy.source):
             return
         self._steps.begin(f"copying {copy.source} to the server")
         parent = os.path.dirname(copy.target) or "."

@@ -307,8 +307,8 @@ class ReleaseStore(TaskService):
             return Provided()
 
         def filled(env: Mapping[str, str]) -> Mapping[str, str]:
-            known = self.placed(name, structs.replace(app, env=env)).env
-            return {key: known[key] for key in env}
+            resolved = self.placed(name, structs.replace(app, env=env)).env
+            return {key: resolved[key] for key in env}
 
         before = self._detected(name, app)
         own = await provide_variables(app, before.get("env", {}), project, steps, filled)

@@ -200,7 +200,7 @@ class Restart:
 
         If it dies because the old worker holds an exclusive resource, the old one is stopped first.
 
-        :param probation: how long the worker has to stay up, if possible before it gets requests.
+        :param probation: seconds that the worker has to stay up, if possible without requests.
         :raises OodError: that failed; the old worker serves, or another one with its settings.
         """
         app = self._app
@@ -242,7 +242,7 @@ class Restart:
     async def _stop_first(self, slot: Slot, target: App, probation: float) -> None:
         """Stop the old worker before starting the new one; requests wait meanwhile.
 
-        If the new one dies within ``probation``, the previous settings are restored.
+        If the new one dies within ``probation`` seconds, the previous settings are restored.
         """
         app, before = self._app, slot.proven or target
         with app.pool.queue_timeout(self._stop_seconds() + start_seconds(target)):
@@ -267,7 +267,7 @@ class Restart:
                 raise error
 
     async def _start(self, new: Replacement, probation: float, *, quiet: bool = False) -> Worker:
-        """Start a new worker; return it when it has responded for ``probation``.
+        """Start a new worker; return it when it has responded for ``probation`` seconds.
 
         :raises OodError: it failed, and is stopped.
         """

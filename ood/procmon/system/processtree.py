@@ -57,13 +57,13 @@ class ProcessTree:
         self._root = root
         self._token = token
         self._group = group
-        self._known: dict[int, Process] = {}
+        self._tracked: dict[int, Process] = {}
         self._signalled: set[int] = set()
         self.sent: set[signal.Signals] = set()
         self._changes = Condition(clock)
         process = processes.read(root)
         if process is not None and began in (0, process.started):
-            self._known[root] = process
+            self._tracked[root] = process
             began = process.started
         self.began = began
 
@@ -71,7 +71,7 @@ class ProcessTree:
         """Remember a process that joined, which may have left the session."""
         process = processes.read(pid)
         if process is not None:
-            self._known[pid] = process
+            self._tracked[pid] = process
 
     def mark_signalled(self) -> None:
         self._signalled = {process.pid for process in self.alive()}
@@ -81,7 +81,7 @@ class ProcessTree:
         table = processes.table()
         roots = {
             pid
-            for pid, process in self._known.items()
+            for pid, process in self._tracked.items()
             if pid in table and table[pid].started == process.started
         }
         if self._root not in table:
@@ -89,22 +89,22 @@ class ProcessTree:
         if self._group is not None:
             roots.update(self._group.members())
         found = processes.family(table, roots)
-        self._known = {process.pid: process for process in found}
+        self._tracked = {process.pid: process for process in found}
         return found
 
     def others(self, joined: Collection[int]) -> list[str]:
         """Return the names of processes that haven't joined, and have no child that has."""
         alive = {process.pid: process for process in self.alive()}
-        known = set[int]()
+        covered = set[int]()
         for joiner in joined:
             pid = joiner
-            while pid in alive and pid not in known:
-                known.add(pid)
+            while pid in alive and pid not in covered:
+                covered.add(pid)
                 pid = alive[pid].parent
         return [
             member.name
             for member in alive.values()
-            if member.pid not in known and not member.zombie
+            if member.pid not in covered and not member.zombie
         ]
 
     def notify(self, signum: signal.Signals) -> bool:
@@ -162,7 +162,7 @@ class ProcessTree:
         for process in orphans:
             since = process.started >= self.began
             if since and processes.environment(process.pid).get("OOD_TOKEN") == self._token:
-                self._known[process.pid] = process
+                self._tracked[process.pid] = process
 
     def _signal_once(self, targets: list[Process], signum: signal.Signals) -> None:
         new = [process for process in targets if process.pid not in self._signalled]

@@ -84,7 +84,7 @@ class Versions:
     """Reads the version in each app's package.json, cached until the file changes."""
 
     def __init__(self) -> None:
-        self._known: dict[str, tuple[tuple[int, int], str]] = {}
+        self._cache: dict[str, tuple[tuple[int, int], str]] = {}
 
     def version(self, cwd: str) -> str:
         """Return the version of the app in ``cwd``; empty if it has none."""
@@ -93,9 +93,9 @@ class Versions:
         except OSError:
             return ""
         stamp = (status.st_mtime_ns, status.st_ino)
-        known = self._known.get(cwd)
-        if known is None or known[0] != stamp:
+        cached = self._cache.get(cwd)
+        if cached is None or cached[0] != stamp:
             version = package(cwd).get("version")
             text = version[:VERSION_LENGTH_MAX] if isinstance(version, str) else ""
-            known = self._known[cwd] = (stamp, text)
-        return known[1]
+            cached = self._cache[cwd] = (stamp, text)
+        return cached[1]
