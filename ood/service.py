@@ -21,8 +21,8 @@ from ood.common.home import Home
 from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, default_home
 from ood.edge.helper import start_helper
 from ood.errors import OodError
+from ood.model.conflicts import check_listeners
 from ood.model.schema.checks import read_document
-from ood.model.together import check_listeners
 from ood.net.systemd import SystemdNotifier
 from ood.succession import inherited, taken_over
 

@@ -16,7 +16,7 @@ from ood.backups.core.plan import BackupRecord, Snapshot
 from ood.backups.repositories import Repositories
 from ood.backups.restic import Restic
 from ood.common.background import InThread, to_the_end
-from ood.common.paths import backups_place
+from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
@@ -73,7 +73,7 @@ class BackupContext:
     @property
     def place(self) -> str:
         """The location of this machine's backups."""
-        return self.store.document.settings.backup_to or str(backups_place(self.home))
+        return self.store.document.settings.backup_to or str(default_backup_location(self.home))
 
     @asynccontextmanager
     async def temporary(self, name: str) -> AsyncIterator[Path]:

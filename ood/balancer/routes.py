@@ -30,7 +30,7 @@ from ood.common.leafresource import LeafResource
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError
 from ood.model.schema.services import (
     SOCKET_IN_USE,
-    Leeway,
+    Leniency,
     read_server,
     read_servers,
     read_service,
@@ -70,7 +70,7 @@ class Layer4Routes(LeafResource):
         self._layer4 = layer4
         self._token = token.encode()
         self._listeners = listeners
-        self._leeway = Leeway(
+        self._leeway = Leniency(
             address_of=interface_address, forwarder=ANY_FORWARDER, later_wins=True
         )
         self._lock = DeferredLock()
@@ -168,7 +168,7 @@ class Layer4Routes(LeafResource):
         return 200, service.document()
 
     async def _reset(self, request: Request) -> Answer:
-        read = read_services(body(request), leeway=self._leeway)
+        read = read_services(body(request), leniency=self._leeway)
         services = tuple(self._layer4.completed(service) for service in read)
         self._refuse_own(services)
         await self._replace(services)

@@ -20,7 +20,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.status.describe import one_line_status
 from ood.errors import UnavailableError
-from ood.model.release import CARRIED_OUT
+from ood.model.release import UNCANCELLABLE_STEPS
 
 
 class DeployProgress(Steps):
@@ -92,7 +92,7 @@ async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> 
         with steps.progress:
             await session.client.stream("POST", path, body, steps.take)
     except CancelledError:
-        if steps.step in CARRIED_OUT:
+        if steps.step in UNCANCELLABLE_STEPS:
             app = path.split("/")[2]
             session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
         elif path.endswith("/deploy"):

@@ -13,10 +13,10 @@ from twisted.internet.defer import maybeDeferred
 
 from ood.common.home import Home
 from ood.errors import OodError, StartupError
+from ood.model.conflicts import check_change
 from ood.model.document import Document
 from ood.model.schema import changed_settings, check_settable
 from ood.model.schema.settings import effective_settings
-from ood.model.together import check_change
 from ood.store.file import FileStore
 
 LOCK_TRIES = 40

@@ -68,7 +68,7 @@ def default_home() -> Path:
     return SYSTEM_HOME if os.geteuid() == 0 else Path.home() / ".ood"
 
 
-def backups_place(home: Path) -> Path:
+def default_backup_location(home: Path) -> Path:
     """Return the default backup location for a service."""
     return SYSTEM_BACKUPS if home == SYSTEM_HOME else home / BACKUPS_DIRECTORY / "repository"
 
@@ -78,7 +78,7 @@ def recovery_key(home: Path, place: str) -> Path:
 
     The default place contains its own key, so that backups can be restored after the home is lost.
     """
-    if place == str(backups_place(home)):
+    if place == str(default_backup_location(home)):
         return Path(place) / "recovery.key"
     name = hashlib.sha256(place.encode()).hexdigest()[:16]
     return home / BACKUPS_DIRECTORY / "keys" / name

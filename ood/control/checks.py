@@ -167,13 +167,13 @@ def check_scalable(name: str, before: App, after: App) -> tuple[Advice, ...]:
     if before.worker_count() > 1 or after.worker_count() < 2:
         return ()
     found = _sharing(after)
-    if found.alone:
+    if found.single_worker:
         command = f"ood config -a {quote(name)} -s instances {quote(str(after.instances))}"
         hint = f"to start more anyway: {command}"
-        raise ConflictError(f"{name} stays at one worker: {found.alone}", hint)
+        raise ConflictError(f"{name} stays at one worker: {found.single_worker}", hint)
     advice = [Advice(text=found.remark)] if found.remark else []
-    if found.staying and after.is_site and after.sticky == "off":
-        advice.append(Advice(text=found.staying, key="sticky", value="cookie"))
+    if found.sticky and after.is_site and after.sticky == "off":
+        advice.append(Advice(text=found.sticky, key="sticky", value="cookie"))
     return tuple(advice)
 
 

@@ -18,6 +18,7 @@ from ood.control.parts import Parts, changed
 from ood.control.users import NEW, choose_user
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
+from ood.model.conflicts import check_change, check_listeners
 from ood.model.document import App, Document, free_port, to_plain
 from ood.model.schema import (
     APP_KEYS,
@@ -29,7 +30,6 @@ from ood.model.schema import (
 )
 from ood.model.schema.key import every_key
 from ood.model.schema.settings import effective_settings
-from ood.model.together import check_change, check_listeners
 from ood.net import interfaces
 
 NODE_KEYS = frozenset({"node", "nodeArgs", "cwd", "interpreter"})

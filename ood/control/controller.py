@@ -262,7 +262,7 @@ class Controller:
             await self._delete(one, purge=purge)
 
     async def _delete(self, name: str, *, purge: bool) -> None:
-        async with self._deployments.alone(name):
+        async with self._deployments.locked(name):
             check_no_routes_to(self._store.document, name)
             if self._app(name).running:
                 await self._stop(name)

@@ -160,7 +160,7 @@ class Deployments:
         self._machines.check_source(name, app, order.source)
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
-        async with self.alone(name):
+        async with self.locked(name):
             with self._publishing(name, "deploy", "deployment"):
                 await self._ensure_user(name)
                 app = without_release(self._app(name))
@@ -193,7 +193,7 @@ class Deployments:
         """
         if copy is None:  # a copy can also restore a site that has moved away
             check_has_files(name, self._app(name))
-        async with self.alone(name):
+        async with self.locked(name):
             wanted = None if copy else self._earlier(name, release)
             with self._publishing(name, "rollback", "roll-back"):
                 await to_the_end(self._activate_earlier(name, wanted, copy), final=True)
@@ -214,7 +214,7 @@ class Deployments:
         return self._releases.listed(name, self._app(name).release)
 
     @asynccontextmanager
-    async def alone(self, name: str) -> AsyncIterator[None]:
+    async def locked(self, name: str) -> AsyncIterator[None]:
         """Lock the app's releases.
 
         :raises ConflictError: they are already locked.

@@ -121,7 +121,7 @@ class InitialDeployments:
             progress.note(f"{name} already exists, from the same source")
             return False
         self._configuration.checked(self._store.document.with_app(name, app))
-        async with self._deployments.alone(name):
+        async with self._deployments.locked(name):
             is_new = not self._releases.listed(name, None)
             user, known = "", self._engines(name)
             try:

@@ -37,7 +37,7 @@ class NodejsVersions:
         """Update one app; return the results for the API."""
         before = self._store.document.app(name).node_version()
         if before != SYSTEM:
-            async with self._deployments.alone(name):
+            async with self._deployments.locked(name):
                 app = self._store.document.app(name)
                 node = await self._versions.newest(self._releases.placed(name, app))
                 if node != app.node_choice:

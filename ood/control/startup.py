@@ -18,10 +18,10 @@ from twisted.logger import Logger
 from ood.common.paths import APPS_DIRECTORY, TOKEN_FILE
 from ood.control.users import with_users
 from ood.errors import OodError
+from ood.model.conflicts import check_listeners
 from ood.model.document import Document, Settings
 from ood.model.release import data_directory
 from ood.model.schema import changed_settings
-from ood.model.together import check_listeners
 from ood.procmon.appdata.users import home_of
 from ood.procmon.core.usernames import choose
 from ood.store.file import FileStore, WorkingDocument

@@ -76,7 +76,7 @@ class Invitation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     expires: str
 
 
-class Place(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class MachineOptions(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A machine that is about to join or create a cluster.
 
     :ivar name: its host name by default.
@@ -87,7 +87,7 @@ class Place(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     address: str | None = None
 
 
-class NewCluster(Place, frozen=True, kw_only=True, rename="camel"):
+class NewCluster(MachineOptions, frozen=True, kw_only=True, rename="camel"):
     """:ivar etcd: URLs of an existing etcd; without them ood runs its own.
     :ivar etcd_ca: CA certificates for verifying etcd, as PEM; the system's if absent.
     :ivar etcd_cert: the client certificate for it, with its key, as PEM.
@@ -100,7 +100,7 @@ class NewCluster(Place, frozen=True, kw_only=True, rename="camel"):
     etcd_login: str = ""
 
 
-class Newcomer(Place, frozen=True, kw_only=True, rename="camel"):
+class Newcomer(MachineOptions, frozen=True, kw_only=True, rename="camel"):
     """A joining machine, whose document is replaced by the cluster's.
 
     :ivar apps: what to do with its own apps: ``keep`` or ``remove``; empty if it has none.

@@ -247,7 +247,7 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         return self.type in SITES
 
     @property
-    def told_port(self) -> int:
+    def env_port(self) -> int:
         """The app's ``PORT``."""
         own_address = self.env.get("PORT", "")
         return int(own_address) if own_address.isascii() and own_address.isdecimal() else self.port

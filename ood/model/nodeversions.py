@@ -148,7 +148,7 @@ def parse_version(text: str) -> Version | None:
     return (int(match[1]), int(match[2]), int(match[3])) if match else None
 
 
-def spelled(version: Version) -> str:
+def format_version(version: Version) -> str:
     return ".".join(map(str, version))
 
 
@@ -182,7 +182,7 @@ def shortcoming(version: Version, safer: Version | None, today: date) -> str:
     end = end_of(version[0])
     if today >= end:
         return f"no security fixes since {end:%B %Y}"
-    return "" if safer is None else f"has vulnerabilities that are fixed in {spelled(safer)}"
+    return "" if safer is None else f"has vulnerabilities that are fixed in {format_version(safer)}"
 
 
 def supported_lts(today: date) -> Range:

@@ -19,7 +19,7 @@ STARTING = "starting it beside the old one"
 REPLACING = "stopping the old one, then starting it"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
-CARRIED_OUT = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING})
+UNCANCELLABLE_STEPS = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING})
 """Steps during which a deployment continues even if the client disconnects."""
 
 RUNNING = "running"

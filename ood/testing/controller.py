@@ -15,6 +15,7 @@ from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, Notified
+from ood.model.conflicts import check_conflicts
 from ood.model.death import DeathList
 from ood.model.document import App, Document, free_port
 from ood.model.names import unknown_app
@@ -33,7 +34,6 @@ from ood.model.schema import (
 from ood.model.schema.key import every_key
 from ood.model.schema.settings import effective_settings
 from ood.model.status import AppStatus, LogLine, WorkerStatus
-from ood.model.together import check_together
 
 FIRST_PID = 4001
 """Process id of the first simulated worker."""
@@ -315,7 +315,7 @@ class MemoryController:
         return app
 
     def _keep(self, document: Document) -> None:
-        check_together(document)
+        check_conflicts(document)
         self.document = document
 
     def _change(self, name: str, **values: Any) -> AppStatus:

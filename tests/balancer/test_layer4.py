@@ -14,7 +14,7 @@ from ood.balancer.layer4 import Layer4
 from ood.balancer.service import BalancerService
 from ood.balancer.userspace import refused
 from ood.errors import ConflictError, InvalidError, StoreError
-from ood.model.schema.services import Leeway, read_services
+from ood.model.schema.services import Leniency, read_services
 from ood.model.services import ANY_FORWARDER
 from tests.balancer import fakekernel as testing
 from tests.balancer.fakekernel import FakeKernel
@@ -84,7 +84,7 @@ class Layer4Tests(SynchronousTestCase):
     def open_service(self, *servers):
         servers = [{"host": f"10.0.1.{n}", "port": 80, **one} for n, one in enumerate(servers)]
         service = {"host": "10.0.0.1", "port": 80, "servers": servers}
-        (read,) = read_services([service], leeway=Leeway(forwarder=ANY_FORWARDER))
+        (read,) = read_services([service], leniency=Leniency(forwarder=ANY_FORWARDER))
         return read
 
     def test_like_the_others(self):

@@ -27,5 +27,5 @@ class SharingTests(TestCase):
             (("node:sqlite",), (False, False, True)),
         ):
             found = sharing(packages)
-            shown = (bool(found.alone), bool(found.staying), bool(found.remark))
+            shown = (bool(found.single_worker), bool(found.sticky), bool(found.remark))
             self.assertEqual(shown, known, packages)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
+from ood.model.conflicts import check_change, check_conflicts
 from ood.model.document import App, Document, Settings
 from ood.model.rules import Route
-from ood.model.together import check_change, check_together
 from ood.model.upstreams import UPSTREAMS
 
 MACHINE = frozenset(("192.0.2.7", "2001:db8::7"))
@@ -22,7 +22,7 @@ class LoopTests(SynchronousTestCase):
     def loops(self, **apps: App) -> list[str]:
         """Return the apps whose upstreams are refused."""
         document = Document(apps=apps, settings=Settings(http_port=8080, https_port=8443))
-        check_together(document)  # who has such an app already can start ood
+        check_conflicts(document)  # who has such an app already can start ood
         try:
             check_change(Document(), document, root=False, machine=MACHINE)
         except InvalidError as error:

@@ -4,7 +4,14 @@ from datetime import date
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.nodeversions import NODE_VERSION, best, is_lts, parse_range, parse_version, spelled
+from ood.model.nodeversions import (
+    NODE_VERSION,
+    best,
+    format_version,
+    is_lts,
+    parse_range,
+    parse_version,
+)
 
 TODAY = date(2026, 12, 18)
 TEXTS = "16.1.1 18.20.3 20.18.0 20.20.2 22.19.0 22.20.0 23.1.0 24.19.0 25.1.0"
@@ -14,7 +21,7 @@ VERSIONS = [parse_version(text) for text in TEXTS.split(" ")]
 def chosen(text, today=TODAY):
     """Return the best of VERSIONS for a range, as text."""
     found = best(parse_range(text, today), VERSIONS, today)
-    return None if found is None else spelled(found)
+    return None if found is None else format_version(found)
 
 
 class RangeTests(SynchronousTestCase):

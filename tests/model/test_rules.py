@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
+from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, to_plain
 from ood.model.passwords import make_hash
 from ood.model.rules import EVERY_REQUEST, Maintenance, PathRule, Redirect, Route
 from ood.model.schema import APP_KEYS, changed_app, changed_settings, check_app
 from ood.model.schema.site import CACHE_KEYS, RULE_FIELDS, RULE_KEYS
-from ood.model.together import check_together
 
 BASE = App(cwd="/srv", port=3001)
 HASH = make_hash(b"secret", b"0123456789abcdef")
@@ -209,7 +209,7 @@ class TogetherTests(SynchronousTestCase):
     def faults(self, **apps: App) -> dict[str, str]:
         document = Document(apps=apps)
         try:
-            check_together(document)
+            check_conflicts(document)
         except InvalidError as error:
             return {fault.key: str(fault) for fault in error.faults}
         return {}

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model import valuetypes
+from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, Settings, free_port, to_plain
 from ood.model.schema import (
     APP_KEYS,
@@ -17,7 +18,6 @@ from ood.model.schema import (
     check_app,
     check_document,
 )
-from ood.model.together import check_together
 from ood.model.units import format_duration_ms, parse_duration_ms, parse_size_bytes
 
 plain_values = st.recursive(
@@ -251,7 +251,7 @@ class CommandLine(SynchronousTestCase):
         document = Document(apps={"x": App(cwd="/srv", port=3001)})
         self.assertEqual(free_port(document), 3002)
         self.assertEqual(free_port(document, lambda port: port > 3002), 3003)
-        check_together(document)
+        check_conflicts(document)
 
 
 SERVICE = {"host": "10.0.0.1", "port": 80, "servers": [{"host": "10.0.1.1", "port": 80}]}

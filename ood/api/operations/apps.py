@@ -21,7 +21,7 @@ from ood.model.appvalues import INSTANCES_MAX
 from ood.model.names import parse_app_name
 from ood.model.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
 from ood.model.rulevalues import MAINTENANCE
-from ood.model.schema import NOTICE
+from ood.model.schema import USER_SIGNAL
 from ood.model.status import AppStatus
 from ood.model.valuetypes import ValueType
 
@@ -52,7 +52,7 @@ SCALE = Body(
     _NO_NUMBER,
 )
 
-SIGNAL = Body("Signal", {"signal": NOTICE}, ("signal",))
+SIGNAL = Body("Signal", {"signal": USER_SIGNAL}, ("signal",))
 
 _NO_BOOLEAN = "is missing or not a boolean"
 _ON = described("boolean", "Whether to start or end maintenance.")

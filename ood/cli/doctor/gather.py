@@ -38,11 +38,11 @@ from ood.common.userfiles import Identity, user_of
 from ood.errors import OodError
 from ood.model.apptypes import PROXY, STATIC
 from ood.model.cluster import Machine, runs_on
+from ood.model.conflicts import check_listeners
 from ood.model.document import App, Document
 from ood.model.hostnames import LOCAL_SUFFIXES
 from ood.model.release import placed
 from ood.model.schema.checks import read_document
-from ood.model.together import check_listeners
 from ood.net.interfaces import addresses
 from ood.procmon.system.command import NodeRuntime, command, package
 

@@ -22,10 +22,10 @@ from ood.common.atomic import replace_file
 from ood.common.background import InThread, Pending
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
+from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, Settings
 from ood.model.merge import merged, on_machine, shared_part
 from ood.model.schema import parse_document
-from ood.model.together import check_together
 from ood.store.file import FileStore
 
 DOCUMENT = "document"
@@ -262,7 +262,7 @@ class ClusterStore(BackgroundService):
         """Apply manual edits of the file to the shared document."""
         document = merged(self._in_file, shared_part(edited), shared)
         try:
-            check_together(on_machine(document, edited.settings))
+            check_conflicts(on_machine(document, edited.settings))
         except InvalidError as error:
             problem = f"{self._file.path} conflicts with changes on other machines: {error.message}"
             raise StoreError(problem, "fix it, then run: ood config --reload") from None

@@ -20,9 +20,9 @@ from ood.data.contents.directories import CWD, DATA, RELEASE, opened, site_direc
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
 from ood.interfaces import IAppData, INodeVersions, IReleases
 from ood.model.apptypes import PROXY
+from ood.model.conflicts import check_change
 from ood.model.document import App, Document, free_port
 from ood.model.release import Order, Release, data_directory
-from ood.model.together import check_change
 from ood.procmon.core.releases import release_id
 from ood.procmon.core.usernames import PREFIX, candidates
 from ood.procmon.core.written import UNWATCHED

@@ -47,29 +47,29 @@ _KEEPS_SESSIONS = re.compile(
 
 @dataclass(frozen=True)
 class Sharing:
-    """:ivar alone: why it can only have one worker; empty if it can have more.
-    :ivar staying: why it needs sticky sessions; empty if it doesn't.
+    """:ivar single_worker: why it can only have one worker; empty if it can have more.
+    :ivar sticky: why it needs sticky sessions; empty if it doesn't.
     :ivar remark: any other note; usually empty.
     :ivar local: why it can run on one machine only; empty if no reason is known.
     """
 
-    alone: str = ""
-    staying: str = ""
+    single_worker: str = ""
+    sticky: str = ""
     remark: str = ""
     local: str = ""
 
 
 def sharing(packages: Collection[str]) -> Sharing:
     """Return known restrictions of an app that uses ``packages``."""
-    staying = _first(packages, NEEDS_STICKY)
+    sticky = _first(packages, NEEDS_STICKY)
     session = next((name for name in SESSIONS if name in packages), "")
-    if not staying and session and not any(map(_KEEPS_SESSIONS.search, packages)):
-        staying = f"{session} keeps its sessions in each worker's memory"
+    if not sticky and session and not any(map(_KEEPS_SESSIONS.search, packages)):
+        sticky = f"{session} keeps its sessions in each worker's memory"
     sqlite = next(filter(_SQLITE.search, sorted(packages)), "")
     remark = f"{sqlite}: workers that write at the same time wait for each other" if sqlite else ""
-    alone = _first(packages, SINGLE_WORKER)
-    local = alone or (f"{sqlite} keeps its data in a file" if sqlite else "")
-    return Sharing(alone, staying, remark, local)
+    single_worker = _first(packages, SINGLE_WORKER)
+    local = single_worker or (f"{sqlite} keeps its data in a file" if sqlite else "")
+    return Sharing(single_worker, sticky, remark, local)
 
 
 def _first(packages: Collection[str], table: Mapping[str, str]) -> str:

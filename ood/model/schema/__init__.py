@@ -6,7 +6,7 @@ The tables of keys are the source for validation, ``ood config``, the OpenAPI do
 
 from __future__ import annotations
 
-from ood.model.schema.app import APP_KEYS, NOTICE
+from ood.model.schema.app import APP_KEYS, USER_SIGNAL
 from ood.model.schema.changes import changed_app, changed_settings, check_settable, scaled
 from ood.model.schema.checks import check_app, check_document, check_settings, parse_document
 from ood.model.schema.key import Key, parse_value
@@ -16,8 +16,8 @@ __all__ = (
     "APP_KEYS",
     "AT_START",
     "MACHINE_SETTINGS",
-    "NOTICE",
     "SETTINGS_KEYS",
+    "USER_SIGNAL",
     "Key",
     "changed_app",
     "changed_settings",

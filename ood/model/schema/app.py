@@ -35,7 +35,7 @@ def _signal(*names: str) -> valuetypes.ValueType:
 
 
 STOP_SIGNAL = _signal(*STOP_SIGNALS)
-NOTICE = _signal(*USER_SIGNALS)
+USER_SIGNAL = _signal(*USER_SIGNALS)
 
 
 APP_KEYS: Mapping[str, Key] = {

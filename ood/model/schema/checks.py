@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from ood.errors import Fault, InvalidError
+from ood.model.conflicts import check_conflicts
 from ood.model.document import SCHEMA_VERSION, App, Document, Settings, names_by_key
 from ood.model.names import APP_NAME_ALLOWED, parse_app_name
 from ood.model.schema.app import APP_KEYS
@@ -17,7 +18,6 @@ from ood.model.schema.key import Key, parse_values
 from ood.model.schema.services import read_services
 from ood.model.schema.settings import SETTINGS_KEYS
 from ood.model.services import Service
-from ood.model.together import check_together
 from ood.text.encoding import Position, TextError
 from ood.text.jsontext import parse_json, positions
 
@@ -73,7 +73,7 @@ def check_document(plain: Any) -> Document:
     :raises InvalidError: with all errors, each with its full key path.
     """
     document = parse_document(plain)
-    check_together(document)
+    check_conflicts(document)
     return document
 
 

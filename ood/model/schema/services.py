@@ -199,7 +199,7 @@ FIELD_ALIASES = {"UpperThreshold": "upper_threshold", "LowerThreshold": "lower_t
 
 
 @dataclass(frozen=True)
-class Leeway:
+class Leniency:
     """What requests may leave out or repeat, unlike a stored document.
 
     :ivar address_of: returns the address of a network interface, None if it has none; a service may
@@ -214,27 +214,27 @@ class Leeway:
     later_wins: bool = False
 
 
-STRICT = Leeway()
+STRICT = Leniency()
 
 
-def read_services(raw: object, at: str = "", leeway: Leeway = STRICT) -> tuple[Service, ...]:
+def read_services(raw: object, at: str = "", leniency: Leniency = STRICT) -> tuple[Service, ...]:
     """Return the services of a JSON array; ids must differ.
 
     :param at: path of the array, for errors.
     """
-    return _read(lambda faults: _services(raw, at, faults, leeway))
+    return _read(lambda faults: _services(raw, at, faults, leniency))
 
 
-def read_service(raw: object, leeway: Leeway = STRICT) -> Service:
-    return _read(lambda faults: _service(raw, "", faults, leeway))
+def read_service(raw: object, leniency: Leniency = STRICT) -> Service:
+    return _read(lambda faults: _service(raw, "", faults, leniency))
 
 
-def read_server(raw: object, service: Service, leeway: Leeway = STRICT) -> Server:
-    return _read(lambda faults: _server(raw, "", service, faults, leeway))
+def read_server(raw: object, service: Service, leniency: Leniency = STRICT) -> Server:
+    return _read(lambda faults: _server(raw, "", service, faults, leniency))
 
 
-def read_servers(raw: object, service: Service, leeway: Leeway = STRICT) -> tuple[Server, ...]:
-    return _read(lambda faults: _servers(raw, "", service, faults, leeway))
+def read_servers(raw: object, service: Service, leniency: Leniency = STRICT) -> tuple[Server, ...]:
+    return _read(lambda faults: _servers(raw, "", service, faults, leniency))
 
 
 def _read(reader: Callable[[list[Fault]], Value]) -> Value:
@@ -295,35 +295,35 @@ def _items(raw: object, at: str, faults: list[Fault]) -> list[tuple[str, object]
     return []
 
 
-def _services(raw: object, at: str, faults: list[Fault], leeway: Leeway) -> tuple[Service, ...]:
+def _services(raw: object, at: str, faults: list[Fault], leniency: Leniency) -> tuple[Service, ...]:
     items = _items(raw, at, faults)
-    services = [_service(item, path, faults, leeway) for path, item in items]
-    return _distinct(services, items, faults, leeway)
+    services = [_service(item, path, faults, leniency) for path, item in items]
+    return _distinct(services, items, faults, leniency)
 
 
 Entry = TypeVar("Entry", Service, Server)
 
 
 def _distinct(
-    entries: list[Entry], items: list[tuple[str, object]], faults: list[Fault], leeway: Leeway
+    entries: list[Entry], items: list[tuple[str, object]], faults: list[Fault], leniency: Leniency
 ) -> tuple[Entry, ...]:
     """Return the entries; duplicate ids are an error, unless the later one may win."""
     if faults:  # placeholders for invalid values would look like duplicates
         return tuple(entries)
     seen: dict[str, str] = {}
     for (at, _), entry in zip(items, entries, strict=True):
-        if entry.id in seen and not leeway.later_wins:
+        if entry.id in seen and not leniency.later_wins:
             faults.append(Fault(at, f"{entry.id} is already {seen[entry.id]}"))
         seen.setdefault(entry.id, at)
     return tuple({entry.id: entry for entry in entries}.values())
 
 
-def _service(raw: object, at: str, faults: list[Fault], leeway: Leeway) -> Service:
+def _service(raw: object, at: str, faults: list[Fault], leniency: Leniency) -> Service:
     fields = _Fields(SERVICE_KEYS, raw, at, faults)
-    if leeway.address_of is None:
+    if leniency.address_of is None:
         fields.refuse(["interface"], "is only known to the API")
     elif "interface" in fields:  # it takes precedence over a host
-        found = leeway.address_of(fields["interface"])
+        found = leniency.address_of(fields["interface"])
         if found is None:
             fields.wrong("interface", f"{show(fields['interface'])} has no address on this machine")
         fields["host"] = fields.given["host"] = found or ALL_IPV4
@@ -344,7 +344,9 @@ def _service(raw: object, at: str, faults: list[Fault], leeway: Leeway) -> Servi
     service = Service(**values)
     _check_netmask(fields, service)
     path = f"{at}.servers" if at else "servers"
-    return service.with_servers(_servers(fields.get("servers", ()), path, service, faults, leeway))
+    return service.with_servers(
+        _servers(fields.get("servers", ()), path, service, faults, leniency)
+    )
 
 
 def _check_netmask(fields: _Fields, service: Service) -> None:
@@ -360,24 +362,26 @@ def _check_netmask(fields: _Fields, service: Service) -> None:
 
 
 def _servers(
-    raw: object, at: str, service: Service, faults: list[Fault], leeway: Leeway
+    raw: object, at: str, service: Service, faults: list[Fault], leniency: Leniency
 ) -> tuple[Server, ...]:
     items = _items(raw, at, faults)
     if len(items) > MOST_SERVERS:
         faults.append(Fault(at or "body", f"has {len(items)} servers", f"at most {MOST_SERVERS}"))
         return ()
-    servers = [_server(item, path, service, faults, leeway) for path, item in items]
-    return _distinct(servers, items, faults, leeway)
+    servers = [_server(item, path, service, faults, leniency) for path, item in items]
+    return _distinct(servers, items, faults, leniency)
 
 
-def _server(raw: object, at: str, service: Service, faults: list[Fault], leeway: Leeway) -> Server:
+def _server(
+    raw: object, at: str, service: Service, faults: list[Fault], leniency: Leniency
+) -> Server:
     fields = _Fields(SERVER_KEYS, raw, at, faults)
     marked = service.type == "fwmark"
     if fields.given.get("app"):
         _check_app(fields, service)
     else:
         fields.need("host", *([] if marked else ["port"]))
-        _choose_forwarder(fields, service, leeway)
+        _choose_forwarder(fields, service, leniency)
     server = Server(**fields.of(Server))
     if server.lower_threshold > server.upper_threshold:
         limit = f"at most upper_threshold ({server.upper_threshold})"
@@ -401,12 +405,12 @@ def _check_app(fields: _Fields, service: Service) -> None:
     fields["forwarder"] = "m"
 
 
-def _choose_forwarder(fields: _Fields, service: Service, leeway: Leeway) -> None:
+def _choose_forwarder(fields: _Fields, service: Service, leniency: Leniency) -> None:
     """Apply the default forwarder, or relaying if the server's IP family differs from the
     service's.
     """
-    forwarder = fields.setdefault("forwarder", leeway.forwarder)
-    if forwarder == ANY_FORWARDER != leeway.forwarder:
+    forwarder = fields.setdefault("forwarder", leniency.forwarder)
+    if forwarder == ANY_FORWARDER != leniency.forwarder:
         fields.wrong("forwarder", BAD_FORWARDER)
     if "host" in fields and (":" in fields["host"]) != (service.family == 6):
         if service.type != "tcp" or fields.given.get("forwarder", "") not in OPEN_FORWARDERS:

@@ -22,7 +22,7 @@ from twisted.logger import Logger
 from ood.common.background import InThread, to_the_end
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import UnavailableError
-from ood.model.nodeversions import Version, parse_version, spelled
+from ood.model.nodeversions import Version, format_version, parse_version
 from ood.procmon.nodes.pip import PipIndex
 from ood.procmon.nodes.releases import NodeReleases
 from ood.procmon.nodes.wheel import link_programs, unpack
@@ -90,7 +90,7 @@ class NodeInstaller:
         output = await self._last_line(node)
         if parse_version(output) == version:
             return
-        reason = f"Node {spelled(version)} doesn't run on this machine"
+        reason = f"Node {format_version(version)} doesn't run on this machine"
         if library := _LIBRARY.search(output):
             name, number = library.groups()
             hint = f"install it: apt install {quote(name + number)}"
@@ -149,13 +149,13 @@ class NodeInstaller:
         await self._lock.acquire()
         try:
             if version not in self.installed():
-                progress(f"fetching Node {spelled(version)}")
+                progress(f"fetching Node {format_version(version)}")
                 await self._install(version)
         finally:
             self._lock.release()
 
     async def _install(self, version: Version) -> None:
-        target = self._directory / spelled(version)
+        target = self._directory / format_version(version)
         partial = target.with_name(target.name + PARTIAL)
         with self._scratch_directory() as scratch, self._scratch_directory() as pip_scratch:
             await self._remove(partial)
@@ -165,7 +165,7 @@ class NodeInstaller:
                 await self._run("sync", "-f", str(partial))
                 partial.rename(target)
             except OSError as error:
-                reason = f"can't unpack Node {spelled(version)}: {error.strerror}"
+                reason = f"can't unpack Node {format_version(version)}: {error.strerror}"
                 raise UnavailableError(reason, "is the disk full?") from None
             finally:
                 await to_the_end(self._remove(partial))

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from ood.common.system import SYSTEM_PATH
 from ood.errors import UnavailableError
-from ood.model.nodeversions import Version, parse_version, spelled
+from ood.model.nodeversions import Version, format_version, parse_version
 from ood.procmon.system.accounts import find, nobody, obstacle
 from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import Runner
@@ -63,7 +63,7 @@ class PipIndex:
 
         :raises UnavailableError: that failed.
         """
-        requirement = f"{PACKAGE}=={spelled(version)}"
+        requirement = f"{PACKAGE}=={format_version(version)}"
         options = ("--no-deps", "--only-binary=:all:", "--progress-bar=off", f"--dest={scratch}")
         await self._pip(scratch, DOWNLOAD_SECONDS_MAX, "download", *options, requirement)
         found = [

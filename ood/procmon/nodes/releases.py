@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.errors import UnavailableError
-from ood.model.nodeversions import SAFER, Version, parse_version, spelled
+from ood.model.nodeversions import SAFER, Version, format_version, parse_version
 from ood.procmon.archives.unpack import downloader_environment, separate
 from ood.procmon.system.accounts import nobody
 from ood.procmon.system.runner import Runner
@@ -76,7 +76,7 @@ class NodeReleases:
 
         :raises UnavailableError: that failed.
         """
-        await self._run(scratch, DOWNLOAD_SECONDS_MAX, spelled(version))
+        await self._run(scratch, DOWNLOAD_SECONDS_MAX, format_version(version))
         return scratch / "node"
 
     async def _run(self, scratch: Path, seconds: float, version: str = "") -> list[str]:

@@ -16,7 +16,7 @@ from datetime import date
 from typing import IO, Any, Protocol
 
 from ood.common.bootstrap import become
-from ood.model.nodeversions import SAFER, Version, parse_range, parse_version, spelled
+from ood.model.nodeversions import SAFER, Version, format_version, parse_range, parse_version
 from ood.procmon.archives.download import download
 from ood.procmon.archives.entry import ArchiveError
 from ood.procmon.archives.program import fill
@@ -63,11 +63,11 @@ class Releases:
                 yield version, bool(release.get("security"))
 
     def get(self, version: Version, target: str) -> None:
-        base_url = f"{self._url}/v{spelled(version)}"
+        base_url = f"{self._url}/v{format_version(version)}"
         with download(f"{base_url}/SHASUMS256.txt", self._scratch) as file:
             lines = file.read(INDEX_BYTES_MAX).decode("utf-8", "replace").splitlines()
         digests = {name: digest for digest, name in map(str.split, filter(None, lines))}
-        name = f"node-v{spelled(version)}-{self._kind}.tar"
+        name = f"node-v{format_version(version)}-{self._kind}.tar"
         found = next((name + end for end in (".xz", ".gz") if name + end in digests), None)
         if found is None:
             raise ArchiveError(f"{base_url} has no {name}.xz")
@@ -87,11 +87,11 @@ class Registry:
     def versions(self) -> Iterator[tuple[Version, bool]]:
         for text in self._package(f"node-{self._kind}"):
             version = parse_version(text)
-            if version is not None and spelled(version) == text:
+            if version is not None and format_version(version) == text:
                 yield version, False
 
     def get(self, version: Version, target: str) -> None:
-        node = self._package(f"node-{self._kind}")[spelled(version)]
+        node = self._package(f"node-{self._kind}")[format_version(version)]
         with self._archive(node) as archive, self._archive(self._npm(version)) as npm:
             fill(archive, target, "bin/node")
             os.makedirs(f"{target}/{NPM}")
@@ -108,12 +108,12 @@ class Registry:
         found = {}
         for text, metadata in self._package("npm").items():
             version = parse_version(text)
-            if version is not None and spelled(version) == text and version[0] <= major:
+            if version is not None and format_version(version) == text and version[0] <= major:
                 engines = metadata.get("engines", {}).get("node", "*")
                 if node in parse_range(engines if isinstance(engines, str) else "*", FUTURE):
                     found[version] = metadata
         if not found:
-            raise ArchiveError(f"the registry has no npm for Node {spelled(node)}")
+            raise ArchiveError(f"the registry has no npm for Node {format_version(node)}")
         newest: Mapping[str, Any] = found[max(found)]
         return newest
 
@@ -173,7 +173,7 @@ def main(user: str) -> int:
 
 
 def _list(source: Source) -> None:
-    found = [f"{spelled(version)}{SAFER * safer}" for version, safer in source.versions()]
+    found = [f"{format_version(version)}{SAFER * safer}" for version, safer in source.versions()]
     if not found:
         raise ArchiveError("it has no Node for this platform")
     print("\n".join(found))

@@ -18,9 +18,9 @@ from ood.model.nodeversions import (
     GUARDED_SINCE,
     Range,
     Version,
+    format_version,
     parse_range,
     proven,
-    spelled,
     supported_lts,
 )
 from ood.procmon.core.lockfiles import PackageRequirements, Requirement, package_requirements
@@ -111,7 +111,7 @@ def required_by(
         if machine is None:
             return RequiredVersion(supported_lts(today()), "Node", "this machine has no Node")
         if machine[0] < GUARDED_SINCE:
-            why = f"the machine's Node {spelled(machine)} is too old"
+            why = f"the machine's Node {format_version(machine)} is too old"
             return RequiredVersion(supported_lts(today()), "Node", why)
     return required
 

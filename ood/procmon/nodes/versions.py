@@ -32,11 +32,11 @@ from ood.model.nodeversions import (
     Range,
     Version,
     best,
+    format_version,
     of_major,
     parse_version,
     proven,
     shortcoming,
-    spelled,
     supported_lts,
 )
 from ood.procmon.nodes.installer import NodeInstaller, Progress, UnusableNodeError
@@ -90,8 +90,8 @@ class _Offer:
         """Return an error that names the unavailable version and the available ones."""
         if self.fault is not None:
             return self.fault
-        newest = {version[0]: spelled(version) for version in sorted(self.versions)}
-        own = [f"{spelled(self.machine)} (the machine's)"] if self.machine else []
+        newest = {version[0]: format_version(version) for version in sorted(self.versions)}
+        own = [f"{format_version(self.machine)} (the machine's)"] if self.machine else []
         allowed = ", ".join([*own, *newest.values()])
         return InvalidError([Fault("node", f"{required.text} is not available", allowed)])
 
@@ -164,7 +164,7 @@ class NodeVersions(TaskService):
 
     def present(self) -> list[str]:
         """Return the installed versions, except the machine's own."""
-        return [spelled(version) for version in self._installer.installed()]
+        return [format_version(version) for version in self._installer.installed()]
 
     def machine(self) -> Deferred[Version | None]:
         """Fire with the version of the machine's own Node; None if there is none."""
@@ -323,15 +323,15 @@ class NodeVersions(TaskService):
         before = parse_version(app.node_version())
         if before is not None:
             if before in installed and before in allowed:
-                return spelled(before)
+                return format_version(before)
             same_major = best(allowed & of_major(before[0]), installed, today())
             if same_major is not None:
-                return spelled(same_major)
+                return format_version(same_major)
         if machine is not None and machine in allowed:
             return SYSTEM
         lines = [] if newest else proven(allowed, today())
         version = best(allowed & of_major(lines[0]) if lines else allowed, installed, today())
-        return None if version is None else spelled(version)
+        return None if version is None else format_version(version)
 
     async def _offer(self, machine: Version | None) -> _Offer:
         try:
@@ -353,7 +353,7 @@ class NodeVersions(TaskService):
                 except UnavailableError as error:
                     offer.give_up(version, error)
                 else:
-                    return spelled(version)
+                    return format_version(version)
         return None
 
     async def _fallback(
@@ -410,7 +410,9 @@ class NodeVersions(TaskService):
         offered = await self._refresh_offered()
         version = max((other for other in offered if other in allowed), default=before)
         await self._installer.fetch(max(version, before), lambda _: None)
-        return NodeChoice(version=spelled(max(version, before)), because=app.node_choice.because)
+        return NodeChoice(
+            version=format_version(max(version, before)), because=app.node_choice.because
+        )
 
 
 async def _check_options(runner: Runner, node: str, app: App) -> None:

@@ -98,7 +98,7 @@ class Worker:
         self.state = "launching"
         self.was_online = False
         self.tree = ProcessTree(clock, self.pid, record.began, token=self.token, group=group)
-        self.endpoints = WorkerEndpoints(app, self, record.own_port or record.app.told_port)
+        self.endpoints = WorkerEndpoints(app, self, record.own_port or record.app.env_port)
         self._output = WorkerOutput(clock, context.logs, app.name, self.instance)
         self.evidence = CrashEvidence(
             clock, context.oom, reports, self._output.tail, context.runtime
@@ -135,7 +135,7 @@ class Worker:
         """Watch the start of a new process."""
         self._persist()
         if self.mode == "cluster" and self._ipc is not None:
-            endpoint = self.endpoints.add_cluster(self.settings.told_port, self._ipc.send)
+            endpoint = self.endpoints.add_cluster(self.settings.env_port, self._ipc.send)
             self._ipc.blocked_changed = endpoint.handoffs.blocked_changed
         self.app.publish_worker(self.instance, self.pid, self.state)
         own_port = self._record.own_port

@@ -10,8 +10,8 @@ from ood.control.checks import single_machine_reason
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
 from ood.model.apptypes import PROXY
 from ood.model.cluster import Machine, runs_on
+from ood.model.conflicts import check_change
 from ood.model.document import FIRST_APP_PORT, App, Document, free_port
-from ood.model.together import check_change
 
 KEEP, REMOVE = "keep", "remove"
 """Choices for a machine's apps when it joins a cluster."""

@@ -68,10 +68,10 @@ from ood.model.cluster import (
     MEMBERS_PORT,
     Backup,
     Machine,
+    MachineOptions,
     NewCluster,
     Newcomer,
     NewMember,
-    Place,
 )
 from ood.model.document import App, Document
 from ood.model.merge import shared_part
@@ -381,7 +381,7 @@ class Founder:
         return True
 
 
-def _machine(place: Place) -> Machine:
+def _machine(place: MachineOptions) -> Machine:
     """Return the description of this machine for the roster."""
     return Machine(
         name=machine_name(place.name, socket.gethostname()),

@@ -17,9 +17,9 @@ PUBLIC = ("settings.httpPort", "settings.httpsPort")
 """Ports bound on all addresses; the others are loopback only."""
 
 
-def check_together(document: Document) -> None:
-    """:raises InvalidError: with all errors of :func:`together_faults`."""
-    faults = together_faults(document)
+def check_conflicts(document: Document) -> None:
+    """:raises InvalidError: with all errors of :func:`conflicts`."""
+    faults = conflicts(document)
     if faults:
         raise InvalidError(faults)
 
@@ -35,9 +35,9 @@ def check_change(
     :param machine: IP addresses of this machine, for finding loops.
     :raises InvalidError: with all new errors.
     """
-    faults = together_faults(after, root=root, machine=machine)
+    faults = conflicts(after, root=root, machine=machine)
     if faults:
-        known = set(together_faults(before, root=root, machine=machine))
+        known = set(conflicts(before, root=root, machine=machine))
         new = [fault for fault in faults if fault not in known]
         if new:
             raise InvalidError(new)
@@ -54,7 +54,7 @@ def check_listeners(settings: Settings, *, root: bool) -> None:
         raise InvalidError(faults)
 
 
-def together_faults(
+def conflicts(
     document: Document, *, root: bool | None = None, machine: Set[str] = frozenset()
 ) -> list[Fault]:
     """Return conflicts of names and ports, circular dependencies, and incompatible settings.
