@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ood.api.adminpage import FILES, POLICY, TYPES, Assets
+from ood.events import KINDS
 from tests.api.support import Answer, ApiCase
 
 SENT_BYTES_MAX = 80 * 1024
@@ -83,6 +84,11 @@ class PageFilesTests(ApiCase):
         self.assertLess(sum(map(len, sent)), SENT_BYTES_MAX)
         first = {"index.html", "page.css", "theme.js", "icon.svg", *imported("page.js")}
         self.assertLess(sum((FILES / name).stat().st_size for name in first), FIRST_BYTES_MAX)
+
+    def test_event_kinds(self) -> None:
+        """The page subscribes to every kind of event: an EventSource drops the others."""
+        listed = (FILES / "js/live.js").read_text().split("EVENT_KINDS = [")[1].split("]")[0]
+        self.assertEqual(set(re.findall(r"\w+", listed)), set(KINDS))
 
     def test_etag(self) -> None:
         """What a browser has already is not sent again."""

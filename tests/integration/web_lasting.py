@@ -91,6 +91,23 @@ class Lasting(WebPageCase):
             "config", "--app", "shop", "--unset", "killTimeout", "--unset", "maxRestarts"
         )
 
+    def test_object_changed_elsewhere(self) -> None:
+        """The other value of a setting that is an object is shown as JSON."""
+        self.show("#/apps/shop")
+        self.show("#/apps/shop/all")
+        self.page.get_by_label("env", exact=True).fill('{"A": "mine"}')
+        self.service.ood("config", "--app", "shop", "--set", "env.A", "theirs")
+        self.addCleanup(self.service.ood, "config", "--app", "shop", "--unset", "env.A")
+        fault = self.page.locator(".setting .wrong:visible").inner_text()
+        self.button("Discard").click()
+        self.assertIn('"A":"theirs"', fault)
+
+    def test_fault_without_field(self) -> None:
+        """A fault that the form has no field for names its key once."""
+        script = "async (faults) => (await import('/ui/js/ui.js')).showFaults([], faults)"
+        left = self.page.evaluate(script, [{"key": "cwd", "problem": "is missing"}])
+        self.assertEqual(left, ["cwd: is missing"])
+
     def test_unsaved(self) -> None:
         """What one has edited is there again after another view, and after a new log-in."""
         page = self.browser.page()

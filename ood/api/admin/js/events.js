@@ -2,7 +2,7 @@
 
 import { List, h, icon, text } from "./dom.js";
 import { literally, on, when } from "./format.js";
-import { events, link } from "./live.js";
+import { EVENT_KINDS, events, link } from "./live.js";
 import { heading, searchInput } from "./ui.js";
 
 const TONES = {
@@ -55,8 +55,7 @@ export function eventsView(root) {
   const find = searchInput("Filter events");
   const kind = h("select", { "aria-label": "Kind of event" }, h("option", { value: "" }, "All except worker states"),
     h("option", { value: "*" }, "Everything"),
-    ["worker", "death", "errored", "recovered", "restart", "deploy", "configured", "certificate", "health"]
-      .map((one) => h("option", { value: one }, one)));
+    EVENT_KINDS.map((one) => h("option", { value: one }, one)));
   const wanted = (event) => (kind.value === "*" || (kind.value ? event.kind === kind.value : event.kind !== "worker"))
     && `${event.app} ${event.text}`.toLowerCase().includes(find.value.trim().toLowerCase());
   const all = feed({ many: 200, wanted });

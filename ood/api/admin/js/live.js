@@ -8,8 +8,8 @@ const EVENTS_KEPT = 400;
 const HIDDEN_MS = 60_000;
 const SILENT_MS = 10_000;
 const ANSWER_MS = 8_000;
-const EVENT_KINDS = ["worker", "death", "errored", "recovered", "restart", "deploy", "configured",
-  "certificate", "health"];
+export const EVENT_KINDS = ["worker", "death", "errored", "recovered", "restart", "deploy", "configured",
+  "certificate", "backup", "health"];
 
 /** The apps by name, as the API tells them, each with sums over its workers in `sum`. */
 export const apps = new Map();

@@ -85,7 +85,8 @@ function editor(schema, doc, preset) {
 }
 
 function spelled(value, units) {
-  if (Array.isArray(value)) return value.join(",");
+  if (Array.isArray(value) && value.every((one) => typeof one !== "object")) return value.join(",");
+  if (typeof value === "object") return JSON.stringify(value);
   return units && typeof value === "number" ? shortest(value, units) : String(value);
 }
 

@@ -205,10 +205,10 @@ export function showFaults(fields, faults) {
   let first = null;
   for (const { key, problem, allowed } of faults) {
     const at = fields.find((one) => one.name === key || key.startsWith(`${one.name}.`));
-    const said = `${key === at?.name ? "" : `${key} `}${problem}${allowed ? ` (allowed: ${allowed})` : ""}`;
+    const said = `${problem}${allowed ? ` (allowed: ${allowed})` : ""}`;
     if (!at) left.push(`${key}: ${said}`);
     else {
-      at.fault(said);
+      at.fault(key === at.name ? said : `${key} ${said}`);
       first ??= at;
     }
   }
