@@ -56,7 +56,7 @@ class MachinesPageTests(SynchronousTestCase):
         self.server.stdin.write("server3\n")
         self.server.stdin.flush()
         self.show("#/")
-        self.page.locator(".notice li", has_text="server3 doesn't answer").get_by_text(
+        self.page.locator(".notice li", has_text="server3 is not responding").get_by_text(
             "See"
         ).click()
         self.page.locator("tbody tr", has_text="server3").get_by_text("down").wait_for()

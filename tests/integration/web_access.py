@@ -66,7 +66,7 @@ class LogIn(WebPageCase):
         self.button("Add user").click()
         self.dialog().get_by_label("Name").fill("bob")
         self.dialog().get_by_label("Password").fill("horse")
-        self.dialog().get_by_label("May only look").check()
+        self.dialog().get_by_label("Read-only").check()
         self.button("Add", self.dialog()).click()
         self.dialog().get_by_text("is too short").wait_for()
         self.dialog().get_by_label("Password").fill("correct horse")
@@ -77,7 +77,7 @@ class LogIn(WebPageCase):
         page.get_by_label("Name").fill("bob")
         page.get_by_label("Password").fill("wrong horse")
         page.get_by_role("button", name="Log in").click()
-        page.get_by_text("The name or the password is wrong").wait_for()
+        page.get_by_text("Wrong name or password").wait_for()
         page.get_by_label("Password").fill("correct horse")
         page.get_by_role("button", name="Log in").click()
         page.get_by_role("heading", name="shop").wait_for()
@@ -206,10 +206,10 @@ class Access(WebPageCase):
         keyboard.press("Enter")
         self.tab_to("Stop")
         keyboard.press("Enter")
-        self.said("shop is stopped")
+        self.said("shop stopped")
         self.page.locator("button:focus", has_text="Start").wait_for()
         keyboard.press("Enter")
-        self.said("shop is started")
+        self.said("shop started")
 
     def test_keyboard_goes_on(self) -> None:
         """Where a button or its row is gone, the keyboard is still beside it."""
@@ -240,13 +240,13 @@ class Access(WebPageCase):
 
     def test_colours(self) -> None:
         """The colours are the system's until others are chosen, which are kept."""
-        button = self.page.get_by_role("button", name="Colours")
+        button = self.page.get_by_role("button", name="Theme")
         for word in ("light", "dark"):
             button.click()
-            self.page.get_by_role("button", name=f"Colours: {word}").wait_for()
+            self.page.get_by_role("button", name=f"Theme: {word}").wait_for()
             scheme = "getComputedStyle(document.documentElement).colorScheme"
             self.assertEqual(self.page.evaluate(scheme), word)
         self.page.reload()
-        self.page.get_by_role("button", name="Colours: dark").wait_for()
+        self.page.get_by_role("button", name="Theme: dark").wait_for()
         button.click()
-        self.page.get_by_role("button", name="Colours: the system's").wait_for()
+        self.page.get_by_role("button", name="Theme: system").wait_for()

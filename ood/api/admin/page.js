@@ -1,11 +1,10 @@
-// Logs in, and shows the view that the address names.
+// Entry point: login, routing by URL fragment, and the theme switch.
 
-import { KEY, ask, keep, key, lazy, logIn, logOut, session } from "./js/api.js";
-import { h, icon, show, text } from "./js/dom.js";
-import { keepFocus } from "./js/focus.js";
+import { KEY, lazy, logIn, logOut, request, session, sessionKey, storeKey } from "./js/api.js";
+import { h, icon, keepFocus, show, text } from "./js/dom.js";
 import { apps, builds, cluster, connect, disconnect, link, live } from "./js/live.js";
 import { overview } from "./js/overview.js";
-import { complain, empty, field, unshown } from "./js/ui.js";
+import { empty, field, loadError, showError } from "./js/ui.js";
 
 const NAV = [["", "Apps"], ["machines", "Machines"], ["certificates", "Certificates"], ["services", "Services"], ["backups", "Backups"], ["events", "Events"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
@@ -23,38 +22,38 @@ const VIEWS = {
   about: lazy("./about.js", "aboutView"),
   add: lazy("./add.js", "addView"),
 };
-const SAID = {
+const LOGIN_ERRORS = {
   expired: "This link has expired or was already used. Get a new one with: ood web",
-  wrong: "The name or the password is wrong.",
+  wrong: "Wrong name or password.",
   refused: "Wrong token. It is in the file api-token in ood's home directory.",
 };
-const ASK = "Log in with your name and password, or with the link that this command prints on the server: sudo ood web";
-const ENDED = `Your session has ended. ${ASK}`;
-const AWAY_MS = 1200;
-const SLOW_MS = 250;
+const LOGIN_PROMPT = "Log in with your name and password, or with the link that this command prints on the server: sudo ood web";
+const SESSION_ENDED = `Your session has ended. ${LOGIN_PROMPT}`;
+const OFFLINE_DELAY_MS = 1200;
+const LOADING_DELAY_MS = 250;
 
 const main = document.getElementById("main");
 const nav = document.getElementById("nav");
-const away = document.getElementById("away");
+const offlineBanner = document.getElementById("away");
 const linkState = document.getElementById("link");
 let view = null;
-let routes = 0;
+let lastRouteId = 0;
 let routed = false;
-let unloaded = false;
+let loadFailed = false;
 let version = "";
-let wait = 0;
+let bannerTimer = 0;
 
-nav.append(...NAV.map(([path, word]) => h("a", { href: `#/${path}`, "data-view": path }, word)));
+nav.append(...NAV.map(([path, label]) => h("a", { href: `#/${path}`, "data-view": path }, label)));
 
-/** Have the keyboard go on where one is: at the title, or within an app at the tab that was chosen. */
+/** Focus the title after navigation, or the selected tab within the same app. */
 function focusTitle(sameApp) {
   const title = (sameApp && main.querySelector(".tabs [aria-current]"))
-    || ([...main.querySelectorAll("h1")].find((one) => !one.closest("[hidden]")) ?? main);
+    || ([...main.querySelectorAll("h1")].find((item) => !item.closest("[hidden]")) ?? main);
   title.focus({ preventScroll: true });
 }
 
-/** The parts of the address; one that is no address leads to the overview. */
-function place() {
+/** Return the segments of the URL fragment; none if it is malformed. */
+function routeSegments() {
   try {
     return location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);
   } catch {
@@ -63,48 +62,48 @@ function place() {
 }
 
 async function route() {
-  const [name = "", ...rest] = place();
+  const [name = "", ...rest] = routeSegments();
   const make = VIEWS[name] ?? overview;
-  routes += 1;
-  const mine = routes;
+  lastRouteId += 1;
+  const id = lastRouteId;
   view?.close?.();
   view = null;
   const root = h("div.view");
   const sameApp = name === "apps" && rest[0] === main.dataset.app;
   main.dataset.app = name === "apps" ? rest[0] : "";
-  for (const one of nav.children) {
-    const here = one.dataset.view === name || (["apps", "add"].includes(name) && !one.dataset.view) || (name === "notifications" && one.dataset.view === "events");
-    if (here) one.setAttribute("aria-current", "page");
-    else one.removeAttribute("aria-current");
+  for (const item of nav.children) {
+    const current = item.dataset.view === name || (["apps", "add"].includes(name) && !item.dataset.view) || (name === "notifications" && item.dataset.view === "events");
+    if (current) item.setAttribute("aria-current", "page");
+    else item.removeAttribute("aria-current");
   }
-  // A question is about what was shown before.
-  for (const one of document.querySelectorAll("dialog")) one.close();
-  let made = null;
-  unloaded = false;
-  // What is still shown belongs to the entry before.
+  // Open dialogs belong to the previous view.
+  for (const item of document.querySelectorAll("dialog")) item.close();
+  let next = null;
+  loadFailed = false;
+  // Disable the previous view while the next one loads.
   main.inert = true;
-  const slow = setTimeout(() => main.replaceChildren(empty("Loading …")), SLOW_MS);
+  const slow = setTimeout(() => main.replaceChildren(empty("Loading …")), LOADING_DELAY_MS);
   try {
-    made = await make(root, ...rest);
+    next = await make(root, ...rest);
   } catch (problem) {
     if (problem.status === 401) return;
-    unloaded = mine === routes;
-    root.replaceChildren(h("h1", { tabindex: "-1" }, "This can't be shown"), unshown(problem, route));
+    loadFailed = id === lastRouteId;
+    root.replaceChildren(h("h1", { tabindex: "-1" }, "This page could not be loaded"), loadError(problem, route));
   } finally {
     clearTimeout(slow);
-    if (mine === routes) main.inert = false;
+    if (id === lastRouteId) main.inert = false;
   }
-  if (mine !== routes || session.over) {
-    made?.close?.();
+  if (id !== lastRouteId || session.over) {
+    next?.close?.();
     return;
   }
-  view = made;
+  view = next;
   main.replaceChildren(root);
   main.dataset.view = location.hash;
   document.title = view?.title ? `${view.title} – ood` : "ood";
   view?.draw?.();
   if (!sameApp) scrollTo(0, 0);
-  for (const one of document.querySelectorAll("nav [aria-current]")) one.scrollIntoView({ block: "nearest", inline: "nearest" });
+  for (const item of document.querySelectorAll("nav [aria-current]")) item.scrollIntoView({ block: "nearest", inline: "nearest" });
   if (routed) focusTitle(sameApp);
   routed = true;
 }
@@ -115,68 +114,68 @@ live.addEventListener("draw", () => {
   view?.draw?.();
 });
 
-live.addEventListener("again", () => unloaded && route());
+live.addEventListener("again", () => loadFailed && route());
 
 live.addEventListener("link", () => {
-  clearTimeout(wait);
+  clearTimeout(bannerTimer);
   const open = link.state === "open";
   linkState.className = `link ${link.state}`;
   linkState.textContent = open ? "Live" : "Connecting";
-  if (open) show(away, false);
+  if (open) show(offlineBanner, false);
   else {
-    wait = setTimeout(() => {
-      away.textContent = "Lost the connection to ood: this is the last known state. Reconnecting …";
-      show(away, link.state === "away" && !session.over);
-    }, AWAY_MS);
+    bannerTimer = setTimeout(() => {
+      offlineBanner.textContent = "Lost the connection to ood: this is the last known state. Reconnecting …";
+      show(offlineBanner, link.state === "away" && !session.over);
+    }, OFFLINE_DELAY_MS);
   }
 });
 
-// -- log-in
+// -- login
 
-function shell(open) {
+function showChrome(open) {
   show(nav, open);
   show(linkState, open);
   show(document.getElementById("logout"), open);
 }
 
-async function enter() {
+async function startSession() {
   session.over = false;
-  const who = await ask("GET", "/session").catch(() => ({}));
+  const user = await request("GET", "/session").catch(() => ({}));
   if (session.over) return;
-  document.documentElement.dataset.may = who.readOnly ? "look" : "change";
-  text(document.getElementById("who"), who.name ?? "");
-  shell(true);
+  document.documentElement.dataset.access = user.readOnly ? "read" : "write";
+  text(document.getElementById("who"), user.name ?? "");
+  showChrome(true);
   connect();
   route();
 }
 
-function leave(said) {
+function showLogin(message) {
   if (session.over) return;
   session.over = true;
   disconnect();
-  for (const one of document.querySelectorAll("dialog")) one.close();
+  for (const item of document.querySelectorAll("dialog")) item.close();
   view?.close?.();
   view = null;
   apps.clear();
   builds.length = 0;
   link.loaded = false;
-  shell(false);
-  show(away, false);
+  showChrome(false);
+  show(offlineBanner, false);
   const name = field("user", "Name", h("input", { type: "text", autocomplete: "username" }), "Leave empty to use the token from the file api-token in ood's home.");
   const token = field("token", "Password or token", h("input", { type: "password", autocomplete: "current-password", required: true }));
   const button = h("button.btn.primary", "Log in");
   const form = h("form", { id: "login", class: "card login", method: "post", action: "/ui/login" },
-    h("h1", { tabindex: "-1" }, "Log in to ood"), h("p", { role: "status" }, said), name.node, token.node, button);
+    h("h1", { tabindex: "-1" }, "Log in to ood"), h("p", { role: "status" }, message), name.node, token.node, button);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     button.disabled = true;
     try {
       await logIn(name.control.value.trim(), token.control.value);
-      // Another ood may have begun to answer meanwhile: this page's scripts are of the one before.
-      if (version && version !== (await ask("GET", "/version")).ood) location.reload();
-      else enter();
+      // ood may have been updated since these scripts were loaded.
+      if (version && version !== (await request("GET", "/version")).ood) location.reload();
+      else startSession();
     } catch (problem) {
-      token.fault(problem.status !== 401 ? problem.message : name.control.value ? SAID.wrong : SAID.refused);
+      token.fault(problem.status !== 401 ? problem.message : name.control.value ? LOGIN_ERRORS.wrong : LOGIN_ERRORS.refused);
       token.control.focus();
     }
     button.disabled = false;
@@ -186,21 +185,21 @@ function leave(said) {
   token.control.focus();
 }
 
-session.addEventListener("ended", () => leave(SAID[first] ?? (key() ? ENDED : ASK)));
+session.addEventListener("ended", () => showLogin(LOGIN_ERRORS[initialHash] ?? (sessionKey() ? SESSION_ENDED : LOGIN_PROMPT)));
 document.getElementById("logout").addEventListener("click", async () => {
-  await logOut().catch(complain);
-  leave("You are logged out.");
+  await logOut().catch(showError);
+  showLogin("You are logged out.");
 });
 
-// -- colours
+// -- theme
 
-const THEMES = { "": ["auto", "the system's"], light: ["sun", "light"], dark: ["moon", "dark"] };
+const THEMES = { "": ["auto", "system"], light: ["sun", "light"], dark: ["moon", "dark"] };
 const themeButton = document.getElementById("theme");
 function showTheme() {
-  const [picture, word] = THEMES[document.documentElement.dataset.theme ?? ""];
+  const [picture, label] = THEMES[document.documentElement.dataset.theme ?? ""];
   themeButton.replaceChildren(icon(picture));
-  themeButton.title = `Colours: ${word}`;
-  themeButton.setAttribute("aria-label", `Colours: ${word}`);
+  themeButton.title = `Theme: ${label}`;
+  themeButton.setAttribute("aria-label", `Theme: ${label}`);
 }
 themeButton.addEventListener("click", () => {
   const names = Object.keys(THEMES);
@@ -219,25 +218,25 @@ document.querySelector(".skip").addEventListener("click", (event) => {
 
 keepFocus(main);
 
-let first = location.hash.slice(1);
-if (first.startsWith("key=")) keep(first.slice(4));
-if (first && !first.startsWith("/")) history.replaceState(null, "", location.pathname);
+let initialHash = location.hash.slice(1);
+if (initialHash.startsWith("key=")) storeKey(initialHash.slice(4));
+if (initialHash && !initialHash.startsWith("/")) history.replaceState(null, "", location.pathname);
 addEventListener("hashchange", () => {
   const now = location.hash.slice(1);
   if (now.startsWith("key=")) location.reload();
   else if (!session.over) route();
 });
-// Who logs in has done so for every page of this browser.
+// A login in another tab also applies to this one.
 addEventListener("storage", (event) => event.key === KEY && event.newValue && session.over && location.reload());
 try {
-  version = (await ask("GET", "/version")).ood;
-  first = "";
-  enter();
+  version = (await request("GET", "/version")).ood;
+  initialHash = "";
+  startSession();
 } catch (problem) {
-  first = "";
+  initialHash = "";
   if (problem.status !== 401) {
-    away.textContent = "ood isn't responding. Reconnecting …";
-    show(away, true);
+    offlineBanner.textContent = "ood isn't responding. Reconnecting …";
+    show(offlineBanner, true);
     setTimeout(() => location.reload(), 3000);
   }
 }

@@ -1,9 +1,9 @@
-// Before the first paint, so that nothing flashes: the colours that were chosen last time.
+// Applies the saved theme. A separate, blocking script, so that it runs before the first paint.
 (() => {
   try {
     const theme = localStorage.getItem("ood-theme");
     if (theme) document.documentElement.dataset.theme = theme;
   } catch {
-    // Storage is off: the system's colours.
+    // Storage is disabled: use the system's theme.
   }
 })();

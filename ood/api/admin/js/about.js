@@ -1,33 +1,32 @@
-// What runs here.
+// The About view: versions of ood and Node.js.
 
-import { ask } from "./api.js";
+import { request } from "./api.js";
 import { h } from "./dom.js";
-import { button, complain, grid, heading, say } from "./ui.js";
+import { button, grid, heading, showError, toast } from "./ui.js";
 
-const NODE = [["Node.js", "name", (one) => (one.version === "system" ? "the machine's own" : one.version)],
-  ["Apps", "whole", (one) => one.apps.join(", ") || "none"]];
-
+const COLUMNS = [["Node.js", "name", (item) => (item.version === "system" ? "system" : item.version)],
+  ["Apps", "whole", (item) => item.apps.join(", ") || "none"]];
 
 export async function aboutView(root) {
-  const [versions, { versions: nodes }] = await Promise.all([ask("GET", "/version"), ask("GET", "/node")]);
-  const used = grid("Versions of Node.js", "", NODE, (one) => one.version);
-  used.update(nodes);
+  const [versions, { versions: nodes }] = await Promise.all([request("GET", "/version"), request("GET", "/node")]);
+  const table = grid("Versions of Node.js", "", COLUMNS, (item) => item.version);
+  table.update(nodes);
   const update = button("Update Node.js", async () => {
     update.disabled = true;
     try {
-      const changed = (await ask("POST", "/node/update", {})).updates.filter((one) => one.before !== one.after);
-      say(changed.length ? changed.map((one) => `${one.app} runs on ${one.after}`).join("; ") : "All apps run on the newest version already");
-      used.update((await ask("GET", "/node")).versions);
+      const changed = (await request("POST", "/node/update", {})).updates.filter((item) => item.before !== item.after);
+      toast(changed.length ? changed.map((item) => `${item.app} runs on ${item.after}`).join("; ") : "All apps already run on the newest version");
+      table.update((await request("GET", "/node")).versions);
     } catch (problem) {
-      complain(problem);
+      showError(problem);
     }
     update.disabled = false;
-  }, { title: "Run each app on the newest version of the same major, without an interruption" });
+  }, { title: "Move each app to the newest release of its major version, without downtime" });
   root.append(heading("About"),
     h("dl.card.facts", Object.entries({ ood: versions.ood, Python: versions.python, Twisted: versions.twisted })
-      .map(([word, value]) => h("div", h("dt", word), h("dd", value)))),
-    h("section", h("div.heading", h("h2", "Node.js"), h("div.actions", update)), used.node),
-    h("p", "Everything here, and more, is available on the command line: ", h("code", "ood help"), ". Programs use the API that ",
-      h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "its OpenAPI document"), " describes."));
+      .map(([label, value]) => h("div", h("dt", label), h("dd", value)))),
+    h("section", h("div.heading", h("h2", "Node.js"), h("div.actions", update)), table.node),
+    h("p", "Everything here, and more, is available on the command line: ", h("code", "ood help"), ". For scripts, see the API's ",
+      h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "OpenAPI document"), "."));
   return { title: "About" };
 }

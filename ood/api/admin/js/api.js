@@ -1,4 +1,4 @@
-// Requests to ood, each with the session's key.
+// The API client. Every request carries the session key.
 
 export const KEY = "ood-key";
 const PREFIX = "/api/v1";
@@ -6,19 +6,19 @@ const ROOT = /^\/(services|openapi)/;
 
 export const session = new EventTarget();
 
-export function key() {
+export function sessionKey() {
   return localStorage.getItem(KEY) ?? "";
 }
 
-export function keep(value) {
+export function storeKey(value) {
   localStorage.setItem(KEY, value);
 }
 
-/** What ood said against a request. */
+/** An error response from the API. */
 export class Problem extends Error {
-  constructor(status, { message, ...said }) {
+  constructor(status, { message, ...details }) {
     super(message);
-    Object.assign(this, { status, code: "", hint: "", faults: [], log: [] }, said);
+    Object.assign(this, { status, code: "", hint: "", faults: [], log: [] }, details);
   }
 }
 
@@ -26,79 +26,79 @@ export function appPath(name, ...rest) {
   return ["/apps", encodeURIComponent(name), ...rest].join("/");
 }
 
-async function problem(answer) {
-  let said = {};
+async function problemFrom(response) {
+  let details = {};
   try {
-    said = (await answer.json()).error ?? {};
+    details = (await response.json()).error ?? {};
   } catch {
-    // Not ood's own words: the status has to do.
+    // Not a JSON error from ood: report only the status.
   }
-  if (typeof said === "string") said = { message: said };
-  if (answer.status === 401) session.dispatchEvent(new Event("ended"));
-  return new Problem(answer.status, { message: `ood answered ${answer.status}`, ...said });
+  if (typeof details === "string") details = { message: details };
+  if (response.status === 401) session.dispatchEvent(new Event("ended"));
+  return new Problem(response.status, { message: `ood responded with status ${response.status}`, ...details });
 }
 
 const unreachable = () => new Problem(0, { code: "away", message: "ood isn't responding", hint: "Is it running? Check with: ood status" });
 
-/** Say in words what a browser only calls a network error. */
-async function reached(work) {
+/** Translate the browser's network errors into a `Problem`. */
+async function orUnreachable(promise) {
   try {
-    return await work;
+    return await promise;
   } catch (error) {
     throw error instanceof TypeError ? unreachable() : error;
   }
 }
 
-/** A view in a file that is loaded when it is first wanted. */
-export const lazy = (file, name) => async (...given) => (await reached(import(file)))[name](...given);
+/** Wrap an exported view so that its module is loaded on first use. */
+export const lazy = (file, name) => async (...args) => (await orUnreachable(import(file)))[name](...args);
 
 async function send(method, path, body, signal) {
-  const headers = { "X-Requested-With": "ood", "X-Ood-Key": key() };
+  const headers = { "X-Requested-With": "ood", "X-Ood-Key": sessionKey() };
   const bytes = body instanceof Blob;
   if (body !== undefined) headers["Content-Type"] = bytes ? "application/octet-stream" : "application/json";
   const url = ROOT.test(path) ? path : PREFIX + path;
-  const answer = await reached(fetch(url, {
+  const response = await orUnreachable(fetch(url, {
     method, headers, signal, cache: "no-store",
     body: body === undefined || bytes ? body : JSON.stringify(body),
   }));
-  if (!answer.ok) throw await problem(answer);
-  return answer;
+  if (!response.ok) throw await problemFrom(response);
+  return response;
 }
 
-/** Ask for a value. */
-export async function ask(method, path, body, signal) {
-  const answer = await send(method, path, body, signal);
-  return answer.status === 204 ? null : answer.json();
+/** Send a request and return its JSON response. */
+export async function request(method, path, body, signal) {
+  const response = await send(method, path, body, signal);
+  return response.status === 204 ? null : response.json();
 }
 
-/** Read one JSON value a line, as they come. */
-export async function lines(method, path, body, signal, told) {
-  const answer = await send(method, path, body, signal);
-  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+/** Send a request and call `onValues` with each batch of JSON lines as it arrives. */
+export async function streamJson(method, path, body, signal, onValues) {
+  const response = await send(method, path, body, signal);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (;;) {
-    const { value, done } = await reached(reader.read());
+    const { value, done } = await orUnreachable(reader.read());
     if (done) return;
     const parts = (rest + value).split("\n");
     rest = parts.pop();
     const values = parts.filter(Boolean).map((part) => JSON.parse(part));
-    if (values.length) told(values);
+    if (values.length) onValues(values);
   }
 }
 
 export async function logIn(user, token) {
-  const answer = await reached(fetch("/ui/login", {
+  const response = await orUnreachable(fetch("/ui/login", {
     method: "POST",
     headers: { Accept: "application/json" },
     body: new URLSearchParams({ user, token }),
   }));
-  if (!answer.ok) throw await problem(answer);
-  keep((await answer.json()).key);
+  if (!response.ok) throw await problemFrom(response);
+  storeKey((await response.json()).key);
 }
 
 export async function logOut() {
-  const headers = { "X-Requested-With": "ood", "X-Ood-Key": key() };
-  // Without it the session is of no use here, whether ood hears of it or not.
+  const headers = { "X-Requested-With": "ood", "X-Ood-Key": sessionKey() };
+  // Forget the key first: that ends the session here even if the request fails.
   localStorage.removeItem(KEY);
-  await reached(fetch("/ui/logout", { method: "POST", headers }));
+  await orUnreachable(fetch("/ui/logout", { method: "POST", headers }));
 }

@@ -1,33 +1,33 @@
-// Every certificate, and every lack of one.
+// The Certificates view, including certificates that are still missing.
 
-import { ask } from "./api.js";
+import { request } from "./api.js";
 import { upload } from "./deploying.js";
 import { h, show, text } from "./dom.js";
-import { day, when } from "./format.js";
-import { follow } from "./live.js";
-import { termsNotice, waits } from "./terms.js";
-import { button, complain, dialog, empty, field, grid, heading, hostName, own, say, stateOf, textInput } from "./ui.js";
+import { dateTime, day } from "./format.js";
+import { reloadOn } from "./live.js";
+import { needsTerms, termsNotice } from "./terms.js";
+import { button, customCell, dialog, empty, field, grid, heading, hostName, showError, stateCell, textInput, toast } from "./ui.js";
 
 const path = (name, ...rest) => ["/certificates", encodeURIComponent(name), ...rest].join("/");
 const SOURCES = { acme: "CA", file: "files", "self-signed": "self-signed" };
 
 function add(load) {
-  const one = (name, label, doc) => field(name, label, textInput(), doc);
-  const fields = [one("cert", "Certificate", "Absolute path of the file on this server."), one("key", "Private key", "Without a pass phrase."),
-    one("chain", "Chain", "If it is in a separate file.")];
+  const pathField = (name, label, doc) => field(name, label, textInput(), doc);
+  const fields = [pathField("cert", "Certificate", "Absolute path of the file on this server."), pathField("key", "Private key", "It must not be encrypted."),
+    pathField("chain", "Chain", "If it is in a separate file.")];
   dialog({
     title: "Add a certificate", ok: "Add", fields,
     submit: async () => {
       const given = fields.filter(({ control }) => control.value.trim());
-      const made = await ask("POST", "/certificates", Object.fromEntries(given.map(({ name, control }) => [name, control.value.trim()])));
-      say(`${made.name} is added`);
+      const added = await request("POST", "/certificates", Object.fromEntries(given.map(({ name, control }) => [name, control.value.trim()])));
+      toast(`${added.name} added`);
       load();
     },
   });
 }
 
-/** Send the files from this computer: ood keeps them with its own. */
-function send(load) {
+/** Upload a certificate from the browser; ood stores the files. */
+function uploadCertificate(load) {
   const file = (name, label, doc) => field(name, label, h("input", { type: "file" }), doc);
   const fields = [file("cert", "Certificate", "A file such as fullchain.pem, cert.crt or site.pfx."),
     file("key", "Private key", "Such as privkey.pem. Not needed for .pfx and .p12 files."), file("chain", "Chain", "Only if it came as a separate file."),
@@ -38,24 +38,24 @@ function send(load) {
       const given = Object.fromEntries(fields.map(({ name, control }) => [name, control.type === "file" ? control.files[0] : control.value && new File([control.value], "password")]));
       if (/\.(pfx|p12)$/i.test(given.cert?.name)) given.key ??= given.cert;
       const body = {};
-      for (const [name, one] of Object.entries(given)) if (one) body[name] = await upload(one);
-      const made = await ask("POST", "/certificates", body);
-      say(`${made.name} is added`);
+      for (const [name, blob] of Object.entries(given)) if (blob) body[name] = await upload(blob);
+      const added = await request("POST", "/certificates", body);
+      toast(`${added.name} added`);
       load();
     },
   });
 }
 
-const names = own(({ name }) => {
+const names = customCell(({ name }) => {
   const others = h("small");
-  return [[h("span", hostName(name)), others], (one) => text(others, one.names.filter((each) => each !== name).join(", "))];
+  return [[h("span", hostName(name)), others], (cert) => text(others, cert.names.filter((other) => other !== name).join(", "))];
 });
 
-const acts = (load) => own(({ name }) => {
+const rowActions = (load) => customCell(({ name }) => {
   const renew = button("Renew", async () => {
     renew.disabled = true;
     text(renew, "Renewing …");
-    await ask("POST", path(name, "renew")).then(() => say(`${name} is renewed`), complain);
+    await request("POST", path(name, "renew")).then(() => toast(`${name} renewed`), showError);
     text(renew, "Renew");
     renew.disabled = false;
     load();
@@ -64,48 +64,48 @@ const acts = (load) => own(({ name }) => {
     title: `Revoke the certificate ${name}?`, ok: "Revoke", tone: "danger",
     body: h("p", "Do this if somebody else may have its key. ood first gets a new one with another key."),
     submit: async () => {
-      await ask("POST", path(name, "revoke"));
-      say(`The old certificate of ${name} is revoked`);
+      await request("POST", path(name, "revoke"));
+      toast(`Old certificate of ${name} revoked`);
       load();
     },
   }), { "aria-label": `Revoke ${name}` });
   const remove = button("Remove", () => dialog({
     title: `Remove the certificate ${name}?`, ok: "Remove", tone: "danger", body: h("p", "ood stops serving it. Your own files are kept."),
     submit: async () => {
-      await ask("DELETE", path(name));
-      say(`${name} is removed`);
+      await request("DELETE", path(name));
+      toast(`${name} removed`);
       load();
     },
   }), { class: "btn danger", "aria-label": `Remove ${name}` });
-  return [[renew, revoke, remove], (one) => {
-    show(renew, one.source === "acme");
-    show(revoke, one.source === "acme" && one.notAfter);
+  return [[renew, revoke, remove], (cert) => {
+    show(renew, cert.source === "acme");
+    show(revoke, cert.source === "acme" && cert.notAfter);
   }];
 });
 
 export async function certificatesView(root) {
-  const all = grid("Certificates", "", [
+  const table = grid("Certificates", "", [
     ["Name", "name", names],
-    ["State", "", stateOf((one) => (one.state === "pending" && one.trouble ? "waiting" : one.state), (one) => [waits(one.trouble) ? "" : one.trouble, one.nextTry && `next try ${when(one.nextTry)}`].filter(Boolean).join("; "))],
-    ["From", "less", (one) => [SOURCES[one.source] ?? one.source, one.issuer].filter(Boolean).join(": ")],
-    ["Expires", "n", (one) => day(one.notAfter)],
-    ["Apps", "less whole", (one) => one.apps.join(", ") || "–"],
-    ["", "acts", acts(() => load())],
-  ], (one) => one.name);
+    ["State", "", stateCell((cert) => (cert.state === "pending" && cert.trouble ? "waiting" : cert.state), (cert) => [needsTerms(cert.trouble) ? "" : cert.trouble, cert.nextTry && `next try ${dateTime(cert.nextTry)}`].filter(Boolean).join("; "))],
+    ["Source", "optional", (cert) => [SOURCES[cert.source] ?? cert.source, cert.issuer].filter(Boolean).join(": ")],
+    ["Expires", "n", (cert) => day(cert.notAfter)],
+    ["Apps", "optional whole", (cert) => cert.apps.join(", ") || "–"],
+    ["", "acts", rowActions(() => load())],
+  ], (cert) => cert.name);
   const none = empty("No certificates yet. They are issued automatically once an app has a public name; you can also add your own.");
   none.hidden = true;
   const terms = termsNotice();
-  root.append(heading("Certificates", button("Add from this server", () => add(load)), button("Upload certificate", () => send(load), { class: "btn primary", picture: "plus" })), terms.node, all.node, none);
+  root.append(heading("Certificates", button("Add from this server", () => add(load)), button("Upload certificate", () => uploadCertificate(load), { class: "btn primary", picture: "plus" })), terms.node, table.node, none);
   async function load() {
     try {
-      const { certificates } = await ask("GET", "/certificates");
-      all.update(certificates);
+      const { certificates } = await request("GET", "/certificates");
+      table.update(certificates);
       show(none, !certificates.length);
     } catch (problem) {
-      complain(problem);
+      showError(problem);
     }
   }
-  const deaf = follow("certificate", null, load);
+  const unsubscribe = reloadOn("certificate", null, load);
   await load();
-  return { title: "Certificates", draw: terms.draw, close: deaf };
+  return { title: "Certificates", draw: terms.draw, close: unsubscribe };
 }

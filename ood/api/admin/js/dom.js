@@ -1,4 +1,4 @@
-// Elements from data. Text is always set as text: nothing here parses HTML.
+// DOM helpers. Text is always set as text: nothing here parses HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -9,13 +9,13 @@ function fill(node, attributes, children) {
     else if (name === "value" || name === "checked" || name === "selected") node[name] = value;
     else node.setAttribute(name, value === true ? "" : value);
   }
-  node.append(...children.flat(3).filter((one) => one !== null && one !== undefined && one !== false));
+  node.append(...children.flat(3).filter((value) => value !== null && value !== undefined && value !== false));
   return node;
 }
 
-const isAttributes = (one) => one && Object.getPrototypeOf(one) === Object.prototype;
+const isAttributes = (value) => value && Object.getPrototypeOf(value) === Object.prototype;
 
-/** Make an element: `h("p.soft", "text")`; attributes that begin with "on" are listeners. */
+/** Create an element: `h("p.soft", "text")`. Attributes that start with "on" are listeners. */
 export function h(name, first, ...rest) {
   const [tag, ...classes] = name.split(".");
   const node = document.createElement(tag);
@@ -23,12 +23,11 @@ export function h(name, first, ...rest) {
   return isAttributes(first) ? fill(node, first, rest) : fill(node, null, [first, ...rest]);
 }
 
-/** The same for SVG. */
 export function svg(tag, attributes, ...children) {
   return fill(document.createElementNS(SVG, tag), attributes, children);
 }
 
-/** Set a text if it is another one: writing the same one costs a layout. */
+/** Set a node's text only if it changed, to avoid a layout. */
 export function text(node, value) {
   const string = String(value);
   if (node.oodText !== string) {
@@ -38,7 +37,7 @@ export function text(node, value) {
   return node;
 }
 
-/** Set or take away an attribute if it is different. */
+/** Set or remove an attribute, only if it changed. */
 export function attribute(node, name, value) {
   const off = value === false || value === null || value === undefined;
   if (off) {
@@ -52,7 +51,7 @@ export function show(node, shown) {
   return node;
 }
 
-/** Children that stay with their keys: `make(item)` returns `{ node, update(item) }`. */
+/** A keyed list of children; `make(item)` returns `{ node, update(item) }`. */
 export class List {
   constructor(parent, make) {
     this.parent = parent;
@@ -61,18 +60,18 @@ export class List {
   }
 
   update(items, keyOf) {
-    const left = new Set(this.parts.keys());
+    const stale = new Set(this.parts.keys());
     let next = this.parent.firstChild;
     for (const item of items) {
       const key = keyOf(item);
       let part = this.parts.get(key);
       if (!part) this.parts.set(key, (part = this.make(item)));
-      left.delete(key);
+      stale.delete(key);
       if (part.node === next) next = next.nextSibling;
       else this.parent.insertBefore(part.node, next);
       part.update?.(item);
     }
-    for (const key of left) {
+    for (const key of stale) {
       this.parts.get(key).node.remove();
       this.parts.delete(key);
     }
@@ -95,8 +94,31 @@ const ICONS = {
   tool: "M10.5 2.5a3.5 3.5 0 0 0-3.3 4.7l-4.4 4.4 1.6 1.6 4.4-4.4a3.5 3.5 0 0 0 4.6-4.2L11.3 6.700 9.300 4.700z",
 };
 
-/** A picture that says nothing a text beside it does not say. */
+/** A decorative icon, hidden from screen readers. */
 export function icon(name) {
   return svg("svg", { class: `i i-${name}`, viewBox: "0 0 16 16", "aria-hidden": "true" },
     svg("path", { d: ICONS[name] }));
+}
+
+const cannotFocus = (node) => !node.isConnected || node.disabled || !node.checkVisibility();
+
+/** Focus an element that isn't focusable by default. */
+export function moveFocus(node) {
+  node.tabIndex = -1;
+  node.focus({ preventScroll: true });
+}
+
+/** When the focused element is removed, hidden or disabled, focus its nearest ancestor instead of the page's top. */
+export function keepFocus(root) {
+  let trail = [];
+  root.addEventListener("focusin", ({ target }) => {
+    trail = [];
+    for (let node = target; node !== root.parentNode; node = node.parentNode) trail.push(node);
+  });
+  new MutationObserver(() => {
+    const active = document.activeElement;
+    if (!trail.length || !cannotFocus(trail[0]) || (active !== document.body && active !== trail[0])) return;
+    const next = trail.find((node) => !cannotFocus(node));
+    if (next) moveFocus(next);
+  }).observe(document.body, { childList: true, subtree: true, attributeFilter: ["hidden", "disabled"] });
 }

@@ -1,9 +1,9 @@
-// Numbers and times for people.
+// Formatting of numbers, times and text.
 
 const MISSING = "–";
 
-/** `text` as a regular expression that matches just it, here and in ood. */
-export const literally = (text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+/** Escape `text` for a regular expression, in JavaScript or Python. */
+export const escapeRegExp = (text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
 
 export function number(value) {
   if (value === null || value === undefined || Number.isNaN(value)) return MISSING;
@@ -24,9 +24,9 @@ export function ms(value) {
 export function bytes(value) {
   if (!value) return Number.isNaN(value) || value === undefined ? MISSING : "0";
   const units = ["B", "KB", "MB", "GB", "TB"];
-  const at = Math.min(Math.floor(Math.log2(value) / 10), 4);
-  const scaled = value / 2 ** (10 * at);
-  return `${scaled < 10 && at > 0 ? scaled.toFixed(1) : Math.round(scaled)} ${units[at]}`;
+  const index = Math.min(Math.floor(Math.log2(value) / 10), 4);
+  const scaled = value / 2 ** (10 * index);
+  return `${scaled < 10 && index > 0 ? scaled.toFixed(1) : Math.round(scaled)} ${units[index]}`;
 }
 
 export function duration(value) {
@@ -41,8 +41,8 @@ export function duration(value) {
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const DAY = new Intl.DateTimeFormat("en-CA", { dateStyle: "short" });
 
-/** The time, and the day unless it is today. */
-export function when(text) {
+/** Format a time, with the date unless it is today. */
+export function dateTime(text) {
   const date = new Date(text);
   const day = DAY.format(date);
   return day === DAY.format(new Date()) ? CLOCK.format(date) : `${day} ${CLOCK.format(date)}`;
@@ -56,23 +56,21 @@ export function day(text) {
   return text ? DAY.format(new Date(text)) : MISSING;
 }
 
-/** Where there are several machines: that of a worker, a crash or an event. */
-export const on = ({ machine }) => (machine ? ` on ${machine}` : "");
+/** Return " on MACHINE" for a worker, crash or event in a cluster. */
+export const onMachine = ({ machine }) => (machine ? ` on ${machine}` : "");
 
-export function count(many, noun) {
-  return `${many} ${noun}${many === 1 ? "" : "s"}`;
+export function count(amount, noun) {
+  return `${amount} ${noun}${amount === 1 ? "" : "s"}`;
 }
 
-// Colours and moves, and what sets titles or makes links.
-// eslint-disable-next-line no-control-regex
+// CSI sequences (colours, cursor movement) and OSC sequences (titles, links).
 const ESCAPES = /\u001b(?:\[[0-9;:?]*[A-Za-z]|\][^\u0007\u001b]*(?:\u0007|\u001b\\))/g;
 
-/** What a program wrote, without what only a terminal understands. */
-export function uncoloured(text) {
+export function stripAnsi(text) {
   return text.replace(ESCAPES, "");
 }
 
-/** How the command line writes durations and sizes, and reads them. */
+/** Format a duration or size as the command line does: in the largest unit that divides it. */
 export function shortest(value, units) {
   const found = units.find(([, size]) => value && value % size === 0);
   return found ? `${value / found[1]}${found[0]}` : String(value);
@@ -81,5 +79,5 @@ export function shortest(value, units) {
 export const DURATIONS = [["d", 86400000], ["h", 3600000], ["m", 60000], ["s", 1000], ["ms", 1]];
 export const SIZES = [["G", 2 ** 30], ["M", 2 ** 20], ["K", 2 ** 10]];
 
-/** A database in words; those of Redis have numbers, which say nothing. */
+/** A database's label, without Redis's meaningless database numbers. */
 export const databaseName = ({ database, title }) => (/^\d+$/.test(database) ? title : `${database} in ${title}`);

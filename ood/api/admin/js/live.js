@@ -1,68 +1,68 @@
-// How everything is: one stream of events, and the last five minutes of each app.
+// Live state: one event stream from ood, and the last five minutes of samples for each app.
 
-import { ask, key, session } from "./api.js";
+import { request, session, sessionKey } from "./api.js";
 
 export const SAMPLES = 300;
 export const SERIES = ["requests", "p50", "p95", "errors", "cpu", "memory", "lag"];
 const EVENTS_KEPT = 400;
 const HIDDEN_MS = 60_000;
 const SILENT_MS = 10_000;
-const ANSWER_MS = 8_000;
+const PROBE_TIMEOUT_MS = 8_000;
 export const EVENT_KINDS = ["worker", "death", "errored", "recovered", "restart", "deploy", "configured",
   "certificate", "backup", "health"];
 
-/** The apps by name, as the API tells them, each with sums over its workers in `sum`. */
+/** Status of the apps by name, as in the API, plus totals over their workers in `sum`. */
 export const apps = new Map();
-/** The machines that have them together; none where one stands alone. */
+/** The cluster's machines; empty on a standalone machine. */
 export const cluster = { machines: [], majority: true };
-/** Builds under way, and those of apps that could not be made. */
+/** Running builds, and failed first builds. */
 export const builds = [];
-/** What happened, newest first. */
+/** Recent events, newest first. */
 export const events = [];
 export const live = new EventTarget();
 export const link = { state: "", loaded: false };
 
-const past = new Map();
+const buffers = new Map();
 let head = 0;
 let samples = 0;
 let sampled = 0;
 let source = null;
 let opens = 0;
-let fallback = 0;
+let tickTimer = 0;
 let frame = 0;
-let changed = false;
-let heardAt = 0;
-let asking = false;
+let hiddenTimer = false;
+let lastHeard = 0;
+let probing = false;
 
-/** A series of an app: `value(age)` with the age in samples, NaN where nothing is known. */
+/** Return an app's series as `value(age in samples)`, which is NaN where there is no data. */
 export function series(name, kind) {
-  const values = past.get(name)?.[SERIES.indexOf(kind)];
+  const values = buffers.get(name)?.[SERIES.indexOf(kind)];
   return (age) => (values && age < samples ? values[(head - 1 - age + 2 * SAMPLES) % SAMPLES] : NaN);
 }
 
-/** Call `told` with events of a kind, of one app if it is named; returns what ends that. */
-export function heard(kind, app, told) {
-  const listener = ({ detail }) => detail.kind === kind && (app === null || detail.app === app) && told(detail);
+/** Call `callback` with events of one kind, for one app or (null) all. Returns a function that unsubscribes. */
+export function subscribe(kind, app, callback) {
+  const listener = ({ detail }) => detail.kind === kind && (app === null || detail.app === app) && callback(detail);
   live.addEventListener("happened", listener);
   return () => live.removeEventListener("happened", listener);
 }
 
-/** Call `load` as `heard` does, and without an event when the stream is back: more may have happened. */
-export function follow(kind, app, load) {
-  const deaf = heard(kind, app, load);
+/** Like `subscribe`, but also call `load` after a reconnect, since events may have been missed. */
+export function reloadOn(kind, app, load) {
+  const unsubscribe = subscribe(kind, app, load);
   const again = () => load();
   live.addEventListener("again", again);
   return () => {
-    deaf();
+    unsubscribe();
     live.removeEventListener("again", again);
   };
 }
 
 export function sorted() {
-  return [...apps.values()].sort((one, other) => one.name.localeCompare(other.name));
+  return [...apps.values()].sort((a, b) => a.name.localeCompare(b.name));
 }
 
-/** What ood runs, what it keeps running, and what visitors reach, by the type of an app. */
+/** Programs are run by ood, workers are kept running, and sites take requests. */
 export const isProgram = ({ type }) => ["node", "worker", "job"].includes(type);
 export const hasWorkers = ({ type }) => ["node", "worker"].includes(type);
 export const isSite = ({ type }) => !["worker", "job"].includes(type);
@@ -79,7 +79,7 @@ function sum(app) {
   app.sum = { cpu, memory, online, wanted, parts: app.type === "proxy" ? "upstream" : "worker" };
 }
 
-const now = (app) => [app.requestsPerSecond, app.latencyP50Ms ?? NaN, app.latencyP95Ms ?? NaN,
+const currentValues = (app) => [app.requestsPerSecond, app.latencyP50Ms ?? NaN, app.latencyP95Ms ?? NaN,
   app.errorsPerSecond, app.sum.cpu, app.sum.memory, app.loopLagMs ?? NaN];
 
 function sample() {
@@ -89,21 +89,21 @@ function sample() {
   sampled = second;
   const steps = Math.min(missed, SAMPLES);
   for (const [name, app] of apps) {
-    let rings = past.get(name);
-    if (!rings) past.set(name, (rings = SERIES.map(() => new Float32Array(SAMPLES).fill(NaN))));
-    const values = now(app);
+    let rings = buffers.get(name);
+    if (!rings) buffers.set(name, (rings = SERIES.map(() => new Float32Array(SAMPLES).fill(NaN))));
+    const values = currentValues(app);
     for (let step = 0; step < steps; step += 1) {
       const at = (head + step) % SAMPLES;
-      // One second without news is news that nothing changed; more is not known.
+      // After a short gap assume that nothing changed; a longer one has no data.
       const known = step === steps - 1 || steps < 4;
-      for (let one = 0; one < values.length; one += 1) rings[one][at] = known ? values[one] : NaN;
+      for (let i = 0; i < values.length; i += 1) rings[i][at] = known ? values[i] : NaN;
     }
   }
   head = (head + steps) % SAMPLES;
   samples = Math.min(samples + steps, SAMPLES);
 }
 
-/** Have the views drawn anew with the next frame, however many changes come before it. */
+/** Redraw the views on the next frame, once for any number of calls. */
 export function redraw() {
   if (frame) return;
   frame = requestAnimationFrame(() => {
@@ -113,75 +113,75 @@ export function redraw() {
 }
 
 function tick() {
-  clearTimeout(fallback);
-  fallback = setTimeout(tick, 1300);
-  if (performance.now() - heardAt > SILENT_MS) probe();
+  clearTimeout(tickTimer);
+  tickTimer = setTimeout(tick, 1300);
+  if (performance.now() - lastHeard > SILENT_MS) probe();
   if (link.state === "open") sample();
   if (!document.hidden) redraw();
 }
 
-function born(workers) {
+function setStartTimes(workers) {
   for (const worker of workers) worker.since = Date.now() - worker.uptimeMs;
 }
 
 /**
- * Ask whether ood is still there: a tunnel that hangs, or a machine that was asleep, leaves a
- * connection that looks open and never tells anything again. Where all is idle, ood is silent, too.
+ * Check that ood is still there. A hung tunnel or a suspended laptop leaves a connection that looks open but is dead,
+ * and an idle ood sends nothing either.
  */
 async function probe() {
-  if (asking || !source) return;
-  asking = true;
-  const mine = source;
-  const late = AbortSignal.timeout(ANSWER_MS);
-  const problem = await ask("GET", "/version", undefined, late).then(() => null, (error) => error);
-  asking = false;
-  if (mine !== source || problem?.status === 401) return;
-  if (problem) set("away");
-  else if (link.state === "open") heardAt = performance.now();
+  if (probing || !source) return;
+  probing = true;
+  const probed = source;
+  const timeout = AbortSignal.timeout(PROBE_TIMEOUT_MS);
+  const problem = await request("GET", "/version", undefined, timeout).then(() => null, (error) => error);
+  probing = false;
+  if (probed !== source || problem?.status === 401) return;
+  if (problem) setState("away");
+  else if (link.state === "open") lastHeard = performance.now();
   else connect();
 }
 
-function apply({ full, apps: fields, removed, machines = cluster.machines, majority = cluster.majority, builds: present = builds }) {
+function apply({ full, apps: fields, removed, machines = cluster.machines, majority = cluster.majority, builds: current = builds }) {
   Object.assign(cluster, { machines, majority });
-  builds.splice(0, builds.length, ...present);
+  builds.splice(0, builds.length, ...current);
   if (full) {
     for (const name of [...apps.keys()]) if (!(name in fields)) apps.delete(name);
   }
   for (const name of removed) {
     apps.delete(name);
-    past.delete(name);
+    buffers.delete(name);
   }
   for (const [name, { workers, ...rest }] of Object.entries(fields)) {
     let app = apps.get(name);
     if (!app) apps.set(name, (app = { workers: [], upstreams: [] }));
     Object.assign(app, rest);
     if (Array.isArray(workers)) {
-      born(workers);
+      setStartTimes(workers);
       app.workers = workers;
     } else {
-      for (const [at, some] of Object.entries(workers ?? {})) Object.assign(app.workers[at], some);
+      for (const [at, changes] of Object.entries(workers ?? {})) Object.assign(app.workers[at], changes);
     }
     sum(app);
   }
   link.loaded = true;
-  heardAt = performance.now();
+  lastHeard = performance.now();
   tick();
 }
 
-function happened({ data, lastEventId }) {
+function onEvent({ data, lastEventId }) {
   const event = JSON.parse(data);
-  // Each run of the service numbers its events from 1 on.
+  // Event ids restart at 1 with each run of the service.
   [event.run] = lastEventId.split(".");
-  if (events.some((one) => one.id === event.id && one.run === event.run)) return;
-  // Of several machines the past of one may come after the present of another.
-  const at = events.findIndex((one) => (event.data.machine ? one.time < event.time : one.id < event.id || one.run !== event.run));
+  if (events.some((other) => other.id === event.id && other.run === event.run)) return;
+  // In a cluster, one machine's old events may arrive after another's new ones.
+  const at = events.findIndex((other) => (event.data.machine ? other.time < event.time : other.id < event.id || other.run !== event.run));
   events.splice(at < 0 ? events.length : at, 0, event);
   events.length = Math.min(events.length, EVENTS_KEPT);
   live.dispatchEvent(new CustomEvent("happened", { detail: event }));
   redraw();
 }
 
-function set(state) {
+function setState(state) {
   if (link.state === state) return;
   link.state = state;
   live.dispatchEvent(new Event("link"));
@@ -189,31 +189,31 @@ function set(state) {
 
 export function connect() {
   disconnect();
-  set("connecting");
-  heardAt = performance.now();
+  setState("connecting");
+  lastHeard = performance.now();
   tick();
-  const opened = source = new EventSource(`/api/v1/events?last=${EVENTS_KEPT}&key=${encodeURIComponent(key())}`);
+  const opened = source = new EventSource(`/api/v1/events?last=${EVENTS_KEPT}&key=${encodeURIComponent(sessionKey())}`);
   opened.addEventListener("open", () => {
-    heardAt = performance.now();
-    set("open");
+    lastHeard = performance.now();
+    setState("open");
     if (opens) live.dispatchEvent(new Event("again"));
     opens += 1;
   });
   opened.addEventListener("status", ({ data }) => apply(JSON.parse(data)));
-  // More was missed than ood has kept for who comes back: begin as a page that was just opened.
+  // More events were missed than ood keeps for replay: start over.
   opened.addEventListener("reset", () => opened === source && connect());
-  for (const kind of EVENT_KINDS) opened.addEventListener(kind, happened);
-  opened.addEventListener("error", () => lost(opened));
+  for (const kind of EVENT_KINDS) opened.addEventListener(kind, onEvent);
+  opened.addEventListener("error", () => onError(opened));
 }
 
-/** A browser comes back by itself after a lost connection, but not after a refusal. */
-async function lost(opened) {
+/** EventSource reconnects by itself after a network error, but not after an error response. */
+async function onError(opened) {
   if (opened !== source) return;
-  set("away");
+  setState("away");
   if (opened.readyState !== EventSource.CLOSED) return;
   source = null;
   try {
-    await ask("GET", "/version");
+    await request("GET", "/version");
   } catch (problem) {
     if (problem.status === 401) return;
   }
@@ -223,18 +223,18 @@ async function lost(opened) {
 export function disconnect() {
   source?.close();
   source = null;
-  clearTimeout(fallback);
+  clearTimeout(tickTimer);
 }
 
-/** Let go of the connection, and have the views let go of theirs, until the page is looked at. */
-function rest() {
+/** Close the stream until the tab is visible again; views close theirs on the "link" event. */
+function suspend() {
   disconnect();
-  set("resting");
+  setState("resting");
 }
 
-// A browser has six connections for all its tabs here: a tab that nobody sees gives its own back.
+// Browsers allow six connections per host over all tabs, so a hidden tab gives its own up.
 document.addEventListener("visibilitychange", () => {
-  clearTimeout(changed);
+  clearTimeout(hiddenTimer);
   if (!document.hidden && !source && !session.over) connect();
-  else if (document.hidden) changed = setTimeout(() => !session.over && rest(), HIDDEN_MS);
+  else if (document.hidden) hiddenTimer = setTimeout(() => !session.over && suspend(), HIDDEN_MS);
 });

@@ -1,84 +1,84 @@
-// The machines of a cluster, with what runs on each.
+// The Machines view of a cluster.
 
-import { ask } from "./api.js";
+import { request } from "./api.js";
 import { h, show, text } from "./dom.js";
-import { bytes, number, percent, when } from "./format.js";
+import { bytes, dateTime, number, percent } from "./format.js";
 import { apps, cluster } from "./live.js";
-import { button, complain, dialog, empty, field, grid, heading, own, say, stateOf, textInput } from "./ui.js";
+import { button, customCell, dialog, empty, field, grid, heading, showError, stateCell, textInput, toast } from "./ui.js";
 
-/** A machine with its workers of all apps. */
+/** Add totals over the workers of all apps to a machine. */
 function withWorkers(machine) {
-  const workers = [...apps.values()].flatMap((app) => app.workers.filter((one) => one.machine === machine.name));
-  const sum = (key) => workers.reduce((all, one) => all + one[key], 0);
+  const workers = [...apps.values()].flatMap((app) => app.workers.filter((worker) => worker.machine === machine.name));
+  const sum = (key) => workers.reduce((total, worker) => total + worker[key], 0);
   return { ...machine, cpu: sum("cpuPercent"), memory: sum("memoryBytes"), rate: sum("requestsPerSecond"), workers: workers.length };
 }
 
-/** A witness runs nothing, and of a machine that doesn't answer nothing is known. */
-const known = (say) => (one) => (one.answers && !one.witness ? say(one) : "–");
+/** Show a dash for witnesses, which run nothing, and for machines that don't respond. */
+const ifRunning = (format) => (row) => (row.answers && !row.witness ? format(row) : "–");
 const COLUMNS = [
-  ["Machine", "name", (one) => one.name],
-  ["State", "", stateOf((one) => (one.answers ? "online" : "down"), (one) => (one.answers ? one.witness && "witness: votes only" : "doesn't answer") || "")],
-  ["Address", "", (one) => one.address],
-  ["Workers", "n", known((one) => one.workers)],
-  ["Requests/s", "n", known((one) => number(one.rate))],
-  ["CPU", "n", known((one) => percent(one.cpu))],
-  ["Memory", "n", known((one) => bytes(one.memory))],
-  ["ood", "n less", (one) => one.version],
+  ["Machine", "name", (row) => row.name],
+  ["State", "", stateCell((row) => (row.answers ? "online" : "down"), (row) => (row.answers ? row.witness && "witness: votes only" : "not responding") || "")],
+  ["Address", "", (row) => row.address],
+  ["Workers", "n", ifRunning((row) => row.workers)],
+  ["Requests/s", "n", ifRunning((row) => number(row.rate))],
+  ["CPU", "n", ifRunning((row) => percent(row.cpu))],
+  ["Memory", "n", ifRunning((row) => bytes(row.memory))],
+  ["ood", "n optional", (row) => row.version],
 ];
 
-/** Show the command with which one more machine joins. */
+/** Show the command that joins another machine to the cluster. */
 async function invite() {
   try {
-    const { host, token, expires } = await ask("POST", "/cluster/invitations");
+    const { host, token, expires } = await request("POST", "/cluster/invitations");
     dialog({
       title: "Add a machine", ok: "Done", submit: async () => {},
-      body: h("div.stack", h("p", "Install ood there, and run:"), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command" }, `sudo ood cluster join ${host} --token ${token}`),
-        h("p.doc", `It lets in one machine, until ${when(expires)}.`)),
+      body: h("div.stack", h("p", "Install ood on the new machine, then run:"), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command" }, `sudo ood cluster join ${host} --token ${token}`),
+        h("p.doc", `The token is valid for one machine, until ${dateTime(expires)}.`)),
     });
   } catch (problem) {
-    complain(problem);
+    showError(problem);
   }
 }
 
-/** A button that asks before something is removed. */
-const removal = (what, words, path, done) => button("Remove", () => dialog({
-  title: `Remove ${what}?`, ok: "Remove", tone: "danger", body: h("p", words),
+/** A Remove button with a confirmation dialog. */
+const removeButton = (name, warning, path, done) => button("Remove", () => dialog({
+  title: `Remove ${name}?`, ok: "Remove", tone: "danger", body: h("p", warning),
   submit: async () => {
-    await ask("DELETE", path);
-    say(`${what} is removed`);
+    await request("DELETE", path);
+    toast(`${name} removed`);
     done?.();
   },
-}), { class: "btn danger", "aria-label": `Remove ${what}` });
+}), { class: "btn danger", "aria-label": `Remove ${name}` });
 
-const lost = own(({ name }) => {
-  const remove = removal(name, "Do this if it is gone for good: the others go on without it.", `/cluster/machines/${encodeURIComponent(name)}`);
-  return [[remove], (one) => show(remove, !one.answers)];
+const removeCell = customCell(({ name }) => {
+  const remove = removeButton(name, "Do this only if the machine is gone for good. The others continue without it.", `/cluster/machines/${encodeURIComponent(name)}`);
+  return [[remove], (row) => show(remove, !row.answers)];
 });
 
-/** Addresses that move to another machine when theirs fails. */
+/** Floating addresses, which move to another machine when theirs fails. */
 function addresses() {
-  const all = grid("Floating addresses", "", [
-    ["Address", "name", (one) => one.address],
-    ["Machine", "", (one) => one.machines.join(", ") || "none"],
-    ["Trouble", "", (one) => Object.entries(one.troubles).map(([name, { reason }]) => `${name}: ${reason}`).join("; ") || "–"],
-    ["", "acts", own(({ address }) => [[removal(address, "No machine has it any more: visitors who use it get no answer.",
+  const table = grid("Floating addresses", "", [
+    ["Address", "name", (row) => row.address],
+    ["Machine", "", (row) => row.machines.join(", ") || "none"],
+    ["Problems", "", (row) => Object.entries(row.troubles).map(([name, { reason }]) => `${name}: ${reason}`).join("; ") || "–"],
+    ["", "acts", customCell(({ address }) => [[removeButton(address, "The address is taken down, so visitors who use it get no response.",
       `/cluster/addresses/${encodeURIComponent(address)}`, load)], null])],
-  ], (one) => one.address);
+  ], (row) => row.address);
   const add = button("Add address", () => {
-    const address = field("address", "IP address", textInput("203.0.113.10"), "One that no machine has as its own. It moves when its machine fails.");
+    const address = field("address", "IP address", textInput("203.0.113.10"), "It must not belong to any machine. It moves when the machine that holds it fails.");
     dialog({ title: "Add a floating address", ok: "Add", fields: [address], submit: async () => {
-      await ask("POST", "/cluster/addresses", { address: address.control.value.trim() });
-      say("The address is added");
+      await request("POST", "/cluster/addresses", { address: address.control.value.trim() });
+      toast("Address added");
       load();
     } });
   }, { class: "btn changes" });
-  const node = h("section", { hidden: true }, h("div.heading", h("h2", "Floating addresses"), h("div.actions", add)), all.node);
+  const node = h("section", { hidden: true }, h("div.heading", h("h2", "Floating addresses"), h("div.actions", add)), table.node);
   async function load() {
     try {
-      all.update((await ask("GET", "/cluster/addresses")).addresses);
+      table.update((await request("GET", "/cluster/addresses")).addresses);
       show(node, true);
     } catch (problem) {
-      if (problem.status !== 404) complain(problem);
+      if (problem.status !== 404) showError(problem);
     }
   }
   load();
@@ -86,16 +86,16 @@ function addresses() {
 }
 
 export function machinesView(root) {
-  const all = grid("Machines", "", [...COLUMNS, ["", "acts", lost]], (one) => one.name);
+  const table = grid("Machines", "", [...COLUMNS, ["", "acts", removeCell]], (row) => row.name);
   const none = empty();
-  root.append(heading("Machines", button("Add machine", invite, { class: "btn primary", picture: "plus" })), none, all.node, addresses());
+  root.append(heading("Machines", button("Add machine", invite, { class: "btn primary", picture: "plus" })), none, table.node, addresses());
   return {
     title: "Machines",
     draw() {
-      all.update(cluster.machines.map(withWorkers));
-      const alone = cluster.machines.length && !cluster.majority;
-      text(none, alone ? "No majority of the machines answers: apps keep running, changes are refused." : "This machine stands alone.");
-      show(none, alone || !cluster.machines.length);
+      table.update(cluster.machines.map(withWorkers));
+      const noMajority = cluster.machines.length && !cluster.majority;
+      text(none, noMajority ? "No majority of the machines is reachable: apps keep running, but changes are refused." : "This machine is not in a cluster.");
+      show(none, noMajority || !cluster.machines.length);
     },
   };
 }

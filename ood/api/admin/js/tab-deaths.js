@@ -1,35 +1,35 @@
-// Why workers died, as `ood why` says it.
+// The Crashes tab, with the same information as `ood why`.
 
-import { appPath, ask } from "./api.js";
+import { appPath, request } from "./api.js";
 import { List, h, show, text } from "./dom.js";
-import { bytes, duration, on, uncoloured, when } from "./format.js";
-import { follow } from "./live.js";
+import { bytes, dateTime, duration, onMachine, stripAnsi } from "./format.js";
+import { reloadOn } from "./live.js";
 import { logLink } from "./overview.js";
-import { complain, empty } from "./ui.js";
+import { empty, showError } from "./ui.js";
 
-/** Less of it in a minute explains no death. */
+/** Slower memory growth per minute is too small to explain a crash. */
 const GROWTH_SHOWN_BYTES = 1 << 20;
 
 const growth = (value) => Math.abs(value) >= GROWTH_SHOWN_BYTES
   && `${value > 0 ? "growing" : "shrinking"} by ${bytes(Math.abs(value))} a minute`;
 
 function block(title, lines) {
-  return lines.length > 0 && [h("h3", title), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": title }, uncoloured(lines.join("\n")))];
+  return lines.length > 0 && [h("h3", title), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": title }, stripAnsi(lines.join("\n")))];
 }
 
-const death = (name) => (one) => {
-  const facts = [`ran ${duration(one.uptimeMs)}`, one.memoryBytes && `${bytes(one.memoryBytes)} of memory`,
-    growth(one.memoryGrowth), one.pid && `PID ${one.pid}`, one.release && `release ${one.release}`];
-  const requests = one.requests.map(({ method, path, ageMs }) => `${method} ${path}${ageMs === null ? "" : `, for ${duration(ageMs)}`}`);
+const death = (name) => (item) => {
+  const facts = [`ran ${duration(item.uptimeMs)}`, item.memoryBytes && `${bytes(item.memoryBytes)} of memory`,
+    growth(item.memoryGrowth), item.pid && `PID ${item.pid}`, item.release && `release ${item.release}`];
+  const requests = item.requests.map(({ method, path, ageMs }) => `${method} ${path}${ageMs === null ? "" : `, for ${duration(ageMs)}`}`);
   return {
-    node: h("details.card.death", { open: one.newest },
-      h("summary", h("time", { datetime: one.time }, when(one.time)), h("b", `Worker ${one.instance}${on(one)}: ${one.reason}`),
-        one.error && h("code.bad", one.error)),
-      one.explanation && h("p", one.explanation),
-      one.advice && h("p.advice", one.advice),
-      h("p", h("a", { href: logLink(name, one.time) }, "Log of that moment")),
+    node: h("details.card.death", { open: item.newest },
+      h("summary", h("time", { datetime: item.time }, dateTime(item.time)), h("b", `Worker ${item.instance}${onMachine(item)}: ${item.reason}`),
+        item.error && h("code.bad", item.error)),
+      item.explanation && h("p", item.explanation),
+      item.advice && h("p.advice", item.advice),
+      h("p", h("a", { href: logLink(name, item.time) }, "Log at that time")),
       h("p.doc", facts.filter(Boolean).join(" · ")),
-      block("Requests in flight", requests), block("Where it was", [...one.stack]), block("Its last lines", [...one.log])),
+      block("Requests in flight", requests), block("Stack trace", [...item.stack]), block("Last output", [...item.log])),
   };
 };
 
@@ -37,28 +37,28 @@ export async function deathsTab(root, name) {
   const pattern = h("p.card.notice", { hidden: true });
   const list = h("div.stack");
   const none = show(empty("No worker has crashed."), false);
-  const sizes = h("ul");
-  const sizesCard = h("details.card", { hidden: true }, h("summary", "Changes of the number of workers"), sizes);
-  root.append(h("h2.unseen", "Crashes"), pattern, list, none, sizesCard);
+  const resizeList = h("ul");
+  const resizeCard = h("details.card", { hidden: true }, h("summary", "Scaling history"), resizeList);
+  root.append(h("h2.sr-only", "Crashes"), pattern, list, none, resizeCard);
   const rows = new List(list, death(name));
   let timer = 0;
   async function load() {
     try {
-      const { deaths, pattern: said, resizings = [] } = await ask("GET", appPath(name, "deaths"));
-      sizes.replaceChildren(...resizings.map((one) => h("li", h("time", { datetime: one.time }, when(one.time)),
-        ` ${one.workers ? `${one.before} → ${one.workers}` : "asleep"}${on(one)}, ${one.reason}`)));
-      show(sizesCard, resizings.length);
-      show(pattern, said);
-      text(pattern, said);
+      const { deaths, pattern: description, resizings = [] } = await request("GET", appPath(name, "deaths"));
+      resizeList.replaceChildren(...resizings.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),
+        ` ${item.workers ? `${item.before} → ${item.workers}` : "asleep"}${onMachine(item)}, ${item.reason}`)));
+      show(resizeCard, resizings.length);
+      show(pattern, description);
+      text(pattern, description);
       if (deaths.length) deaths[0].newest = true;
-      rows.update(deaths, (one) => `${one.time} ${one.machine} ${one.instance} ${one.log.length}`);
+      rows.update(deaths, (item) => `${item.time} ${item.machine} ${item.instance} ${item.log.length}`);
       show(none, !deaths.length);
     } catch (problem) {
-      complain(problem);
+      showError(problem);
     }
   }
-  // What is known of a death comes together a moment after it.
-  const deaf = follow("death", name, () => {
+  // The report is complete only a moment after the event.
+  const unsubscribe = reloadOn("death", name, () => {
     clearTimeout(timer);
     timer = setTimeout(load, 700);
   });
@@ -66,7 +66,7 @@ export async function deathsTab(root, name) {
   return {
     close() {
       clearTimeout(timer);
-      deaf();
+      unsubscribe();
     },
   };
 }

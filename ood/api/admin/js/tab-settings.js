@@ -1,13 +1,12 @@
-// Settings of an app or of the service, as a form that is made of the API's own description.
+// Settings forms for apps and the service, generated from the API's OpenAPI schemas.
 
-import { appPath, ask, key as sessionKey } from "./api.js";
-import { h, text, show } from "./dom.js";
+import { appPath, request, sessionKey } from "./api.js";
+import { h, moveFocus, show, text } from "./dom.js";
 import { DURATIONS, SIZES, count, shortest } from "./format.js";
-import { apps, follow } from "./live.js";
-import { goOnAt } from "./focus.js";
+import { apps, reloadOn } from "./live.js";
 import { appLink } from "./overview.js";
-import { besides, usual } from "./settings-usual.js";
-import { button, complain, heading, hush, newId, say, searchInput, showFaults, textInput } from "./ui.js";
+import { basicSettings, extras } from "./basic-settings.js";
+import { button, clearErrors, heading, newId, searchInput, showError, showFaults, textInput, toast } from "./ui.js";
 
 const GROUPS = [
   ["Ports and API", /^(httpPort|httpsPort|api\w+|metricsAccess|balancerEngine|edges)$/],
@@ -23,47 +22,46 @@ const GROUPS = [
   ["More", /./],
 ];
 
-let described = null;
-/** What is edited and not saved, by form: it is there when one comes back, or has logged in again. */
+let cachedSchemas = null;
+/** Unsaved edits by form, kept across navigation and a new login. */
 const drafts = new Map();
 
-/** The API's schemas, read once. */
 async function schemas() {
-  described ??= (await ask("GET", "/openapi.json")).components.schemas;
-  return described;
+  cachedSchemas ??= (await request("GET", "/openapi.json")).components.schemas;
+  return cachedSchemas;
 }
 
-/** The schemas that a value may have, without null and without what is only another spelling. */
-function kinds(schema) {
-  return (schema.anyOf ?? [schema]).flatMap((one) => (one.anyOf ? kinds(one) : [one]))
-    .filter((one) => one.type !== "null" && !one.description?.endsWith("as text"));
+/** Return a schema's alternatives, without null and the text forms of other types. */
+function alternatives(schema) {
+  return (schema.anyOf ?? [schema]).flatMap((item) => (item.anyOf ? alternatives(item) : [item]))
+    .filter((item) => item.type !== "null" && !item.description?.endsWith("as text"));
 }
 
-const same = (one, other) => JSON.stringify(one ?? null) === JSON.stringify(other ?? null);
+const same = (a, b) => JSON.stringify(a ?? null) === JSON.stringify(b ?? null);
 
-function lineList(kind) {
+function isLineList(kind) {
   const item = kind.items?.type;
   return kind.type === "array" && (item === "string" || Array.isArray(item));
 }
 
-/** How a value is edited: `{ node, get, set }`; `get` throws what is wrong with a text. */
-function editor(schema, doc, preset) {
-  const [kind, ...others] = kinds(schema);
-  const words = kind.type === "boolean" ? { true: "yes", false: "no" } : Object.fromEntries((kind.enum ?? []).map((one) => [one, one]));
-  if (!others.length && Object.keys(words).length) {
-    const node = h("select", preset === undefined && h("option", { value: "" }, "not set"),
-      Object.entries(words).map(([value, word]) => h("option", { value }, word)));
+/** Return an editor `{ node, get, set }` for a schema; `get` throws if the input is invalid. */
+function editor(schema, doc, defaultValue) {
+  const [kind, ...others] = alternatives(schema);
+  const labels = kind.type === "boolean" ? { true: "yes", false: "no" } : Object.fromEntries((kind.enum ?? []).map((item) => [item, item]));
+  if (!others.length && Object.keys(labels).length) {
+    const node = h("select", defaultValue === undefined && h("option", { value: "" }, "not set"),
+      Object.entries(labels).map(([value, label]) => h("option", { value }, label)));
     const get = () => (node.value === "" ? null : kind.type === "boolean" ? node.value === "true" : node.value);
     return { node, get, set: (value) => { node.value = String(value ?? ""); } };
   }
-  if (!others.length && lineList(kind)) {
-    const node = h("textarea", { rows: 1, spellcheck: "false", placeholder: "one a line" });
+  if (!others.length && isLineList(kind)) {
+    const node = h("textarea", { rows: 1, spellcheck: "false", placeholder: "one per line" });
     const fit = () => { node.rows = Math.min(Math.max(node.value.split("\n").length, 1), 8); };
     node.addEventListener("input", fit);
-    const get = () => node.value.split("\n").map((one) => one.trim()).filter(Boolean);
+    const get = () => node.value.split("\n").map((item) => item.trim()).filter(Boolean);
     return { node, get, set: (value) => { node.value = (value ?? []).join("\n"); fit(); } };
   }
-  if (kind.type === "object" || (kind.type === "array" && !lineList(kind))) {
+  if (kind.type === "object" || (kind.type === "array" && !isLineList(kind))) {
     const node = h("textarea", { rows: 2, spellcheck: "false", class: "code" });
     const get = () => {
       try {
@@ -80,53 +78,53 @@ function editor(schema, doc, preset) {
   }
   const units = /Allowed: milliseconds/.test(doc) ? DURATIONS : /Allowed: bytes/.test(doc) ? SIZES : null;
   const node = textInput();
-  const set = (value) => { node.value = value === null || value === undefined ? "" : spelled(value, units); };
+  const set = (value) => { node.value = value === null || value === undefined ? "" : formatValue(value, units); };
   return { node, get: () => node.value.trim() || null, set };
 }
 
-function spelled(value, units) {
-  if (Array.isArray(value) && value.every((one) => typeof one !== "object")) return value.join(",");
+function formatValue(value, units) {
+  if (Array.isArray(value) && value.every((item) => typeof item !== "object")) return value.join(",");
   if (typeof value === "object") return JSON.stringify(value);
   return units && typeof value === "number" ? shortest(value, units) : String(value);
 }
 
-function shownDefault(value, doc) {
+function describeValue(value, doc) {
   if (value === undefined || value === null) return "not set";
-  if (typeof value === "object") return Object.keys(value).length ? spelled(value) : "none";
+  if (typeof value === "object") return Object.keys(value).length ? formatValue(value) : "none";
   if (typeof value === "boolean") return value ? "yes" : "no";
-  return spelled(value, /Allowed: milliseconds/.test(doc) ? DURATIONS : /Allowed: bytes/.test(doc) ? SIZES : null) || "none";
+  return formatValue(value, /Allowed: milliseconds/.test(doc) ? DURATIONS : /Allowed: bytes/.test(doc) ? SIZES : null) || "none";
 }
 
-/** One setting; `words` has its label, doc and editor if it is shown to people who don't know its key. */
-function entry(key, schema, preset, changed, words) {
+/** One setting's row. In the basic form, `basic` supplies its label, description and editor. */
+function entry(key, schema, defaultValue, changed, basic) {
   const doc = schema.description ?? "";
-  const [meaning, allowed = ""] = words ? [words.doc] : doc.split(" Allowed: ");
-  const made = words?.make?.() ?? editor(schema, doc, preset);
+  const [description, allowed = ""] = basic ? [basic.doc] : doc.split(" Allowed: ");
+  const made = basic?.make?.() ?? editor(schema, doc, defaultValue);
   const id = newId("setting");
   const control = made.node;
   control.id = id;
   control.name = key;
-  control.setAttribute("aria-describedby", `${id}-doc ${id}-wrong`);
-  const wrong = h("p.wrong", { id: `${id}-wrong`, hidden: true });
+  control.setAttribute("aria-describedby", `${id}-doc ${id}-error`);
+  const error = h("p.error", { id: `${id}-error`, hidden: true });
   const state = h("span.preset");
   const unset = button("Reset", () => {
-    made.set(preset);
+    made.set(defaultValue);
     self.reset = true;
     changed();
   }, { class: "btn quiet small", "aria-label": `Reset ${key}` });
   const isGroup = control.getAttribute("role") === "group";
   if (isGroup) control.setAttribute("aria-labelledby", `${id}-label`);
-  const node = h(words ? "div.setting.plain" : "div.setting", {},
-    h("div.what", h(isGroup ? "span.label" : "label", { id: `${id}-label`, for: isGroup ? null : id }, words?.label ?? key),
-      h("p.doc", { id: `${id}-doc` }, `${meaning} `, allowed && h("span", `Allowed: ${allowed}`))),
-    h("div.value", control, wrong, !words && h("div.under", state, unset)));
-  const nullable = schema.anyOf?.some((one) => one.type === "null");
+  const node = h(basic ? "div.setting.plain" : "div.setting", {},
+    h("div.what", h(isGroup ? "span.label" : "label", { id: `${id}-label`, for: isGroup ? null : id }, basic?.label ?? key),
+      h("p.doc", { id: `${id}-doc` }, `${description} `, allowed && h("span", `Allowed: ${allowed}`))),
+    h("div.value", control, error, !basic && h("div.under", state, unset)));
+  const nullable = schema.anyOf?.some((item) => item.type === "null");
   const self = {
-    name: key, node, control, words: `${key} ${meaning}`.toLowerCase(), only: /^With type (\w+)/.exec(meaning)?.[1], reset: false, value: undefined, shown: "",
-    fault(said) {
-      show(wrong, said);
-      text(wrong, said ?? "");
-      if (said && !isGroup) control.setAttribute("aria-invalid", "true");
+    name: key, node, control, searchText: `${key} ${description}`.toLowerCase(), onlyForType: /^With type (\w+)/.exec(description)?.[1], reset: false, value: undefined, shown: "",
+    fault(message) {
+      show(error, message);
+      text(error, message ?? "");
+      if (message && !isGroup) control.setAttribute("aria-invalid", "true");
       else control.removeAttribute("aria-invalid");
     },
     load(value) {
@@ -135,33 +133,33 @@ function entry(key, schema, preset, changed, words) {
       made.set(value);
       self.shown = control.value;
       self.fault("");
-      self.mark();
+      self.updateState();
     },
-    /** Take over what somebody else has set; what is edited here stays, and that is said. */
-    elsewhere(value) {
+    /** Apply a change made elsewhere. If the setting is being edited here, keep the edit and show a warning. */
+    applyRemote(value) {
       if (!self.edited) self.load(value);
       else if (!same(value, self.value)) {
         self.value = value;
-        self.fault(`was changed elsewhere meanwhile, to: ${shownDefault(value, doc)}`);
+        self.fault(`was changed elsewhere to ${describeValue(value, doc)}`);
       }
     },
     get draft() { return [self.name, { value: control.value, reset: self.reset }]; },
     resume({ value, reset }) {
-      if (reset) made.set(preset);
+      if (reset) made.set(defaultValue);
       else {
         control.value = value;
         control.dispatchEvent(new Event("input"));
       }
       self.reset = reset;
     },
-    get edited() { return self.reset ? !same(self.value, preset) : control.value !== self.shown; },
-    get own() { return !same(self.value, preset); },
+    get edited() { return self.reset ? !same(self.value, defaultValue) : control.value !== self.shown; },
+    get isSet() { return !same(self.value, defaultValue); },
     get: () => (self.reset ? null : made.get()),
-    mark() {
+    updateState() {
       node.classList.toggle("edited", self.edited);
-      const set = self.own;
-      const known = shownDefault(preset, doc);
-      text(state, !set ? (preset === undefined ? "Not set" : `Default: ${known}`) : preset === undefined || preset === "" ? "Set" : `Set; the default is ${known}`);
+      const set = self.isSet;
+      const known = describeValue(defaultValue, doc);
+      text(state, !set ? (defaultValue === undefined ? "Not set" : `Default: ${known}`) : defaultValue === undefined || defaultValue === "" ? "Set" : `Set; the default is ${known}`);
       show(unset, set && nullable && !self.reset);
     },
   };
@@ -173,172 +171,170 @@ function entry(key, schema, preset, changed, words) {
   return self;
 }
 
-/** A form for all settings, or for those in `plain`: groups of `[title, [{ key, label, doc, make }]]`. */
-async function form(root, { path, current, changes, what, done, plain }) {
+/** A form for all settings, or only those in `basicGroups`: `[title, [{ key, label, doc, make }]]` each. */
+async function form(root, { path, current, changes, subject, done, basicGroups }) {
   const all = await schemas();
   const entries = [];
-  // The short form writes values in other ways.
-  const place = `${path(false)}${plain ? " usual" : ""}`;
-  const tell = () => {
-    for (const one of entries) one.mark();
-    const many = entries.filter((one) => one.edited).length;
-    show(bar, many);
-    text(summary, `${count(many, "change")} not saved`);
-    save.disabled = discard.disabled = !many;
+  // The basic form has other editors, so its drafts are separate.
+  const draftKey = `${path(false)}${basicGroups ? " basic" : ""}`;
+  const update = () => {
+    for (const item of entries) item.updateState();
+    const edits = entries.filter((item) => item.edited).length;
+    show(bar, edits);
+    text(summary, count(edits, "unsaved change"));
+    save.disabled = discard.disabled = !edits;
     filter();
   };
-  const one = (key, words) => entry(key, all[changes].properties[key], all[current].properties[key]?.default, tell, words);
-  if (plain) entries.push(...plain.flatMap(([, some]) => some.map((words) => one(words.key, words))));
-  else entries.push(...Object.keys(all[changes].properties).map((key) => one(key)));
-  const find = searchInput("Find a setting");
+  const entryFor = (key, basic) => entry(key, all[changes].properties[key], all[current].properties[key]?.default, update, basic);
+  if (basicGroups) entries.push(...basicGroups.flatMap(([, settings]) => settings.map((basic) => entryFor(basic.key, basic))));
+  else entries.push(...Object.keys(all[changes].properties).map((key) => entryFor(key)));
+  const search = searchInput("Find a setting");
   const onlySet = h("input", { type: "checkbox", id: newId("only") });
-  const none = h("p.empty", { hidden: true }, "No setting fits.");
+  const none = h("p.empty", { hidden: true }, "No settings match.");
   const summary = h("span.grow", { role: "status" });
   const save = h("button.btn.primary", "Save");
   const discard = button("Discard", () => {
-    const first = entries.find((one) => one.edited);
-    for (const one of entries) one.load(one.value);
-    tell();
-    goOnAt(first.node);
+    const first = entries.find((item) => item.edited);
+    for (const item of entries) item.load(item.value);
+    update();
+    moveFocus(first.node);
     refresh();
   });
   const bar = h("div.savebar", { hidden: true }, summary, discard, save);
-  const left = new Set(entries);
-  const groups = (plain ?? GROUPS).map(([title, fits]) => {
-    const mine = [...left].filter((one) => (plain ? fits.some(({ key }) => key === one.name) : fits.test(one.name)));
-    mine.forEach((one) => left.delete(one));
-    const node = h("section.card.group", h("h2", title), mine.map((one) => one.node));
-    return mine.length ? { node, mine } : null;
+  const ungrouped = new Set(entries);
+  const groups = (basicGroups ?? GROUPS).map(([title, match]) => {
+    const members = [...ungrouped].filter((item) => (basicGroups ? match.some(({ key }) => key === item.name) : match.test(item.name)));
+    members.forEach((item) => ungrouped.delete(item));
+    const node = h("section.card.group", h("h2", title), members.map((item) => item.node));
+    return members.length ? { node, members } : null;
   }).filter(Boolean);
-  // What only files or only servers elsewhere have is in the way of the others.
-  const type = () => entries.find((one) => one.name === "type")?.control.value;
+  // Hide settings that only apply to other types of app.
+  const type = () => entries.find((item) => item.name === "type")?.control.value;
   function filter() {
-    const word = find.value.trim().toLowerCase();
+    const query = search.value.trim().toLowerCase();
     let any = false;
-    for (const { node, mine } of groups) {
-      for (const one of mine) show(one.node, one.words.includes(word)
-        && (one.own || one.edited || (!onlySet.checked && (!one.only || one.only === type()))));
-      const shown = mine.some((one) => !one.node.hidden);
+    for (const { node, members } of groups) {
+      for (const item of members) show(item.node, item.searchText.includes(query)
+        && (item.isSet || item.edited || (!onlySet.checked && (!item.onlyForType || item.onlyForType === type()))));
+      const shown = members.some((item) => !item.node.hidden);
       show(node, shown);
       any ||= shown;
     }
     show(none, !any);
   }
-  find.addEventListener("input", filter);
+  search.addEventListener("input", filter);
   onlySet.addEventListener("change", filter);
 
   async function load() {
-    const values = await ask("GET", path(true));
-    for (const one of entries) one.load(values[one.name]);
-    tell();
+    const values = await request("GET", path(true));
+    for (const item of entries) item.load(values[item.name]);
+    update();
   }
   let saving = false;
   async function refresh() {
     if (saving) return;
     try {
-      const values = await ask("GET", path(true));
+      const values = await request("GET", path(true));
       if (saving) return;
-      for (const one of entries) one.elsewhere(values[one.name]);
-      tell();
+      for (const item of entries) item.applyRemote(values[item.name]);
+      update();
     } catch (problem) {
-      // That an app is gone is said by its page.
-      if (problem.status !== 404) complain(problem);
+      // The app's page reports a deleted app.
+      if (problem.status !== 404) showError(problem);
     }
   }
   async function submit(event) {
     event.preventDefault();
-    hush();
+    clearErrors();
     const body = {};
     const faults = [];
-    for (const one of entries.filter((each) => each.edited)) {
+    for (const item of entries.filter(({ edited }) => edited)) {
       try {
-        body[one.name] = await one.get();
+        body[item.name] = await item.get();
       } catch (error) {
-        faults.push({ key: one.name, problem: error.message });
+        faults.push({ key: item.name, problem: error.message });
       }
     }
-    const first = document.activeElement === save && entries.find((one) => one.edited);
+    const first = document.activeElement === save && entries.find((item) => item.edited);
     save.disabled = saving = true;
     try {
       if (!faults.length) {
-        await ask("PATCH", path(false), body);
+        await request("PATCH", path(false), body);
         showFaults(entries, []);
-        say(done(body));
+        toast(done(body));
         await load();
-        if (first) goOnAt(first.node);
+        if (first) moveFocus(first.node);
         return;
       }
     } catch (problem) {
       faults.push(...(problem.faults ?? []));
-      if (!faults.length) complain(problem);
+      if (!faults.length) showError(problem);
     } finally {
       saving = false;
     }
-    find.value = "";
+    search.value = "";
     onlySet.checked = false;
     filter();
     save.disabled = false;
     const rest = showFaults(entries, faults);
-    if (faults.length) text(summary, rest.join("; ") || `${count(faults.length, "value")} not right: see the marked settings`);
+    if (faults.length) text(summary, rest.join("; ") || `${count(faults.length, "invalid value")}: see the marked settings`);
   }
   root.append(
-    h("form.settings", { novalidate: true, "aria-label": `Settings of ${what}`, onsubmit: submit },
-      !plain && h("div.toolbar", find, h("label.inline", { for: onlySet.id }, onlySet, "Only what is set")),
+    h("form.settings", { novalidate: true, "aria-label": `Settings of ${subject}`, onsubmit: submit },
+      !basicGroups && h("div.toolbar", search, h("label.inline", { for: onlySet.id }, onlySet, "Only changed settings")),
       groups.map(({ node }) => node), none, bar));
   await load();
-  for (const [name, draft] of drafts.get(place) ?? []) entries.find((one) => one.name === name)?.resume(draft);
-  tell();
+  for (const [name, draft] of drafts.get(draftKey) ?? []) entries.find((item) => item.name === name)?.resume(draft);
+  update();
   function close() {
-    // Who logs out leaves nothing to the next one.
+    // Don't leave drafts to the next user after a logout.
     if (!sessionKey()) drafts.clear();
-    else drafts.set(place, entries.filter((one) => one.edited).map((one) => one.draft));
+    else drafts.set(draftKey, entries.filter((item) => item.edited).map((item) => item.draft));
   }
   return { refresh, close };
 }
 
-const saved = (name) => () => `Saved${apps.get(name)?.running ? "; workers are replaced by Restart where that is needed" : ""}`;
+const saved = (name) => () => `Saved${apps.get(name)?.running ? "; some settings take effect only after a restart" : ""}`;
 
-/** Every setting of an app, by its key. */
 export async function allSettings(root, name) {
-  root.append(h("a.more", { href: appLink(name, "settings") }, "Back to the usual settings"));
+  root.append(h("a.more", { href: appLink(name, "settings") }, "Back to the basic settings"));
   const made = await form(root, {
-    path: (reading) => (reading ? appPath(name, "config") : appPath(name)), current: "App", changes: "AppChanges", what: name,
+    path: (reading) => (reading ? appPath(name, "config") : appPath(name)), current: "App", changes: "AppChanges", subject: name,
     done: saved(name),
   });
-  const deaf = follow("configured", name, made.refresh);
-  return { close: () => { deaf(); made.close(); } };
+  const unsubscribe = reloadOn("configured", name, made.refresh);
+  return { close: () => { unsubscribe(); made.close(); } };
 }
 
-/** What most people want to set, in words. */
 export async function settingsTab(root, name) {
   const app = apps.get(name);
   const made = await form(root, {
-    path: (reading) => (reading ? appPath(name, "config") : appPath(name)), current: "App", changes: "AppChanges", what: name,
-    done: saved(name), plain: usual(app),
+    path: (reading) => (reading ? appPath(name, "config") : appPath(name)), current: "App", changes: "AppChanges", subject: name,
+    done: saved(name), basicGroups: basicSettings(app),
   });
-  const more = besides(app);
+  const more = extras(app);
   root.append(more.node, h("a.more", { href: appLink(name, "all") }, "All settings"));
   await more.load();
-  // That the app is gone is said by its page.
-  const deaf = follow("configured", name, () => Promise.all([made.refresh(), more.load().catch(() => {})]));
-  return { close: () => { deaf(); made.close(); } };
+  // The app's page reports a deleted app.
+  const unsubscribe = reloadOn("configured", name, () => Promise.all([made.refresh(), more.load().catch(() => {})]));
+  return { close: () => { unsubscribe(); made.close(); } };
 }
 
 export async function serviceSettings(root) {
-  const reload = button("Read config.json", async () => {
+  const reload = button("Reload config.json", async () => {
     try {
-      const { changed, atNextStart } = await ask("POST", "/settings/reload");
-      say(changed ? "What was written into config.json is taken over" : "config.json says the same", "ok",
-        atNextStart.length ? `When ood restarts: ${atNextStart.join(", ")}` : "");
+      const { changed, atNextStart } = await request("POST", "/settings/reload");
+      toast(changed ? "Changes in config.json applied" : "config.json has no changes", "ok",
+        atNextStart.length ? `These take effect when ood restarts: ${atNextStart.join(", ")}` : "");
     } catch (problem) {
-      complain(problem);
+      showError(problem);
     }
-  }, { title: "Take over what somebody wrote into ood's file" });
+  }, { title: "Apply changes that were made to the file by hand" });
   root.append(heading("Settings", reload, h("a.btn", { href: "#/notifications" }, "Notifications"), h("a.btn", { href: "#/users" }, "Users")));
   const made = await form(root, {
-    path: () => "/settings", current: "Settings", changes: "SettingsChanges", what: "the service",
+    path: () => "/settings", current: "Settings", changes: "SettingsChanges", subject: "the service",
     done: (body) => (Object.keys(body).some((key) => /Port$|Engine$/.test(key)) ? "Saved; ports and engine take effect when ood restarts" : "Saved"),
   });
-  const deaf = follow("configured", "", made.refresh);
-  return { title: "Settings", close: () => { deaf(); made.close(); } };
+  const unsubscribe = reloadOn("configured", "", made.refresh);
+  return { title: "Settings", close: () => { unsubscribe(); made.close(); } };
 }

@@ -1,63 +1,63 @@
-// An app's workers, or the servers it stands for.
+// The Workers tab: an app's workers, or its upstream servers.
 
-import { appPath, ask } from "./api.js";
+import { appPath, request } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, duration, ms, number, percent } from "./format.js";
 import { cluster } from "./live.js";
-import { button, dialog, empty, field, grid, say, stateOf } from "./ui.js";
+import { button, dialog, empty, field, grid, stateCell, toast } from "./ui.js";
 
-const STATE = ["State", "", stateOf((one) => one.state, (one) => one.reason)];
-const WORKER = [
-  ["Worker", "n", (one) => one.instance],
+const STATE = ["State", "", stateCell((row) => row.state, (row) => row.reason)];
+const WORKER_COLUMNS = [
+  ["Worker", "n", (row) => row.instance],
   STATE,
-  ["PID", "n less", (one) => one.pid ?? "–"],
-  ["Uptime", "n", (one) => (one.pid ? duration(Date.now() - one.since) : "–")],
-  ["Crashes", "n less", (one) => one.restarts],
-  ["CPU", "n", (one) => percent(one.cpuPercent)],
-  ["Memory", "n", (one) => bytes(one.memoryBytes)],
-  ["Requests/s", "n", (one) => number(one.requestsPerSecond)],
-  ["Errors/s", "n", (one) => number(one.errorsPerSecond)],
-  ["p50", "n less", (one) => ms(one.latencyP50Ms)],
-  ["p95", "n", (one) => ms(one.latencyP95Ms)],
-  ["Lag", "n", (one) => ms(one.loopLagMs)],
-  ["Via", "less", (one) => one.via],
+  ["PID", "n optional", (row) => row.pid ?? "–"],
+  ["Uptime", "n", (row) => (row.pid ? duration(Date.now() - row.since) : "–")],
+  ["Crashes", "n optional", (row) => row.restarts],
+  ["CPU", "n", (row) => percent(row.cpuPercent)],
+  ["Memory", "n", (row) => bytes(row.memoryBytes)],
+  ["Requests/s", "n", (row) => number(row.requestsPerSecond)],
+  ["Errors/s", "n", (row) => number(row.errorsPerSecond)],
+  ["p50", "n optional", (row) => ms(row.latencyP50Ms)],
+  ["p95", "n", (row) => ms(row.latencyP95Ms)],
+  ["Lag", "n", (row) => ms(row.loopLagMs)],
+  ["Via", "optional", (row) => row.via],
 ];
-const UPSTREAM = [
-  ["Server", "name", (one) => one.address],
+const UPSTREAM_COLUMNS = [
+  ["Server", "name", (row) => row.address],
   STATE,
-  ["Weight", "n", (one) => (one.backup ? "backup" : one.weight)],
-  ["In flight", "n", (one) => one.busy],
-  ["Requests", "n", (one) => one.requests],
-  ["Failures", "n", (one) => one.failures],
+  ["Weight", "n", (row) => (row.backup ? "backup" : row.weight)],
+  ["In flight", "n", (row) => row.busy],
+  ["Requests", "n", (row) => row.requests],
+  ["Failures", "n", (row) => row.failures],
 ];
 
 const SIGNALS = ["SIGUSR2", "SIGUSR1", "SIGHUP", "SIGWINCH", "SIGTTIN", "SIGTTOU"];
 
 function signal(name) {
-  const which = field("signal", "Signal", h("select", SIGNALS.map((one) => h("option", one))), "What it does is up to the app: many open their log files anew, or read their configuration.");
+  const choice = field("signal", "Signal", h("select", SIGNALS.map((value) => h("option", value))), "The effect depends on the app: many reopen their log files or reload their configuration.");
   dialog({
-    title: `Send a signal to ${name}`, ok: "Send", fields: [which],
+    title: `Send a signal to ${name}`, ok: "Send", fields: [choice],
     submit: async () => {
-      await ask("POST", appPath(name, "signal"), { signal: which.control.value });
-      say(`${name} has got ${which.control.value}`);
+      await request("POST", appPath(name, "signal"), { signal: choice.control.value });
+      toast(`${choice.control.value} sent to ${name}`);
     },
   });
 }
 
 export function workersTab(root, name) {
-  const columns = cluster.machines.length ? [["Machine", "name", (one) => one.machine], ...WORKER] : WORKER;
-  const workers = grid("Workers", "", columns, (one) => `${one.machine} ${one.instance} ${one.pid}`);
-  const upstreams = grid("Servers", "", UPSTREAM, (one) => one.address);
+  const columns = cluster.machines.length ? [["Machine", "name", (row) => row.machine], ...WORKER_COLUMNS] : WORKER_COLUMNS;
+  const workers = grid("Workers", "", columns, (row) => `${row.machine} ${row.instance} ${row.pid}`);
+  const upstreams = grid("Servers", "", UPSTREAM_COLUMNS, (row) => row.address);
   const none = empty();
   const send = button("Send a signal", () => signal(name), { class: "btn changes" });
-  const acts = h("div.actions", send);
-  root.append(workers.node, upstreams.node, none, acts);
+  const rowActions = h("div.actions", send);
+  root.append(workers.node, upstreams.node, none, rowActions);
   return {
     draw(app) {
       workers.update(app.workers);
       upstreams.update(app.upstreams);
       text(none, app.running ? "No workers are running." : "The app is stopped.");
-      show(acts, app.workers.length);
+      show(rowActions, app.workers.length);
       show(none, !app.workers.length && !app.upstreams.length);
     },
   };

@@ -1,4 +1,4 @@
-// What every view uses: states, buttons, dialogs, and what is said when something is done.
+// Shared components: badges, buttons, tables, toasts, form fields and dialogs.
 
 import { List, attribute, h, icon, show, text } from "./dom.js";
 
@@ -28,24 +28,24 @@ const STATES = {
   missing: ["warn", "warning"],
 };
 
-/** A state in a word, with a picture and a colour. `set(state)` changes it. */
+/** A state badge with an icon and a colour; `set(state)` updates it. */
 export function badge(state) {
-  const word = h("span");
+  const label = h("span");
   const picture = h("span.pic");
-  const node = h("span.badge", picture, word);
+  const node = h("span.badge", picture, label);
   const set = (next) => {
     if (node.dataset.state === next) return;
     node.dataset.state = next;
     const [tone, name] = STATES[next] ?? ["idle", "stopped"];
     node.className = `badge ${tone}`;
     picture.replaceChildren(icon(name));
-    text(word, next.replace("-", " "));
+    text(label, next.replace("-", " "));
   };
   set(state);
   return { node, set };
 }
 
-/** A host name that may be broken after its dots, where it is too long for its place. */
+/** A host name that can wrap after its dots. */
 export function hostName(name) {
   return name.split(/(?<=\.)/).flatMap((part, at) => (at ? [h("wbr"), part] : [part]));
 }
@@ -55,72 +55,71 @@ export function button(label, onclick, attributes = {}) {
   return h("button", { type: "button", class: "btn", onclick, ...rest }, picture && icon(picture), label);
 }
 
-/** A button that is only a picture; `label` is what it says. */
 export function iconButton(picture, label, onclick, attributes = {}) {
   return h("button", { type: "button", class: "btn icon", title: label, "aria-label": label, onclick, ...attributes },
     icon(picture));
 }
 
-/** Show that a button has nothing to do now; it stays where the keyboard is. */
-export const dim = (node, on) => attribute(node, "aria-disabled", on ? "true" : null);
+/** Mark a button as disabled without taking the keyboard focus from it. */
+export const ariaDisable = (node, disabled) => attribute(node, "aria-disabled", disabled ? "true" : null);
 
 export function heading(title, ...tools) {
   return h("div.heading", h("h1", { tabindex: "-1" }, title), h("div.actions", tools));
 }
 
-export function empty(...said) {
-  return h("p.empty", said);
+export function empty(...message) {
+  return h("p.empty", message);
 }
 
-/** In place of what could not be loaded: why, and another try. */
-export function unshown(problem, again) {
-  return h("div.empty", h("p", [problem.message, problem.hint].filter(Boolean).join(". ")), button("Try again", again));
+/** The placeholder for content that failed to load, with a retry button. */
+export function loadError(problem, retry) {
+  return h("div.empty", h("p", [problem.message, problem.hint].filter(Boolean).join(". ")), button("Try again", retry));
 }
 
-/** A cell's content that is more than a text: `make(item)` returns its nodes and what updates them. */
-export const own = (make) => ({ make });
+/** A cell with more than text: `make(item)` returns `[nodes, update]`. */
+export const customCell = (make) => ({ make });
 
-function plain(said) {
+function textCell(format) {
   const node = h("span");
-  return [[node], (item) => text(node, said(item))];
+  return [[node], (item) => text(node, format(item))];
 }
 
 /**
- * A table, on small screens a list of cards. Columns are `[label, class, content]`; the content is
- * a function from item to text, or made with `own`. Rows that nobody sees are left as they are.
+ * A table that becomes a list of cards on small screens. Columns are `[label, class, content]`, where `content` is a
+ * function from item to text, or a `customCell`. Rows that are off screen aren't updated.
  */
 export function grid(caption, kind, columns, keyOf) {
   const body = h("tbody", { role: "rowgroup" });
   const rows = new List(body, (first) => {
     const updates = [];
-    const node = h("tr", { role: "row" }, columns.map(([label, of, content]) => {
-      const [nodes, update] = content.make?.(first) ?? plain(content);
+    const node = h("tr", { role: "row" }, columns.map(([label, className, content]) => {
+      const [nodes, update] = content.make?.(first) ?? textCell(content);
       updates.push(update);
-      return h("td", { role: "cell", "data-label": label, class: of }, nodes);
+      return h("td", { role: "cell", "data-label": label, class: className }, nodes);
     }));
-    let seen = true;
+    let visible = true;
     let last = first;
     new IntersectionObserver((entries) => {
-      seen = entries.at(-1).isIntersecting;
-      if (seen) update(last);
+      visible = entries.at(-1).isIntersecting;
+      if (visible) update(last);
     }, { rootMargin: "200px" }).observe(node);
     const update = (item) => {
       attribute(node, "class", item.running === false || item.state === "stopped" ? "off" : null);
-      for (const one of updates) one?.(item);
+      for (const updateCell of updates) updateCell?.(item);
     };
     update(first);
     return {
       node,
       update(item) {
         last = item;
-        if (seen) update(item);
+        if (visible) update(item);
       },
     };
   });
   const node = h("div.card.flush", { hidden: true },
     h("table", { role: "table", "aria-label": caption, class: `cards ${kind}` },
-      h("thead", { role: "rowgroup" }, h("tr", { role: "row" }, columns.map(([label, of]) =>
-        h("th", { role: "columnheader", scope: "col", class: of }, label || h("span.unseen", "Actions"))))),
+      h("thead", { role: "rowgroup" }, h("tr", { role: "row" }, columns.map(([label, className]) =>
+        h("th", { role: "columnheader", scope: "col", class: className }, label || h("span.sr-only", "Actions"))))),
       body));
   return {
     node,
@@ -131,13 +130,13 @@ export function grid(caption, kind, columns, keyOf) {
   };
 }
 
-/** A column's content: its state, and small what there is to say about it. */
-export const stateOf = (state, reason) => own(() => {
+/** A cell with a state badge, and the reason in small print. */
+export const stateCell = (state, reason) => customCell(() => {
   const shown = badge("stopped");
-  const said = h("small.reason");
-  return [[shown.node, said], (item) => {
+  const message = h("small.reason");
+  return [[shown.node, message], (item) => {
     shown.set(state(item));
-    text(said, reason(item));
+    text(message, reason(item));
   }];
 });
 
@@ -149,112 +148,109 @@ export function searchInput(label) {
   return h("input", { type: "search", placeholder: label, "aria-label": label, autocomplete: "off" });
 }
 
-const SAID_MS = 6000;
+const TOAST_MS = 6000;
 
-/** Say how something went: aloud by screen readers, and in the corner. */
-export function say(said, tone = "ok", hint = "") {
-  const place = document.getElementById(tone === "bad" ? "failed" : "said");
+/** Show a toast, which screen readers announce too. Errors stay until they are dismissed. */
+export function toast(message, tone = "ok", hint = "") {
+  const container = document.getElementById(tone === "bad" ? "failed" : "said");
   const node = h("div", { class: `toast ${tone}` }, icon(tone === "bad" ? "errored" : "online"),
-    h("span", said, hint && h("small", hint)),
+    h("span", message, hint && h("small", hint)),
     h("button", { type: "button", class: "btn quiet icon", "aria-label": "Dismiss", onclick: () => node.remove() }, icon("errored")));
-  while (place.childElementCount > 3) place.firstElementChild.remove();
-  place.append(node);
-  if (tone !== "bad") setTimeout(() => node.remove(), SAID_MS);
+  while (container.childElementCount > 3) container.firstElementChild.remove();
+  container.append(node);
+  if (tone !== "bad") setTimeout(() => node.remove(), TOAST_MS);
 }
 
-/** Take back what was said against a form that is sent anew. */
-export const hush = () => document.getElementById("failed").replaceChildren();
+/** Remove the error toasts, as when a form is submitted again. */
+export const clearErrors = () => document.getElementById("failed").replaceChildren();
 
-export function complain(problem) {
+export function showError(problem) {
   if (problem.name === "AbortError" || problem.status === 401) return;
-  const faults = (problem.faults ?? []).map((one) => `${one.key}: ${one.problem}`).join("; ");
-  say(faults || problem.message, "bad", faults ? "" : problem.hint);
+  const faults = (problem.faults ?? []).map((fault) => `${fault.key}: ${fault.problem}`).join("; ");
+  toast(faults || problem.message, "bad", faults ? "" : problem.hint);
 }
 
 let ids = 0;
-export function newId(word) {
+export function newId(prefix) {
   ids += 1;
-  return `${word}-${ids}`;
+  return `${prefix}-${ids}`;
 }
 
-/** A labelled input with its doc and a place for what is wrong with it. */
+/** A labelled input with its description and a place for an error. */
 export function field(name, label, control, doc = "") {
   const id = newId("field");
-  const wrong = h("p.wrong", { id: `${id}-wrong`, hidden: true });
+  const error = h("p.error", { id: `${id}-error`, hidden: true });
   control.id = id;
   control.name = name;
-  control.setAttribute("aria-describedby", doc ? `${id}-doc ${id}-wrong` : `${id}-wrong`);
+  control.setAttribute("aria-describedby", doc ? `${id}-doc ${id}-error` : `${id}-error`);
   const check = control.type === "checkbox";
-  const named = h("label", { for: id }, label);
-  const node = h("div", { class: check ? "field check" : "field" }, check ? [control, named] : [named, control],
-    doc && h("p.doc", { id: `${id}-doc` }, doc), wrong);
-  const fault = (said) => {
-    wrong.hidden = !said;
-    wrong.textContent = said ?? "";
-    if (said) control.setAttribute("aria-invalid", "true");
+  const labelNode = h("label", { for: id }, label);
+  const node = h("div", { class: check ? "field check" : "field" }, check ? [control, labelNode] : [labelNode, control],
+    doc && h("p.doc", { id: `${id}-doc` }, doc), error);
+  const fault = (message) => {
+    error.hidden = !message;
+    error.textContent = message ?? "";
+    if (message) control.setAttribute("aria-invalid", "true");
     else control.removeAttribute("aria-invalid");
   };
   control.addEventListener("input", () => fault(""));
   return { name, node, control, fault };
 }
 
-/** Show each fault at its field; return those that have none here. */
+/** Show each fault at its field; return the messages of those without one. */
 export function showFaults(fields, faults) {
-  for (const one of fields) one.fault("");
-  const left = [];
+  for (const item of fields) item.fault("");
+  const unmatched = [];
   let first = null;
   for (const { key, problem, allowed } of faults) {
-    const at = fields.find((one) => one.name === key || key.startsWith(`${one.name}.`));
-    const said = `${problem}${allowed ? ` (allowed: ${allowed})` : ""}`;
-    if (!at) left.push(`${key}: ${said}`);
+    const at = fields.find((item) => item.name === key || key.startsWith(`${item.name}.`));
+    const message = `${problem}${allowed ? ` (allowed: ${allowed})` : ""}`;
+    if (!at) unmatched.push(`${key}: ${message}`);
     else {
-      at.fault(key === at.name ? said : `${key} ${said}`);
+      at.fault(key === at.name ? message : `${key} ${message}`);
       first ??= at;
     }
   }
   first?.control.focus();
-  return left;
+  return unmatched;
 }
 
-/**
- * Ask something in a dialog. `submit(form)` does the work; the dialog stays open with
- * what is wrong if that fails.
- */
+/** Open a modal dialog. If `submit()` fails, it stays open and shows the error. */
 export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", submit, allowed }) {
   const id = newId("dialog");
-  const wrong = h("p.wrong", { role: "alert", hidden: true });
-  const yes = h("button", { class: `btn ${tone}` }, ok);
+  const error = h("p.error", { role: "alert", hidden: true });
+  const okButton = h("button", { class: `btn ${tone}` }, ok);
   const node = h("dialog", { "aria-labelledby": id },
     h("form", { method: "dialog", novalidate: true, onsubmit: (event) => {
       event.preventDefault();
       run();
     } },
-    h("h2", { id }, title), body, fields.map((one) => one.node), wrong,
-    h("div.actions.end", button("Cancel", () => node.close()), yes)));
-  const ready = () => {
-    yes.disabled = allowed ? !allowed() : false;
+    h("h2", { id }, title), body, fields.map((item) => item.node), error,
+    h("div.actions.end", button("Cancel", () => node.close()), okButton)));
+  const updateButton = () => {
+    okButton.disabled = allowed ? !allowed() : false;
   };
   async function run() {
-    if (yes.disabled) return;
-    yes.disabled = true;
+    if (okButton.disabled) return;
+    okButton.disabled = true;
     node.setAttribute("aria-busy", "true");
-    wrong.hidden = true;
+    error.hidden = true;
     try {
       await submit();
       node.close();
     } catch (problem) {
-      const left = showFaults(fields, problem.faults ?? []);
-      const said = problem.faults?.length ? left.join("; ") : [problem.message, problem.hint].filter(Boolean).join(". ");
-      wrong.textContent = said;
-      wrong.hidden = !said;
+      const unmatched = showFaults(fields, problem.faults ?? []);
+      const message = problem.faults?.length ? unmatched.join("; ") : [problem.message, problem.hint].filter(Boolean).join(". ");
+      error.textContent = message;
+      error.hidden = !message;
     }
     node.removeAttribute("aria-busy");
-    ready();
+    updateButton();
   }
-  node.addEventListener("input", ready);
+  node.addEventListener("input", updateButton);
   node.addEventListener("close", () => node.remove());
   document.body.append(node);
-  ready();
+  updateButton();
   node.showModal();
   return node;
 }

@@ -1,67 +1,67 @@
-// Who may log in to this page.
+// The Users view.
 
-import { ask } from "./api.js";
+import { request } from "./api.js";
 import { h } from "./dom.js";
-import { button, complain, dialog, empty, field, grid, heading, own, say, textInput } from "./ui.js";
+import { button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
 
 const path = (name) => `/users/${encodeURIComponent(name)}`;
 const password = (doc) => field("password", "Password", h("input", { type: "password", autocomplete: "new-password" }), doc);
-const LONG = "At least 8 characters.";
+const PASSWORD_HINT = "At least 8 characters.";
 
 function add(load) {
   const name = field("name", "Name", textInput("ann"));
-  const secret = password(LONG);
-  const look = field("readOnly", "May only look: no settings, no changes", h("input", { type: "checkbox" }));
+  const secret = password(PASSWORD_HINT);
+  const readOnly = field("readOnly", "Read-only: can't see settings or change anything", h("input", { type: "checkbox" }));
   dialog({
-    title: "Add a user", ok: "Add", fields: [name, secret, look],
+    title: "Add a user", ok: "Add", fields: [name, secret, readOnly],
     submit: async () => {
       const user = name.control.value.trim();
-      await ask("PUT", path(user), { password: secret.control.value, readOnly: look.control.checked });
-      say(`${user} can log in with this name and password`);
+      await request("PUT", path(user), { password: secret.control.value, readOnly: readOnly.control.checked });
+      toast(`${user} can log in with this name and password`);
       load();
     },
   });
 }
 
-const acts = (load) => own(({ name }) => {
+const rowActions = (load) => customCell(({ name }) => {
   let readOnly = false;
   const change = async (body, done) => {
-    await ask("PUT", path(name), body);
-    say(done);
+    await request("PUT", path(name), body);
+    toast(done);
     load();
   };
   const secret = button("New password", () => {
-    const typed = password(LONG);
-    dialog({ title: `New password for ${name}`, ok: "Change", fields: [typed], body: h("p", `${name} is logged out everywhere.`),
+    const typed = password(PASSWORD_HINT);
+    dialog({ title: `New password for ${name}`, ok: "Change", fields: [typed], body: h("p", `${name} will be logged out everywhere.`),
       submit: () => change({ password: typed.control.value }, `${name} has a new password`) });
   }, { "aria-label": `New password for ${name}` });
-  const rights = button("", () => change({ readOnly: !readOnly }, `${name} ${readOnly ? "may change everything" : "may only look"}`).catch(complain));
+  const rights = button("", () => change({ readOnly: !readOnly }, `${name} ${readOnly ? "now has full access" : "is now read-only"}`).catch(showError));
   const remove = button("Remove", () => dialog({
-    title: `Remove ${name}?`, ok: "Remove", tone: "danger", body: h("p", `${name} is logged out and can't log in again.`),
+    title: `Remove ${name}?`, ok: "Remove", tone: "danger", body: h("p", `${name} will be logged out and can't log in again.`),
     submit: async () => {
-      await ask("DELETE", path(name));
-      say(`${name} is removed`);
+      await request("DELETE", path(name));
+      toast(`${name} removed`);
       load();
     },
   }), { class: "btn danger", "aria-label": `Remove ${name}` });
-  return [[secret, rights, remove], (one) => {
-    readOnly = one.readOnly;
-    rights.textContent = readOnly ? "Allow changes" : "Only look";
+  return [[secret, rights, remove], (user) => {
+    readOnly = user.readOnly;
+    rights.textContent = readOnly ? "Allow changes" : "Make read-only";
     rights.setAttribute("aria-label", `${rights.textContent}: ${name}`);
   }];
 });
 
 export async function usersView(root) {
-  const all = grid("Users", "", [
-    ["Name", "name", (one) => one.name],
-    ["May", "", (one) => (one.readOnly ? "only look" : "change everything")],
-    ["", "acts", acts(() => load())],
-  ], (one) => one.name);
-  const none = empty("Nobody has a name yet: whoever has the token or a link from ood web can log in. Give your colleagues names of their own.");
-  root.append(heading("Users", button("Add user", () => add(load), { class: "btn primary", picture: "plus" })), all.node, none);
+  const table = grid("Users", "", [
+    ["Name", "name", (user) => user.name],
+    ["Access", "", (user) => (user.readOnly ? "read-only" : "full")],
+    ["", "acts", rowActions(() => load())],
+  ], (user) => user.name);
+  const none = empty("No users yet: logging in takes the token or a link from ood web. Add a user for each colleague.");
+  root.append(heading("Users", button("Add user", () => add(load), { class: "btn primary", picture: "plus" })), table.node, none);
   async function load() {
-    const { users } = await ask("GET", "/users");
-    all.update(users);
+    const { users } = await request("GET", "/users");
+    table.update(users);
     none.hidden = users.length > 0;
   }
   await load();

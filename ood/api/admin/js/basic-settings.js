@@ -1,0 +1,203 @@
+// The basic settings of an app, with plain labels and editors of their own.
+
+import { appPath, request } from "./api.js";
+import { h, show } from "./dom.js";
+import { SIZES, databaseName, shortest } from "./format.js";
+import { isProgram, isSite } from "./live.js";
+import { button, dialog, field, iconButton, toast } from "./ui.js";
+
+// export NAME="value" # comment
+const ENV_LINE = /^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)[ \t]*=[ \t]*(?:"((?:\\[^]|[^"\\])*)"|'([^']*)'|([^\n]*))/gm;
+const ESCAPED = { n: "\n", r: "\r", t: "\t" };
+
+/** Parse a `.env` file into `[name, value]` pairs. */
+export function readEnv(text) {
+  return [...text.matchAll(ENV_LINE)].map(([, name, quoted, literal, plain]) =>
+    [name, quoted?.replace(/\\([^])/g, (_, item) => ESCAPED[item] ?? item) ?? literal ?? plain.replace(/(^|\s)#.*$/, "").trim()]);
+}
+
+/** A list editor; `row(values)` returns `{ nodes, get }`. Like an input, its node has a `value`: the rows as JSON. */
+function rows(row, add) {
+  const list = h("div.rows");
+  const editor = new Map();
+  const node = h("div.pairs", { role: "group" }, list, button(add, () => {
+    append([]).querySelector("input").focus();
+  }, { class: "btn small" }));
+  const notify = () => node.dispatchEvent(new Event("input"));
+  function append(values) {
+    const { nodes, get } = row(values);
+    const line = h("div.pair", nodes, iconButton("errored", `Remove ${values[0] ?? "this row"}`, () => {
+      editor.delete(line);
+      line.remove();
+      node.querySelector(".btn.small").focus();
+      notify();
+    }, { class: "btn icon quiet" }));
+    editor.set(line, get);
+    list.append(line);
+    return line;
+  }
+  const all = () => [...editor.values()].map((get) => get()).filter((item) => item.some(Boolean));
+  Object.defineProperty(node, "value", {
+    get: () => JSON.stringify(all()),
+    set: (text) => {
+      editor.clear();
+      list.replaceChildren();
+      for (const item of JSON.parse(text)) append(item);
+    },
+  });
+  node.focus = () => (node.querySelector("input") ?? node.querySelector("button")).focus();
+  return { node, all, notify, set: (value) => { node.value = JSON.stringify(Object.entries(value ?? {})); } };
+}
+
+/** An editor for an object; `paste(text)` parses pasted text into rows. */
+function pairs([first, second], add, paste = () => []) {
+  const editor = rows(([name = "", value = ""]) => {
+    const key = h("input", { type: "text", class: "code", spellcheck: "false", autocomplete: "off", placeholder: first, "aria-label": first, value: name });
+    const text = h("textarea", { class: "code", spellcheck: "false", placeholder: second, "aria-label": `${second}${name && ` of ${name}`}`, value });
+    const fit = () => { text.rows = Math.min(text.value.split("\n").length, 8); };
+    fit();
+    text.addEventListener("input", fit);
+    key.addEventListener("paste", (event) => {
+      const found = paste(event.clipboardData.getData("text"));
+      if (!found.length) return;
+      event.preventDefault();
+      const names = new Set(found.map(([item]) => item));
+      editor.node.value = JSON.stringify([...editor.all().filter(([item]) => item && !names.has(item)), ...found]);
+      editor.node.focus();
+      editor.notify();
+    });
+    return { nodes: [key, text], get: () => [key.value.trim(), text.value] };
+  }, add);
+  return {
+    ...editor,
+    get() {
+      const all = editor.all();
+      if (all.some(([name]) => !name)) throw new Error(`has a row without a ${first.toLowerCase()}`);
+      return Object.fromEntries(all);
+    },
+  };
+}
+
+function redirects() {
+  const editor = pairs(["From", "To"], "Add a redirect");
+  const formatRule = ([from, { status, to }]) => [from, [status, to].filter(Boolean).join(" ")];
+  return { ...editor, set: (value) => editor.set(Object.fromEntries(Object.entries(value ?? {}).map(formatRule))) };
+}
+
+/** The editor for `basicAuth`. New passwords are hashed by ood. */
+function logins() {
+  const editor = rows(([name = "", hash = "", typed = ""]) => {
+    const user = h("input", { type: "text", autocomplete: "off", placeholder: "Name", "aria-label": "Name", value: name });
+    const password = h("input", { type: "password", autocomplete: "new-password", placeholder: hash ? "unchanged" : "Password", "aria-label": "Password", value: typed });
+    return { nodes: [user, password], get: () => [user.value.trim(), hash, password.value] };
+  }, "Add a login");
+  return {
+    ...editor,
+    async get() {
+      const found = {};
+      for (const [name, hash, typed] of editor.all()) {
+        if (!name) throw new Error("has a password without a name");
+        if (!typed && !hash) throw new Error(`has no password for ${name}`);
+        found[name] = typed ? (await request("POST", "/password-hash", { password: typed })).hash : hash;
+      }
+      return found;
+    },
+  };
+}
+
+/** A select that adds the current value if it isn't among the options. */
+function choice(options, format = String) {
+  const node = h("select", options.map(([value, label]) => h("option", { value }, label)));
+  return {
+    node,
+    get: () => (/^\d+$/.test(node.value) ? Number(node.value) : node.value || null),
+    set(value) {
+      const text = String(value ?? "");
+      if (![...node.options].some((item) => item.value === text)) node.append(h("option", { value: text }, format(value)));
+      node.value = text;
+    },
+  };
+}
+
+const WORKERS = [1, 2, 3, 4, 6, 8, 12, 16].map((amount) => [amount, amount]);
+const AUTOSCALED = [["1-max", "automatic, at least one"], ["0-max", "automatic, none when idle"],
+  ["0-1", "one, none when idle"]];
+const MEMORY = [256, 512, 1024, 2048, 4096].map((size) => [size * 2 ** 20, size < 1024 ? `${size} MB` : `${size / 1024} GB`]);
+
+/** Return the basic settings for an app's type, in groups. */
+export function basicSettings({ name, type }) {
+  const site = isSite({ type }), program = isProgram({ type });
+  return [
+    ["Program", program && [
+      { key: "env", label: "Variables", doc: "The app's environment variables. You can paste a whole .env file.",
+        make: () => pairs(["Name", "Value"], "Add a variable", readEnv) },
+      type !== "job" && { key: "instances", label: "Workers", doc: "The number of processes that share the load.",
+        make: () => choice([...WORKERS, ["max", "one per CPU"], ...(site ? AUTOSCALED : [])]) },
+      { key: "maxMemoryRestart", label: "Memory", doc: "A worker that uses more is replaced without downtime.",
+        make: () => choice([["", "no limit"], ...MEMORY], (value) => shortest(value, SIZES)) },
+    ]],
+    ["Addresses", site && [
+      { key: "domains", label: "Host names", doc: `In addition to ${name}. Certificates are obtained once the names point to this server.` },
+      { key: "redirects", label: "Redirects", doc: "From a path or host name to another one.",
+        make: redirects },
+    ]],
+    ["Visitors", site && [
+      { key: "basicAuth", label: "Password for visitors", doc: "Visitors need one of these logins to see the site.", make: logins },
+    ]],
+    ["Updates", type !== "proxy" && [
+      { key: "onPush", label: "Deploy each push", doc: "A push to the app's git repository deploys a new release." },
+    ]],
+  ].map(([title, settings]) => [title, (settings || []).filter(Boolean)]).filter(([, settings]) => settings.length);
+}
+
+const ENGINES = [["postgres", "PostgreSQL"], ["mariadb", "MariaDB"], ["redis", "Redis"]];
+
+/** An app's databases, with a button to add one. */
+function databases(name) {
+  const list = h("ul");
+  async function load() {
+    const known = (await request("GET", "/databases")).databases.filter(({ app }) => app === name);
+    list.replaceChildren(...known.map((item) => h("li", databaseName(item))));
+  }
+  const add = button("Add a database", () => {
+    const kinds = h("select", ENGINES.map(([value, label]) => h("option", { value }, label)));
+    const engine = field("engine", "Type", kinds, "See the app's documentation for the one it needs.");
+    dialog({
+      title: `A database for ${name}`, ok: "Add", fields: [engine],
+      body: h("p", "The app gets the connection details as environment variables at its next restart."),
+      submit: async () => {
+        await request("POST", appPath(name, "databases"), { engine: engine.control.value });
+        toast(`Database added to ${name}`, "ok", "Restart the app to use it.");
+        await load();
+      },
+    });
+  }, { class: "btn small" });
+  const node = h("div.setting.plain",
+    h("div.what", h("span.label", "Databases"), h("p.doc", "Only this app can use them.")), h("div.value", list, add));
+  return { node, load };
+}
+
+/** Things shown with the settings that aren't settings: databases, the push webhook and the data directory. */
+export function extras({ name, cwd, type }) {
+  const databaseList = isProgram({ type }) && databases(name);
+  const hook = h("div.setting.plain", { hidden: true });
+  const data = cwd.includes("/releases/") ? `${cwd.split("/releases/")[0]}/data` : cwd;
+  const node = h("section.card.group", { "aria-label": "Databases, webhook and data" }, databaseList && databaseList.node, hook, type !== "proxy" && h("div.setting.plain",
+    h("div.what", h("span.label", "Data"), h("p.doc", "The app's files are written here, and backed up with its databases: see ", h("a", { href: "#/backups" }, "Backups"), ".")),
+    h("div.value", h("code", data))));
+  async function load() {
+    if (databaseList) await databaseList.load();
+    const { onPush } = await request("GET", appPath(name, "config"));
+    show(hook, onPush);
+    if (!onPush) return;
+    try {
+      const { url, secret } = await request("GET", appPath(name, "push-hook"));
+      hook.replaceChildren(
+        h("div.what", h("span.label", "Webhook"), h("p.doc", "Add it to the repository's settings on GitHub, GitLab or Gitea, for push events, with the content type application/json.")),
+        h("dl.value.facts", h("div", h("dt", "URL"), h("dd", h("code", url))), h("div", h("dt", "Secret"), h("dd", h("code", secret)))));
+    } catch (problem) {
+      hook.replaceChildren(h("div.what", h("span.label", "Webhook")), h("p.error", `${problem.message}.`));
+    }
+  }
+  return { node, load };
+}
