@@ -42,7 +42,7 @@ verified.
 
 
 @dataclass
-class _Watch:
+class _CheckedServer:
     service: Service
     server: Server
     check: Check
@@ -62,7 +62,7 @@ class HealthChecker:
         self._prober = prober
         self._changed = changed
         self._on_health = on_health
-        self._watches: dict[ServerId, _Watch] = {}
+        self._watches: dict[ServerId, _CheckedServer] = {}
         self._background = Background()
 
     def watch(self, services: Iterable[Service]) -> None:
@@ -85,20 +85,20 @@ class HealthChecker:
                 continue
             if known is not None:
                 known.stopped = True
-            watch = self._watches[name] = _Watch(service, server, check)
+            watch = self._watches[name] = _CheckedServer(service, server, check)
             # spread over the interval, so that not all are probed at once
             delay = check.interval * (index / len(wanted))
             self._background.run(f"check of {server.id} for {service.id}", self._run(watch, delay))
 
-    async def _run(self, watch: _Watch, delay: float) -> None:
+    async def _run(self, watch: _CheckedServer, delay: float) -> None:
         await deferLater(self._clock, delay)
         while not watch.stopped:
             failure = await self._probe(watch)
             if not watch.stopped:
-                self._note(watch, failure)
+                self._record(watch, failure)
                 await deferLater(self._clock, watch.check.interval)
 
-    async def _probe(self, watch: _Watch) -> str | None:
+    async def _probe(self, watch: _CheckedServer) -> str | None:
         try:
             return await self._prober(watch.service, watch.server)
         except CancelledError:
@@ -108,7 +108,7 @@ class HealthChecker:
             self.log.failure("A probe of {server} failed", server=watch.server.id)
             return f"the probe failed: {error}"
 
-    def _note(self, watch: _Watch, failure: str | None) -> None:
+    def _record(self, watch: _CheckedServer, failure: str | None) -> None:
         before = watch.health
         watch.health = before.observe(failure, watch.check.retries, watch.check.rise)
         if watch.health.up == before.up:
@@ -151,17 +151,19 @@ async def probe(
     check = service.check
     assert check is not None
     if check.type == "script":
-        about = {
+        env = {
             "OOD_SERVICE": service.id,
             "OOD_SERVER_HOST": server.host,
             "OOD_SERVER_PORT": str(server.port),
             "OOD_SERVER_WEIGHT": str(server.weight),
         }
-        return await run(check.script, about, b"", check.timeout) or None
+        return await run(check.script, env, b"", check.timeout) or None
     silent = check.type == "udp" and not check.send  # then only a refusal is significant
     seconds = min(check.timeout, SILENCE_SECONDS) if silent else check.timeout
     try:
-        return await _ask(reactor, check, server, handshakes).addTimeout(seconds, clock) or None
+        return (
+            await _send_probe(reactor, check, server, handshakes).addTimeout(seconds, clock) or None
+        )
     except TimeoutError:
         if silent:
             return None
@@ -179,15 +181,17 @@ def _reason(error: OSError) -> str:
     return error.strerror or os.strerror(error.errno or 0)
 
 
-def _ask(reactor: Any, check: Check, server: Server, handshakes: Handshakes) -> Deferred[str]:
+def _send_probe(
+    reactor: Any, check: Check, server: Server, handshakes: Handshakes
+) -> Deferred[str]:
     """Send the check's request; fire with the reason for a failure, or an empty string."""
     port = check.port or server.port
     family = socket.AF_INET6 if ":" in server.host else socket.AF_INET
     if check.type not in {"http", "https"}:
         kind = socket.SOCK_DGRAM if check.type == "udp" else socket.SOCK_STREAM
         sock = connecting_socket(family, (server.host, port), kind)
-        asked, connecting = wire_bytes(check.send), check.type != "udp"
-        return Probe(reactor, sock, asked, _expecting(check), connecting=connecting).answer
+        payload, connecting = wire_bytes(check.send), check.type != "udp"
+        return Probe(reactor, sock, payload, _expect_parser(check), connecting=connecting).answer
     handshake = None
     if check.type == "https":
         handshake = handshakes(check.host.partition(":")[0] or server.host)
@@ -196,16 +200,16 @@ def _ask(reactor: Any, check: Check, server: Server, handshakes: Handshakes) -> 
     )
     sock = connecting_socket(family, (server.host, port))
     status = probe_status(reactor, sock, check.path, host, handshake=handshake).answer
-    return status.addCallback(_judged, *check.status)
+    return status.addCallback(_check_status, *check.status)
 
 
-def _judged(status: int, lowest: int, highest: int) -> str:
+def _check_status(status: int, lowest: int, highest: int) -> str:
     if not status:
         return "the answer is not HTTP"
     return "" if lowest <= status <= highest else f"status {status}, expected {lowest} to {highest}"
 
 
-def _expecting(check: Check) -> Callable[[bytes], str | None]:
+def _expect_parser(check: Check) -> Callable[[bytes], str | None]:
     """Return a function that looks for the expected text; over TCP it may arrive in pieces."""
     expected = wire_bytes(check.expect)
     datagrams = check.type == "udp"

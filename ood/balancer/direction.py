@@ -16,7 +16,7 @@ from typing import NamedTuple
 PIPE_BYTES = 1 << 20
 """Requested pipe capacity: the default maximum for unprivileged users."""
 
-KEPT_PIPES = 64
+IDLE_PIPES_MAX = 64
 """Idle pipes to keep; each may pin its size in memory."""
 
 
@@ -25,13 +25,13 @@ class Pipe(NamedTuple):
     write_end: int
 
 
-class PipeStock:
+class PipePool:
     """Idle pipes, all of them empty."""
 
     def __init__(self) -> None:
         self._idle: list[Pipe] = []
 
-    def take(self) -> Pipe | None:
+    def acquire(self) -> Pipe | None:
         """Return an empty pipe; None when the machine is out of descriptors."""
         if self._idle:
             return self._idle.pop()
@@ -43,9 +43,9 @@ class PipeStock:
             fcntl.fcntl(pipe.write_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         return pipe
 
-    def give(self, pipe: Pipe) -> None:
-        """Return an empty pipe to the stock."""
-        if len(self._idle) < KEPT_PIPES:
+    def release(self, pipe: Pipe) -> None:
+        """Return an empty pipe to the pool."""
+        if len(self._idle) < IDLE_PIPES_MAX:
             self._idle.append(pipe)
         else:
             self.discard(pipe)
@@ -67,7 +67,7 @@ BUFFER_BYTES = 65536
 BULK_READS = 2
 """Full buffers in a row after which a direction is spliced."""
 
-TURN_PIECES = 16
+READS_PER_TURN = 16
 """Reads in one direction before other connections get a turn."""
 
 _buffer = memoryview(bytearray(BUFFER_BYTES))
@@ -79,40 +79,40 @@ class Direction:
 
     __slots__ = (
         "_full_reads",
-        "_held",
         "_pending",
         "_pipe",
+        "_piped",
         "_pipes",
         "_sink",
         "_source",
+        "bytes_read",
         "finished",
-        "moved",
-        "pieces",
+        "reads",
     )
 
-    def __init__(self, source: socket.socket, sink: socket.socket, pipes: PipeStock) -> None:
+    def __init__(self, source: socket.socket, sink: socket.socket, pipes: PipePool) -> None:
         self._source = source
         self._sink = sink
         self._pipes = pipes
         self._pipe: Pipe | None = None
-        self._held = 0
+        self._piped = 0
         self._pending: bytes = b""
         self._full_reads = 0
         self.finished = False
-        self.moved = 0
-        self.pieces = 0
+        self.bytes_read = 0
+        self.reads = 0
 
     @property
     def blocked(self) -> bool:
         """Whether data is waiting to be written to the sink."""
-        return bool(self._pending) or self._held > 0
+        return bool(self._pending) or self._piped > 0
 
     def pump(self, *, ended: bool) -> bool:
         """Relay available data; return False if more may be ready immediately.
 
         :param ended: whether the source has ended, so that it has to be read completely.
         """
-        for _ in range(TURN_PIECES):
+        for _ in range(READS_PER_TURN):
             if self.finished or not self._flush():
                 return True
             size = self._fill() if self._pipe is not None else self._copy()
@@ -121,8 +121,8 @@ class Direction:
             if size == 0:
                 self._finish()
                 return True
-            self.moved += size
-            self.pieces += 1
+            self.bytes_read += size
+            self.reads += 1
             # A short read means that the source is drained, unless an EOF is pending.
             if size < BUFFER_BYTES and not ended and not self.blocked and self._pipe is None:
                 return True
@@ -136,7 +136,7 @@ class Direction:
             return -1
         if size == 0:
             return 0
-        self._note_size(size)
+        self._detect_bulk(size)
         data = _buffer[:size]
         try:
             sent = self._sink.send(data)
@@ -146,10 +146,10 @@ class Direction:
             self._pending = bytes(data[sent:])
         return size
 
-    def _note_size(self, size: int) -> None:
+    def _detect_bulk(self, size: int) -> None:
         self._full_reads = self._full_reads + 1 if size == BUFFER_BYTES else 0
         if self._full_reads >= BULK_READS:
-            self._pipe = self._pipes.take()
+            self._pipe = self._pipes.acquire()
             self._full_reads = 0
 
     def _fill(self) -> int:
@@ -159,7 +159,7 @@ class Direction:
             size = os.splice(self._source.fileno(), self._pipe.write_end, PIPE_BYTES, flags=_SPLICE)
         except BlockingIOError:
             return -1
-        self._held = size
+        self._piped = size
         return size
 
     def _flush(self) -> bool:
@@ -168,27 +168,27 @@ class Direction:
             while self._pending:
                 sent = self._sink.send(self._pending)
                 self._pending = self._pending[sent:]
-            while self._held:
+            while self._piped:
                 assert self._pipe is not None
-                self._held -= os.splice(
-                    self._pipe.read_end, self._sink.fileno(), self._held, flags=_SPLICE
+                self._piped -= os.splice(
+                    self._pipe.read_end, self._sink.fileno(), self._piped, flags=_SPLICE
                 )
         except BlockingIOError:
             return False
         return True
 
-    def rest(self) -> None:
-        """Return an empty pipe to the stock; the next bulk transfer takes another one."""
-        if self._pipe is not None and not self._held:
-            self._pipes.give(self._pipe)
+    def release_pipe(self) -> None:
+        """Return an empty pipe to the pool; the next bulk transfer takes another one."""
+        if self._pipe is not None and not self._piped:
+            self._pipes.release(self._pipe)
             self._pipe = None
 
     def _finish(self) -> None:
         self.finished = True
-        self.rest()
+        self.release_pipe()
         self._sink.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
         if self._pipe is not None:
-            self._pipes.discard(self._pipe) if self._held else self._pipes.give(self._pipe)
+            self._pipes.discard(self._pipe) if self._piped else self._pipes.release(self._pipe)
             self._pipe = None

@@ -43,11 +43,11 @@ class SplitBalancer(MultiService):
         self._parts = [first] if relay is None else [first, relay]
         self.serves: Serves = lambda _: True
         self._services: tuple[Service, ...] = ()
-        self._here: tuple[Service, ...] = ()
+        self._served: tuple[Service, ...] = ()
         for part in self._parts:
             part.setServiceParent(self)  # type: ignore[no-untyped-call]
 
-    def _shares(
+    def _partition(
         self, services: Sequence[Service]
     ) -> list[tuple[BalancerService, tuple[Service, ...]]]:
         if len(self._parts) == 1:
@@ -68,7 +68,7 @@ class SplitBalancer(MultiService):
     def check(self, services: Sequence[Service]) -> None:
         """Raise :class:`InvalidError` listing every feature that no engine supports."""
         faults: list[Fault] = []
-        for part, share in self._shares(services):
+        for part, share in self._partition(services):
             faults += part.engine.refusals(share)
         if faults:
             names = " and, for services that need a relay, the ".join(self.engines)
@@ -76,15 +76,15 @@ class SplitBalancer(MultiService):
 
     def configure(self, services: tuple[Service, ...]) -> Deferred[tuple[StepFailure, ...]]:
         self._services = services
-        self._here = tuple(filter(self.serves, services))
-        applied = [part.configure(share) for part, share in self._shares(self._here)]
+        self._served = tuple(filter(self.serves, services))
+        applied = [part.configure(share) for part, share in self._partition(self._served)]
         return gatherResults(applied, consumeErrors=True).addCallback(
             lambda found: tuple(chain(*found))
         )
 
     def refilter(self) -> Deferred[tuple[StepFailure, ...]]:
         """Apply the configuration again if :attr:`serves` has changed its answers."""
-        if self._here == tuple(filter(self.serves, self._services)):
+        if self._served == tuple(filter(self.serves, self._services)):
             return succeed(())
         return self.configure(self._services)
 
@@ -94,7 +94,7 @@ class SplitBalancer(MultiService):
 
     @deferred
     async def statistics(self) -> dict[str, dict[str, object]]:
-        elsewhere = tuple(one for one in self._services if one not in self._here)
+        elsewhere = tuple(one for one in self._services if one not in self._served)
         found = service_statistics(elsewhere, {}, lambda _service, _server: None)
         for part in self._parts:
             found |= await part.statistics()

@@ -24,7 +24,7 @@ class StepFailure(NamedTuple):
 class IEngine(Interface):
     """Distributes connections: the kernel's IPVS or a relay in this process."""
 
-    name: str = Attribute("how the engine is named in settings and messages")
+    name: str = Attribute("the engine's name in settings and messages")
 
     def refusals(services: Sequence[Service]) -> list[Fault]:
         """Return errors for the features of ``services`` that this engine lacks."""
@@ -65,8 +65,8 @@ class IBalancer(Protocol):
 class IEngineMaker(Interface):
     """A plugin that makes an engine; see :mod:`ood.common.registry`."""
 
-    name: str = Attribute("how the engine is named in the setting balancerEngine")
-    lasting: bool = Attribute("whether what the engine does goes on when ood ends")
+    name: str = Attribute("the engine's name in the setting balancerEngine")
+    lasting: bool = Attribute("whether its services keep working after ood exits")
 
     def make(reactor: IReactorFDSet, clock: IReactorTime) -> IEngine:
         """Return a new engine.

@@ -51,7 +51,7 @@ _REASONS = {
 }
 
 
-_REFUSED = {
+_UNSUPPORTED = {
     "app": (
         "app",
         "the kernel does not forward to this machine's loopback, where apps answer",
@@ -102,9 +102,9 @@ class KernelEngine:
     def refusals(self, services: Sequence[Service]) -> list[Fault]:
         """Return errors for everything that needs a relay."""
         return [
-            Fault(f"{place}.{_REFUSED[obstacle][0]}", *_REFUSED[obstacle][1:])
+            Fault(f"{key}.{_UNSUPPORTED[feature][0]}", *_UNSUPPORTED[feature][1:])
             for service in services
-            for place, obstacle in _obstacles(service)
+            for key, feature in _unsupported(service)
         ]
 
     @deferred
@@ -148,7 +148,7 @@ class KernelEngine:
             failures += [
                 StepFailure(step, reason(outcome))
                 for step, outcome in zip(part, outcomes, strict=True)
-                if outcome and not _done_anyway(step, outcome)
+                if outcome and not _already_removed(step, outcome)
             ]
         return tuple(failures)
 
@@ -157,9 +157,7 @@ class KernelEngine:
         try:
             self._quiescent_templates.write_text("1", "ascii")
         except OSError as error:
-            self.log.warn(
-                "Clients that persistence binds stay with servers of weight 0: {error}", error=error
-            )
+            self.log.warn("Persistent clients stay with servers of weight 0: {error}", error=error)
 
     def check_permission(self) -> None:
         """Raise :class:`IpvsUnavailableError` if this process may not configure IPVS."""
@@ -183,8 +181,8 @@ def reason(error: int) -> str:
     return _REASONS.get(error, os.strerror(error))
 
 
-def _obstacles(service: Service) -> Iterator[tuple[str, str]]:
-    """Yield ids of services and servers that need a relay, with a key of :data:`_REFUSED`."""
+def _unsupported(service: Service) -> Iterator[tuple[str, str]]:
+    """Yield ids of services and servers that need a relay, with a key of :data:`_UNSUPPORTED`."""
     marked = service.type == "fwmark"
     host = ip_address(service.host)
     if service.proxy_protocol:
@@ -205,7 +203,7 @@ def _obstacles(service: Service) -> Iterator[tuple[str, str]]:
             yield at, "loopback"
 
 
-def _done_anyway(step: Step, error: int) -> bool:
+def _already_removed(step: Step, error: int) -> bool:
     """Whether a removal failed only because its target was already gone."""
     if isinstance(step, RemoveService):
         return error == errno.ESRCH

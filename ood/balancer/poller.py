@@ -44,7 +44,7 @@ class EdgePoller:
         self._closing: list[socket.socket] = []
         self._unfinished: list[Callable[[], None]] = []
         self._call: IDelayedCall | None = None
-        self._working = False
+        self._dispatching = False
         reactor.addReader(self)
 
     def fileno(self) -> int:
@@ -77,13 +77,13 @@ class EdgePoller:
         number = sock.fileno()
         if number < 0:
             return
-        if self._handlers.pop(number, None) is not None and self._working:
+        if self._handlers.pop(number, None) is not None and self._dispatching:
             self._epoll.unregister(number)
             self._closing.append(sock)
         else:
             sock.close()
 
-    def again(self, work: Callable[[], None]) -> None:
+    def call_soon(self, work: Callable[[], None]) -> None:
         """Call ``work`` in the next reactor turn, for events that epoll won't report again."""
         if not self._unfinished:
             self._call = self._clock.callLater(0, self._finish)
@@ -92,7 +92,7 @@ class EdgePoller:
     def _finish(self) -> None:
         self._call = None
         works, self._unfinished = self._unfinished, []
-        self._working = True
+        self._dispatching = True
         for work in works:
             self._guard(work)
         self._end_round()
@@ -107,7 +107,7 @@ class EdgePoller:
     def doRead(self) -> None:
         """Dispatch pending events to their handlers."""
         handlers = self._handlers
-        self._working = True
+        self._dispatching = True
         for number, events in self._epoll.poll(0, EVENTS_PER_TURN):
             handler = handlers.get(number)
             if handler is not None:  # else it was released earlier in this round
@@ -115,7 +115,7 @@ class EdgePoller:
         self._end_round()
 
     def _end_round(self) -> None:
-        self._working = False
+        self._dispatching = False
         closing, self._closing = self._closing, []
         for sock in closing:
             sock.close()
@@ -124,7 +124,7 @@ class EdgePoller:
         """Do nothing: the owner stops the poller."""
 
     def stop(self) -> None:
-        """Close all registered sockets."""
+        """Stop polling; the sockets' owners close them."""
         self._reactor.removeReader(self)
         if self._call is not None:
             self._call.cancel()

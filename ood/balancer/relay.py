@@ -84,7 +84,7 @@ def bound_socket(key: VirtualKey, kind: socket.SocketKind) -> socket.socket:
 
 
 def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
-    place = f"{host_of(key.address)} port {key.port}"
+    address = f"{host_of(key.address)} port {key.port}"
     number = error.errno or 0
     if number == errno.EADDRNOTAVAIL:
         hint = "add the address to an interface of this machine"
@@ -94,7 +94,7 @@ def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
         hint = "ports below 1024 need root or CAP_NET_BIND_SERVICE"
     else:
         hint = ""
-    return ListenError(f"{place} can't be listened on: {os.strerror(number)}", hint)
+    return ListenError(f"{address} can't be listened on: {os.strerror(number)}", hint)
 
 
 def host_of(address: bytes) -> str:
@@ -126,7 +126,7 @@ class Relay:
         """Remove a server and end its connections."""
         self.pool.remove(key)
         del self._settings[key], self._meters[key]
-        self.end(lambda target: (target.address, target.port) == key)
+        self.close_connections(lambda target: (target.address, target.port) == key)
 
     def meter_of(self, target: Target) -> Meter:
         return self._meters[ServerKey(target.address, target.port)]
@@ -152,13 +152,13 @@ class Relay:
         """Expire idle connections."""
         self.pool.expire(now)
 
-    def end(self, chosen: Callable[[Target], bool]) -> None:
-        """Close the connections whose target matches ``chosen``."""
-        raise AssertionError(f"{type(self).__name__} carries nothing to end for {chosen}")
+    def close_connections(self, matches: Callable[[Target], bool]) -> None:
+        """Close the connections whose target matches ``matches``."""
+        raise AssertionError(f"{type(self).__name__} has no connections to close for {matches}")
 
     def close(self) -> None:
         """Stop listening and end every connection."""
-        self.end(lambda _: True)
+        self.close_connections(lambda _: True)
 
 
 _SIGNATURE = b"\r\n\r\n\x00\r\nQUIT\n"

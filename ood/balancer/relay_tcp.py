@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from ood.balancer.core.pool import Connection
 from ood.balancer.core.schedulers import Target
 from ood.balancer.core.state import VirtualKey, VirtualSettings
-from ood.balancer.direction import Direction, PipeStock
+from ood.balancer.direction import Direction, PipePool
 from ood.balancer.poller import ENDED, FAILED, READABLE, REREAD, WRITABLE
 from ood.balancer.relay import (
     Endpoint,
@@ -44,8 +44,8 @@ REPORT_SECONDS = 10.0
 SERVERS_TRIED_MAX = 8
 """Maximum number of servers to try for a connection; if they all refuse, others would, too."""
 
-Chosen = tuple[socket.socket, tuple[Endpoint, Endpoint], Connection]
-"""A socket that is connecting to a server, its source and destination, and its pool entry."""
+Dialed = tuple[socket.socket, tuple[Endpoint, Endpoint], Connection]
+"""A socket that is connecting to a server, its source and destination, and its slot there."""
 
 _LINGER = Struct("ii").pack(1, 0)
 _EXHAUSTED = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
@@ -56,23 +56,23 @@ class RelayedConnection:
 
     __slots__ = (
         "_address",
-        "_back",
         "_client",
         "_closed",
-        "_early",
+        "_downstream",
+        "_early_events",
         "_endpoints",
-        "_forth",
-        "_hold",
         "_meter",
         "_refused",
         "_relay",
         "_server",
+        "_slot",
+        "_upstream",
         "connected",
-        "used",
+        "last_active",
     )
 
     def __init__(
-        self, relay: TcpRelay, client: socket.socket, address: Endpoint, chosen: Chosen
+        self, relay: TcpRelay, client: socket.socket, address: Endpoint, chosen: Dialed
     ) -> None:
         self._relay = relay
         self._client = client
@@ -80,22 +80,22 @@ class RelayedConnection:
         self._refused: list[Target] = []
         self.connected = False
         self._closed = False
-        self._early = 0
+        self._early_events = 0
         self._use(chosen)
 
-    def _use(self, chosen: Chosen) -> None:
+    def _use(self, chosen: Dialed) -> None:
         """Switch to a server to which a connection was started."""
-        self._server, self._endpoints, self._hold = chosen
-        self._meter: Meter = self._relay.meter_of(self._hold.target)
+        self._server, self._endpoints, self._slot = chosen
+        self._meter: Meter = self._relay.meter_of(self._slot.target)
         self._meter.connections += 1
         pipes = self._relay.pipes
-        self._forth = Direction(self._client, self._server, pipes)
-        self._back = Direction(self._server, self._client, pipes)
-        self.used = self._relay.now
+        self._upstream = Direction(self._client, self._server, pipes)
+        self._downstream = Direction(self._server, self._client, pipes)
+        self.last_active = self._relay.now
 
     @property
     def target(self) -> Target:
-        return self._hold.target
+        return self._slot.target
 
     def begin(self) -> None:
         poller = self._relay.context.poller
@@ -104,13 +104,13 @@ class RelayedConnection:
 
     def _client_event(self, events: int) -> None:
         if self.connected:
-            self._event(events, self._forth, self._back)
+            self._event(events, self._upstream, self._downstream)
         else:
-            self._early |= events  # an edge is reported once
+            self._early_events |= events  # an edge is reported once
 
     def _server_event(self, events: int) -> None:
         if self.connected:
-            self._event(events, self._back, self._forth)
+            self._event(events, self._downstream, self._upstream)
             return
         if not events & (WRITABLE | ENDED):
             return
@@ -119,15 +119,15 @@ class RelayedConnection:
             return
         self.connected = True
         version = self._relay.pool.settings.proxy_protocol
-        if version and not self._introduce(version):
+        if version and not self._send_proxy_header(version):
             return
         self._relay.connecting.discard(self)
-        if self._early & READABLE:
-            self._event(self._early, self._forth, self._back)
+        if self._early_events & READABLE:
+            self._event(self._early_events, self._upstream, self._downstream)
         if events & READABLE:
-            self._event(events, self._back, self._forth)
+            self._event(events, self._downstream, self._upstream)
 
-    def _introduce(self, version: int) -> bool:
+    def _send_proxy_header(self, version: int) -> bool:
         """Send the PROXY header; return whether that worked."""
         try:
             header = proxy_header(version, self._address, local_address(self._client))
@@ -140,7 +140,7 @@ class RelayedConnection:
 
     def refused(self) -> None:
         """Try the next server after this one refused the connection."""
-        self._refused.append(self._hold.target)
+        self._refused.append(self._slot.target)
         try:
             chosen = self._relay.choose(self._address, self._refused)
         except OSError as error:
@@ -156,13 +156,13 @@ class RelayedConnection:
     def _release_server(self) -> None:
         self._relay.context.outgoing_tcp.discard(self._endpoints)
         self._relay.context.poller.release(self._server)
-        self._hold.release()
+        self._slot.release()
 
     def _event(self, events: int, inward: Direction, outward: Direction) -> None:
         """Pass data on after an event of the socket that ``inward`` reads from."""
         if self._closed:
             return
-        self.used = self._relay.now
+        self.last_active = self._relay.now
         try:
             done = True
             if events & READABLE:
@@ -170,7 +170,7 @@ class RelayedConnection:
             if events & WRITABLE and outward.blocked:
                 done = outward.pump(ended=True) and done
             if not done:
-                self._relay.context.poller.again(self._resume)
+                self._relay.context.poller.call_soon(self._resume)
         except OSError:
             self.abort()
             return
@@ -180,8 +180,8 @@ class RelayedConnection:
             self.abort()  # a side that had already ended has been reset since
 
     def _resume(self) -> None:
-        self._event(REREAD, self._forth, self._back)
-        self._event(REREAD, self._back, self._forth)
+        self._event(REREAD, self._upstream, self._downstream)
+        self._event(REREAD, self._downstream, self._upstream)
 
     def abort(self) -> None:
         """Reset both connections, so that each peer sees a reset as it would without a relay."""
@@ -195,25 +195,25 @@ class RelayedConnection:
         if self._closed:
             return
         self._closed = True
-        for direction in (self._forth, self._back):
+        for direction in (self._upstream, self._downstream):
             direction.close()
         self.account()
         self._relay.context.poller.release(self._client)
         self._release_server()
-        self._relay.tunnels.discard(self)
+        self._relay.connections.discard(self)
         self._relay.connecting.discard(self)
 
     def account(self) -> None:
         """Count the data since the last call; release pipes of idle directions."""
         for meter in (self._meter, self._relay.meter):
-            meter.bytes_in += self._forth.moved
-            meter.packets_in += self._forth.pieces
-            meter.bytes_out += self._back.moved
-            meter.packets_out += self._back.pieces
-        for direction in (self._forth, self._back):
-            if not direction.moved:
-                direction.rest()
-            direction.moved = direction.pieces = 0
+            meter.bytes_in += self._upstream.bytes_read
+            meter.packets_in += self._upstream.reads
+            meter.bytes_out += self._downstream.bytes_read
+            meter.packets_out += self._downstream.reads
+        for direction in (self._upstream, self._downstream):
+            if not direction.bytes_read:
+                direction.release_pipe()
+            direction.bytes_read = direction.reads = 0
 
 
 class TcpRelay(Relay):
@@ -223,9 +223,9 @@ class TcpRelay(Relay):
 
     def __init__(self, key: VirtualKey, settings: VirtualSettings, context: RelayContext) -> None:
         super().__init__(key, settings, context)
-        self.pipes = PipeStock()
+        self.pipes = PipePool()
         self.now = context.clock.seconds()
-        self.tunnels: set[RelayedConnection] = set()
+        self.connections: set[RelayedConnection] = set()
         self.connecting: set[RelayedConnection] = set()
         self._addresses: dict[Target, Endpoint] = {}
         self._paused: IDelayedCall | None = None
@@ -277,19 +277,19 @@ class TcpRelay(Relay):
         if self._waiting is not None:
             self._accept(READABLE)
 
-    def _connect(self, client: socket.socket, address: Endpoint, chosen: Chosen | None) -> None:
+    def _connect(self, client: socket.socket, address: Endpoint, chosen: Dialed | None) -> None:
         if chosen is None:
             _reset(client)
             return
         client.setblocking(False)
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        tunnel = RelayedConnection(self, client, address, chosen)
-        self.tunnels.add(tunnel)
-        self.connecting.add(tunnel)
+        connection = RelayedConnection(self, client, address, chosen)
+        self.connections.add(connection)
+        self.connecting.add(connection)
         self.meter.connections += 1
-        tunnel.begin()
+        connection.begin()
 
-    def choose(self, address: Endpoint, refused: list[Target]) -> Chosen | None:
+    def choose(self, address: Endpoint, refused: list[Target]) -> Dialed | None:
         """Start a connection to a server for the client at ``address``; None if none is left.
 
         :param refused: servers that refused it; more are added here.
@@ -297,19 +297,19 @@ class TcpRelay(Relay):
         """
         flow = self.flow(*address, self.now)
         while len(refused) < SERVERS_TRIED_MAX:
-            hold = self.pool.open(flow, refused)
-            if hold is None:
+            slot = self.pool.open(flow, refused)
+            if slot is None:
                 return None
             try:
-                server, endpoints = self._dial(hold.target)
+                server, endpoints = self._dial(slot.target)
             except OSError as error:
-                hold.release()
+                slot.release()
                 if error.errno in _EXHAUSTED:
                     raise
-                refused.append(hold.target)
+                refused.append(slot.target)
                 continue
-            hold.established()
-            return server, endpoints, hold
+            slot.established()
+            return server, endpoints, slot
         return None
 
     def _dial(self, target: Target) -> tuple[socket.socket, tuple[Endpoint, Endpoint]]:
@@ -334,20 +334,22 @@ class TcpRelay(Relay):
         """End idle connections, and those whose server doesn't answer."""
         self.now = now
         timeouts = self.context.timeouts
-        for tunnel in list(self.connecting):
-            if now - tunnel.used > timeouts.connect_seconds:
-                tunnel.refused()
-        for tunnel in list(self.tunnels):
-            tunnel.account()
-            if now - tunnel.used > timeouts.tcp_seconds:
-                tunnel.abort()
+        for connection in list(self.connecting):
+            if now - connection.last_active > timeouts.connect_seconds:
+                connection.refused()
+        for connection in list(self.connections):
+            connection.account()
+            if now - connection.last_active > timeouts.tcp_seconds:
+                connection.abort()
         super().sweep(now)
 
-    def end(self, chosen: Callable[[Target], bool]) -> None:
-        for tunnel in [tunnel for tunnel in self.tunnels if chosen(tunnel.target)]:
-            tunnel.abort()
+    def close_connections(self, matches: Callable[[Target], bool]) -> None:
+        for connection in [
+            connection for connection in self.connections if matches(connection.target)
+        ]:
+            connection.abort()
         self._addresses = {
-            target: address for target, address in self._addresses.items() if not chosen(target)
+            target: address for target, address in self._addresses.items() if not matches(target)
         }
 
     def close(self) -> None:

@@ -23,7 +23,7 @@ DATAGRAM_BYTES = 65535
 DATAGRAMS_PER_TURN = 64
 """Datagrams relayed for one socket before others get a turn."""
 
-MOST_FLOWS = 10_000
+FLOWS_MAX = 10_000
 """Maximum flows per service: each holds a descriptor, and clients can spoof addresses."""
 
 FlowKey = tuple[object, ...]
@@ -32,7 +32,7 @@ FlowKey = tuple[object, ...]
 class UdpFlow:
     """Datagrams between a client and a server."""
 
-    __slots__ = ("_relay", "client", "hold", "key", "meter", "sock", "target", "used")
+    __slots__ = ("_relay", "client", "key", "last_active", "meter", "slot", "sock", "target")
 
     def __init__(
         self,
@@ -40,15 +40,15 @@ class UdpFlow:
         key: FlowKey,
         client: tuple[object, ...],
         target: Target,
-        hold: Connection | None,
+        slot: Connection | None,
     ) -> None:
         self._relay = relay
         self.key = key
         self.client = client
         self.target = target
-        self.hold = hold
+        self.slot = slot
         self.meter: Meter = relay.meter_of(target)
-        self.used = relay.context.clock.seconds()
+        self.last_active = relay.context.clock.seconds()
         self.sock = socket.socket(relay.family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
             self.sock.connect((host_of(target.address), target.port))
@@ -56,11 +56,11 @@ class UdpFlow:
             self.sock.close()
             raise
         relay.context.outgoing_udp.add(local_address(self.sock))
-        relay.context.poller.watch(self.sock, self._answers)
+        relay.context.poller.watch(self.sock, self._server_event)
 
-    def forth(self, data: bytes, now: float) -> None:
+    def send_to_server(self, data: bytes, now: float) -> None:
         """Relay a client's datagram to the server."""
-        self.used = now
+        self.last_active = now
         try:
             self.sock.send(data)
         except OSError:
@@ -69,7 +69,7 @@ class UdpFlow:
             meter.packets_in += 1
             meter.bytes_in += len(data)
 
-    def _answers(self, events: int) -> None:
+    def _server_event(self, events: int) -> None:
         if not events & READABLE:
             return
         for _ in range(DATAGRAMS_PER_TURN):
@@ -79,16 +79,16 @@ class UdpFlow:
                 if isinstance(error, BlockingIOError):
                     return
                 continue  # the server's host refused an earlier datagram
-            self._back(data)
-        self._relay.context.poller.again(self._more)
+            self._relay_reply(data)
+        self._relay.context.poller.call_soon(self._resume)
 
-    def _more(self) -> None:
+    def _resume(self) -> None:
         if self.sock.fileno() >= 0:
-            self._answers(READABLE)
+            self._server_event(READABLE)
 
-    def _back(self, data: bytes) -> None:
-        self.used = self._relay.context.clock.seconds()
-        if not self._relay.answer(data, self.client):
+    def _relay_reply(self, data: bytes) -> None:
+        self.last_active = self._relay.context.clock.seconds()
+        if not self._relay.send_to_client(data, self.client):
             return
         for meter in (self.meter, self._relay.meter):
             meter.packets_out += 1
@@ -97,8 +97,8 @@ class UdpFlow:
     def close(self) -> None:
         self._relay.context.outgoing_udp.discard(local_address(self.sock))
         self._relay.context.poller.release(self.sock)
-        if self.hold is not None:
-            self.hold.release()
+        if self.slot is not None:
+            self.slot.release()
 
 
 class UdpRelay(Relay):
@@ -121,7 +121,7 @@ class UdpRelay(Relay):
                 return
             flow = self._flow(client, now)
             if flow is not None:
-                flow.forth(data, now)
+                flow.send_to_server(data, now)
 
     def _flow(self, client: tuple[object, ...], now: float) -> UdpFlow | None:
         if client[:2] in self.context.outgoing_udp:
@@ -129,33 +129,33 @@ class UdpRelay(Relay):
         single = "one-packet" in self.pool.settings.flag_names()
         if not single and client in self._flows:
             return self._flows[client]
-        hold = self.pool.open(self.flow(str(client[0]), int(str(client[1])), now))
-        if hold is None:
+        slot = self.pool.open(self.flow(str(client[0]), int(str(client[1])), now))
+        if slot is None:
             return None
         self.meter.connections += 1
-        self.meter_of(hold.target).connections += 1
+        self.meter_of(slot.target).connections += 1
         if not single:
-            return self._open(client, client, hold.target, hold)
-        hold.release()  # the kernel forgets the connection with its packet
-        key = (client, hold.target)
-        return self._flows.get(key) or self._open(key, client, hold.target, None)
+            return self._open(client, client, slot.target, slot)
+        slot.release()  # the kernel forgets the connection with its packet
+        key = (client, slot.target)
+        return self._flows.get(key) or self._open(key, client, slot.target, None)
 
     def _open(
-        self, key: FlowKey, client: tuple[object, ...], target: Target, hold: Connection | None
+        self, key: FlowKey, client: tuple[object, ...], target: Target, slot: Connection | None
     ) -> UdpFlow | None:
         try:
-            if len(self._flows) >= MOST_FLOWS:
-                raise OSError(f"{MOST_FLOWS} flows are open")
-            flow = UdpFlow(self, key, client, target, hold)
+            if len(self._flows) >= FLOWS_MAX:
+                raise OSError(f"{FLOWS_MAX} flows are open")
+            flow = UdpFlow(self, key, client, target, slot)
         except OSError as error:
             self.log.warn("A datagram from {client} is lost: {error}", client=client, error=error)
-            if hold is not None:
-                hold.release()
+            if slot is not None:
+                slot.release()
             return None
         self._flows[key] = flow
         return flow
 
-    def answer(self, data: bytes, client: tuple[object, ...]) -> bool:
+    def send_to_client(self, data: bytes, client: tuple[object, ...]) -> bool:
         """Relay a server's datagram to the client; return whether it was sent."""
         try:
             self._sock.sendto(data, client)
@@ -166,7 +166,7 @@ class UdpRelay(Relay):
     def sweep(self, now: float) -> None:
         """End idle flows."""
         limit = now - self.context.timeouts.udp_seconds
-        self._close([flow for flow in self._flows.values() if flow.used < limit])
+        self._close([flow for flow in self._flows.values() if flow.last_active < limit])
         super().sweep(now)
 
     def _close(self, flows: list[UdpFlow]) -> None:
@@ -174,8 +174,8 @@ class UdpRelay(Relay):
             del self._flows[flow.key]
             flow.close()
 
-    def end(self, chosen: Callable[[Target], bool]) -> None:
-        self._close([flow for flow in self._flows.values() if chosen(flow.target)])
+    def close_connections(self, matches: Callable[[Target], bool]) -> None:
+        self._close([flow for flow in self._flows.values() if matches(flow.target)])
 
     def close(self) -> None:
         self.context.poller.release(self._sock)

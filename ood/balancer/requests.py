@@ -111,13 +111,13 @@ def _differences(
     existing: Service | Server, wanted: Service | Server, named: Collection[str], at: str = ""
 ) -> Iterator[str]:
     for field in msgspec.structs.fields(type(existing)):
-        is_, asked = getattr(existing, field.name), getattr(wanted, field.name)
-        if is_ == asked or (asked == field.default and field.name not in named):
+        current, requested = getattr(existing, field.name), getattr(wanted, field.name)
+        if current == requested or (requested == field.default and field.name not in named):
             continue
         if field.name == "servers":
-            yield from _server_differences(is_, asked)
-        elif field.name != "forwarder" or asked in FORWARDERS:  # else ood chooses it
-            yield f"{at}{field.name} is {_shown(is_)}, not {_shown(asked)}"
+            yield from _server_differences(current, requested)
+        elif field.name != "forwarder" or requested in FORWARDERS:  # else ood chooses it
+            yield f"{at}{field.name} is {_shown(current)}, not {_shown(requested)}"
 
 
 def _server_differences(existing: tuple[Server, ...], wanted: tuple[Server, ...]) -> Iterator[str]:

@@ -157,7 +157,7 @@ class Layer4Routes(LeafResource):
     async def _add(self, request: Request) -> Answer:
         sent = body(request)
         service = read_service(sent, self._leeway)
-        self._refuse_own([service])
+        self._check_port_conflicts([service])
         services = self._layer4.services()
         existing = _find(services, service.id)
         if existing is not None:
@@ -170,7 +170,7 @@ class Layer4Routes(LeafResource):
     async def _reset(self, request: Request) -> Answer:
         read = read_services(body(request), leniency=self._leeway)
         services = tuple(self._layer4.completed(service) for service in read)
-        self._refuse_own(services)
+        self._check_port_conflicts(services)
         await self._replace(services)
         return 200, [service.document() for service in services]
 
@@ -188,17 +188,17 @@ class Layer4Routes(LeafResource):
         if not is_service_id(service_id):
             raise InvalidError([Fault("id", NO_SERVICE)])
         service = self._layer4.completed(read_service(body(request), self._leeway))
-        self._refuse_own([service])
+        self._check_port_conflicts([service])
         self._service(service_id)
         others = [existing for existing in self._layer4.services() if existing.id != service_id]
         if _find(others, service.id) is not None:
             raise ConflictError(
                 f"{service.id} exists", f"remove it, or PUT it instead of {service_id}"
             )
-        await self._put_in_place(service_id, service)
+        await self._replace_service(service_id, service)
         return 200, service.document()
 
-    async def _put_in_place(self, service_id: str, service: Service) -> None:
+    async def _replace_service(self, service_id: str, service: Service) -> None:
         existing = self._layer4.services()
         await self._replace(tuple(service if s.id == service_id else s for s in existing))
 
@@ -223,7 +223,7 @@ class Layer4Routes(LeafResource):
             )
             return 200, existing.document()
         more = self._layer4.completed(service.with_servers((*service.servers, server)))
-        await self._put_in_place(service_id, more)
+        await self._replace_service(service_id, more)
         return 200, more.servers[-1].document()
 
     async def _put_server(self, request: Request, service_id: str, server_id: str) -> Answer:
@@ -237,14 +237,14 @@ class Layer4Routes(LeafResource):
             )
         servers = [server if one.id == server_id else one for one in service.servers]
         changed = self._layer4.completed(service.with_servers(tuple(servers)))
-        await self._put_in_place(service_id, changed)
+        await self._replace_service(service_id, changed)
         return 200, changed.servers[servers.index(server)].document()
 
     async def _reset_servers(self, request: Request, service_id: str) -> Answer:
         service = self._service(service_id)
         servers = read_servers(body(request), service, self._leeway)
         changed = self._layer4.completed(service.with_servers(servers))
-        await self._put_in_place(service_id, changed)
+        await self._replace_service(service_id, changed)
         return 200, [server.document() for server in changed.servers]
 
     async def _show_server(self, request: Request, service_id: str, server_id: str) -> Answer:
@@ -259,7 +259,7 @@ class Layer4Routes(LeafResource):
         service = _find(self._layer4.services(), service_id)
         if service is not None:
             rest: list[Server] = [server for server in service.servers if server.id != server_id]
-            await self._put_in_place(service_id, service.with_servers(tuple(rest)))
+            await self._replace_service(service_id, service.with_servers(tuple(rest)))
         return 200, SUCCESS
 
     def _service(self, service_id: str) -> Service:
@@ -268,7 +268,7 @@ class Layer4Routes(LeafResource):
             raise NotFoundError(NO_SERVICE)
         return service
 
-    def _refuse_own(self, services: Sequence[Service]) -> None:
+    def _check_port_conflicts(self, services: Sequence[Service]) -> None:
         """Refuse services on addresses that ood itself listens on."""
         faults = [
             Fault(f"{service.id}.port", SOCKET_IN_USE.format(service.host, service.port))

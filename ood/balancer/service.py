@@ -112,7 +112,7 @@ class BalancerService(TwistedService):
         self._settled: Desired | None = None
         self._waiters: list[Deferred[tuple[StepFailure, ...]]] = []
         self._timer: IDelayedCall | None = None
-        self._passing = False
+        self._reconciling = False
         self._again = False
 
     def startService(self) -> None:
@@ -132,14 +132,14 @@ class BalancerService(TwistedService):
         """Reconcile now, or right after the current pass."""
         if not self.running or self._services is None:
             return
-        if self._passing:
+        if self._reconciling:
             self._again = True
             return
         self._cancel_timer()
-        self._passing = True
-        self._background.run("the balancer", self._passes())
+        self._reconciling = True
+        self._background.run("the balancer", self._reconcile_loop())
 
-    async def _passes(self) -> None:
+    async def _reconcile_loop(self) -> None:
         self._again = True
         began = 0.0
         healthy = True
@@ -147,15 +147,15 @@ class BalancerService(TwistedService):
             self._again = False
             began = self._clock.seconds()
             healthy = await self._attempt(len(self._waiters))
-        self._passing = False
+        self._reconciling = False
         if self.running:
-            self._sleep(began, healthy=healthy)
+            self._schedule_next(began, healthy=healthy)
 
     async def _attempt(self, waiting: int) -> bool:
         """Make a pass and notify the first ``waiting`` callers; return whether it worked."""
         problem: Exception | None = None
         try:
-            await self._pass()
+            await self._reconcile()
         except CancelledError:
             raise
         except Exception as error:
@@ -170,7 +170,7 @@ class BalancerService(TwistedService):
                 waiter.errback(problem)
         return problem is None
 
-    def _sleep(self, began: float, *, healthy: bool) -> None:
+    def _schedule_next(self, began: float, *, healthy: bool) -> None:
         if self.failures or not healthy:
             delay = RETRY_SECONDS
         elif self._draining:
@@ -186,13 +186,13 @@ class BalancerService(TwistedService):
     def _resolved(self) -> tuple[Service, ...]:
         return tuple(service.resolved(self._port_of) for service in self._services or ())
 
-    async def _pass(self) -> None:
+    async def _reconcile(self) -> None:
         """Read the engine's state, compare it with the desired state, and apply the difference."""
         services = self._resolved()
         self._checker.watch(services)
         desired = desired_state(services, self._checker.down())
         actual = await self.engine.read()
-        self._own(desired, actual)
+        self._claim(desired, actual)
         now = self._clock.seconds()
         plan = make_plan(desired, actual, self._owned, self._draining, now)
         self._report_drift(desired, plan)
@@ -201,29 +201,29 @@ class BalancerService(TwistedService):
         self._settled = None if self.failures or self._draining else desired
         for step, reason in self.failures:
             self.log.error("{step} failed: {reason}", step=describe(step), reason=reason)
-        self._disown(desired, plan.steps)
+        self._forget_removed(desired, plan.steps)
 
-    def _own(self, desired: Desired, actual: Actual) -> None:
+    def _claim(self, desired: Desired, actual: Actual) -> None:
         """Record new services before they are created."""
         wanted = {key: service.drain for key, service in desired.items()}
         for key in wanted.keys() - self._owned.keys():
             if key in actual:
                 self.log.warn(
-                    "{service} stood in the kernel already and is taken over", service=key
+                    "{service} already exists in the kernel and is taken over", service=key
                 )
         existing = {key: drain for key, drain in self._owned.items() if key in actual}
-        self._keep({**existing, **wanted})
+        self._set_owned({**existing, **wanted})
 
-    def _disown(self, desired: Desired, steps: Sequence[Step]) -> None:
+    def _forget_removed(self, desired: Desired, steps: Sequence[Step]) -> None:
         failed = {failure.step for failure in self.failures}
         gone = {
             step.service for step in steps if isinstance(step, RemoveService) and step not in failed
         }
-        self._keep(
+        self._set_owned(
             {key: drain for key, drain in self._owned.items() if key in desired or key not in gone}
         )
 
-    def _keep(self, owned: dict[VirtualKey, int]) -> None:
+    def _set_owned(self, owned: dict[VirtualKey, int]) -> None:
         if owned != self._owned:
             self._owned = owned
             if self._ownership is not None:
@@ -250,7 +250,7 @@ class BalancerService(TwistedService):
 
     @deferred
     async def stopService(self) -> None:
-        """Stop comparing and probing, and close the engine."""
+        """Stop reconciling and probing, and close the engine."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         self._cancel_timer()
         await self._background.stop()

@@ -42,7 +42,7 @@ class TargetQueue:
         self._queue: deque[Notification] = deque(maxlen=QUEUE_MAX)
         self._timer: IDelayedCall | None = None
         self._busy = False
-        self._hurry = False
+        self._finishing = False
         self._pause: Deferred[None] | None = None
         self._logged: float | None = None
         self._idle = Waiters()
@@ -51,20 +51,22 @@ class TargetQueue:
         """Queue an event without waiting for delivery."""
         if wants(self.target, event):
             self._coalescer.take(event)
-            self._look()
+            self._flush()
 
-    def _look(self) -> None:
+    def _flush(self) -> None:
         now = self._clock.seconds()
-        self._queue.extend(self._coalescer.rest() if self._hurry else self._coalescer.ready(now))
-        self._disarm()
+        self._queue.extend(
+            self._coalescer.flush() if self._finishing else self._coalescer.ready(now)
+        )
+        self._cancel_timer()
         due = self._coalescer.due(now)
         if due is not None:
-            self._timer = self._clock.callLater(due - now, self._look)
+            self._timer = self._clock.callLater(due - now, self._flush)
         if self._queue and not self._busy:
             self._busy = True
             self._background.run(f"notifying {self.target.shown}", self._run())
 
-    def _disarm(self) -> None:
+    def _cancel_timer(self) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None
@@ -82,7 +84,7 @@ class TargetQueue:
             try:
                 await self._send(self.target, batch)
             except SendError as error:
-                if not error.again or pause is None or self._hurry:
+                if not error.retryable or pause is None or self._finishing:
                     self._failed(error)
                     return
                 await self._wait(pause)
@@ -108,13 +110,13 @@ class TargetQueue:
 
     def finish(self) -> Deferred[None]:
         """Try once to send each queued message; return a Deferred that fires when done."""
-        self._hurry = True
-        self._look()
+        self._finishing = True
+        self._flush()
         if self._pause is not None:
             self._pause.callback(None)
         return self._idle.wait() if self._busy else succeed(None)
 
     def close(self) -> None:
         """Stop sending, without cancelling a message in flight."""
-        self._disarm()
+        self._cancel_timer()
         self._queue.clear()

@@ -35,12 +35,12 @@ KINDS = {
 class SendError(Exception):
     """A message was not accepted.
 
-    :ivar again: whether a retry may succeed.
+    :ivar retryable: whether a retry may succeed.
     """
 
-    def __init__(self, why: str, *, again: bool) -> None:
+    def __init__(self, why: str, *, retryable: bool) -> None:
         super().__init__(why)
-        self.again = again
+        self.retryable = retryable
 
 
 Post = Callable[[str, bytes], Deferred[int]]
@@ -54,7 +54,7 @@ async def send_command(
     body = json.dumps(message.fields(batch, host)).encode()
     fault = await run(target.command, message.environment(batch, host), body, COMMAND_SECONDS)
     if fault:
-        raise SendError(fault, again=False)
+        raise SendError(fault, retryable=False)
 
 
 async def send_webhook(
@@ -67,13 +67,13 @@ async def send_webhook(
     except CancelledError:
         raise  # ood is being stopped
     except TimeoutError:
-        raise SendError(f"no response within {POST_SECONDS:g} s", again=True) from None
+        raise SendError(f"no response within {POST_SECONDS:g} s", retryable=True) from None
     except Exception as error:
         # Report only the error's type: some messages contain the secret URL.
-        raise SendError(_kind(error), again=True) from None
+        raise SendError(_kind(error), retryable=True) from None
     if not 200 <= status < 300:
-        again = status >= 500 or status == TOO_MANY_REQUESTS
-        raise SendError(f"it responded with status {status}", again=again)
+        retryable = status >= 500 or status == TOO_MANY_REQUESTS
+        raise SendError(f"it responded with status {status}", retryable=retryable)
 
 
 def _kind(error: BaseException) -> str:

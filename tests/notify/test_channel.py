@@ -62,13 +62,13 @@ class ChannelTests(SynchronousTestCase):
         self.channel.take(event(1))
         self.channel.take(event(2, "errored"))
         for pause in RETRY_SECONDS:
-            self.answer(SendError("no answer", again=True))
+            self.answer(SendError("no answer", retryable=True))
             self.clock.advance(pause - 0.1)
             count = len(self.tries)
             self.clock.advance(0.1)
             self.assertEqual(len(self.tries), count + 1)
         self.assertEqual({batch.event.kind for batch, _ in self.tries}, {"death"})
-        self.answer(SendError("no answer", again=True))
+        self.answer(SendError("no answer", retryable=True))
         self.assertEqual(self.tries[-1][0].event.kind, "errored")
         self.answer()
         self.assertEqual(len(self.lines), 1)
@@ -80,11 +80,11 @@ class ChannelTests(SynchronousTestCase):
         self.watch_log()
         for number in range(3):
             self.channel.take(event(number, app=str(number)))
-            self.answer(SendError("status 404", again=False))
+            self.answer(SendError("status 404", retryable=False))
         self.assertEqual((len(self.tries), len(self.lines)), (3, 1))
         self.clock.advance(LOG_AGAIN_SECONDS)
         self.channel.take(event(9, app="9"))
-        self.answer(SendError("status 404", again=False))
+        self.answer(SendError("status 404", retryable=False))
         self.assertEqual(len(self.lines), 2)
 
     def test_coalesced(self) -> None:
@@ -115,12 +115,12 @@ class ChannelTests(SynchronousTestCase):
     def test_finish(self) -> None:
         """At the end what waits for its window or its next try is told once more."""
         self.channel.take(event(1))
-        self.answer(SendError("no answer", again=True))
+        self.answer(SendError("no answer", retryable=True))
         self.channel.take(event(2))
         self.channel.take(event(3))
         done = self.channel.finish()
         self.assertEqual(len(self.tries), 2)
-        self.answer(SendError("no answer", again=True))
+        self.answer(SendError("no answer", retryable=True))
         self.assertNoResult(done)
         self.assertEqual(self.tries[-1][0].count, 2)
         self.answer()
@@ -171,11 +171,11 @@ class NotifierTests(SynchronousTestCase):
 
     def test_statuses(self) -> None:
         """A server's own trouble and too many requests are for later; a refusal is not."""
-        for status, again in ((500, True), (429, True), (404, False), (302, False)):
+        for status, retryable in ((500, True), (429, True), (404, False), (302, False)):
             sent = self.begin()
             self.answers[-1].callback(status)
             error = self.failureResultOf(sent, SendError).value
-            self.assertEqual((error.again, str(status) in str(error)), (again, True))
+            self.assertEqual((error.retryable, str(status) in str(error)), (retryable, True))
 
     def begin(self) -> Deferred[None]:
         work = senders.send_webhook(TARGET, Notification(event()), "h", self.post, self.clock)

@@ -75,8 +75,8 @@ class CoalesceTests(SynchronousTestCase):
         one.ready(0.0)
         one.take(event(2))
         one.take(event(3))
-        self.assertEqual([batch.count for batch in one.rest()], [2])
-        self.assertEqual(one.rest(), [])
+        self.assertEqual([batch.count for batch in one.flush()], [2])
+        self.assertEqual(one.flush(), [])
 
     @given(st.lists(st.tuples(st.integers(0, 3), st.sampled_from("abc"), st.integers(0, 900))))
     def test_nothing_is_lost(self, steps: list[tuple[int, str, int]]) -> None:
@@ -91,7 +91,7 @@ class CoalesceTests(SynchronousTestCase):
                 told += batch.count
                 self.assertGreaterEqual(now - last.get(batch.event.app, -1e9), WINDOW_SECONDS)
                 last[batch.event.app] = now
-        told += sum(batch.count for batch in one.rest())
+        told += sum(batch.count for batch in one.flush())
         self.assertEqual(told, sum(count for count, _, _ in steps))
 
     def test_bounded(self) -> None:
@@ -99,9 +99,9 @@ class CoalesceTests(SynchronousTestCase):
         one = Coalescer()
         for number in range(KEYS_MAX + 50):
             one.take(event(number, app=str(number)))
-        rest = one.rest()
+        flush = one.flush()
         self.assertEqual(
-            (len(rest), sum(batch.count for batch in rest)), (KEYS_MAX + 1, KEYS_MAX + 50)
+            (len(flush), sum(batch.count for batch in flush)), (KEYS_MAX + 1, KEYS_MAX + 50)
         )
 
 

@@ -54,10 +54,10 @@ class HashingScheduler(Scheduler):
         return self._table
 
     def fill(self) -> list[Target]:
-        return in_turns(self.targets)
+        return round_robin_table(self.targets)
 
 
-def in_turns(targets: list[Target]) -> list[Target]:
+def round_robin_table(targets: list[Target]) -> list[Target]:
     """Fill the table of sh and dh round robin."""
     return [targets[index % len(targets)] for index in range(BUCKETS)]
 
@@ -75,7 +75,9 @@ class SourceHashing(HashingScheduler):
 
     def fill(self) -> list[Target]:
         # Cap the weight: a target can't fill more than all buckets.
-        return in_turns([t for t in self.targets for _ in range(min(max(t.weight, 1), BUCKETS))])
+        return round_robin_table(
+            [t for t in self.targets for _ in range(min(max(t.weight, 1), BUCKETS))]
+        )
 
     def pick(self, flow: Flow) -> Target | None:
         """Return the server in the client's bucket; sh-fallback skips an unusable server."""
@@ -149,15 +151,15 @@ class MaglevHashing(HashingScheduler):
 
     def _populate(self, turns: list[int]) -> list[Target]:
         seeds = [fold(target.address) + target.port for target in self.targets]
-        places = [half_sip_hash(seed, OFFSET_KEY) % MAGLEV_SLOTS for seed in seeds]
+        offsets = [half_sip_hash(seed, OFFSET_KEY) % MAGLEV_SLOTS for seed in seeds]
         skips = [half_sip_hash(seed, SKIP_KEY) % (MAGLEV_SLOTS - 1) + 1 for seed in seeds]
         slots: dict[int, Target] = {}
         while len(slots) < MAGLEV_SLOTS:
             for index, target in enumerate(self.targets):
                 for _ in range(min(turns[index], MAGLEV_SLOTS - len(slots))):
-                    while places[index] in slots:
-                        places[index] = (places[index] + skips[index]) % MAGLEV_SLOTS
-                    slots[places[index]] = target
+                    while offsets[index] in slots:
+                        offsets[index] = (offsets[index] + skips[index]) % MAGLEV_SLOTS
+                    slots[offsets[index]] = target
         return [slots[slot] for slot in range(MAGLEV_SLOTS)]
 
     def pick(self, flow: Flow) -> Target | None:

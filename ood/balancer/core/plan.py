@@ -151,26 +151,26 @@ class Planner:
             if server not in wanted.servers:
                 self.leave((key, server), present, 0 if server in wanted.dead else wanted.drain)
 
-    def leave(self, place: ServerRef, present: ActualServer, seconds: int) -> bool:
+    def leave(self, ref: ServerRef, present: ActualServer, seconds: int) -> bool:
         """Add the next step of removing a server; return whether it is removed after that."""
-        deadline = self.before.get(place)
-        quiet = present.settings.weight == 0
-        drained = deadline is not None and quiet and self._over(place, present, deadline)
+        deadline = self.before.get(ref)
+        quiesced = present.settings.weight == 0
+        drained = deadline is not None and quiesced and self._is_drained(ref, present, deadline)
         if seconds == 0 or drained:
-            self.leaving.append(RemoveServer(*place))
+            self.leaving.append(RemoveServer(*ref))
             return True
-        if not quiet:
-            self.leaving.append(EditServer(*place, present.settings._replace(weight=0)))
+        if not quiesced:
+            self.leaving.append(EditServer(*ref, present.settings._replace(weight=0)))
         # A server that is already draining keeps its deadline.
-        self.draining[place] = self.now + seconds if deadline is None else deadline
+        self.draining[ref] = self.now + seconds if deadline is None else deadline
         return False
 
-    def _over(self, place: ServerRef, present: ActualServer, deadline: float) -> bool:
+    def _is_drained(self, ref: ServerRef, present: ActualServer, deadline: float) -> bool:
         if self.now >= deadline:
             return True
         counts = present.counts
         # a closed TCP connection stays inactive for minutes; a UDP flow is never active
-        return not (counts.active or (place[0].protocol == PROTOCOLS["udp"] and counts.inactive))
+        return not (counts.active or (ref[0].protocol == PROTOCOLS["udp"] and counts.inactive))
 
     def end(self, key: VirtualKey, existing: ActualService, seconds: int) -> None:
         """Drain a service, then remove it."""

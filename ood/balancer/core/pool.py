@@ -1,6 +1,6 @@
 """Scheduling of one service: targets, scheduler, persistence, thresholds.
 
-This does what the kernel does for a virtual service; the userspace engine drives it.
+This mirrors the kernel's virtual service; the userspace engine drives it.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Template:
 
 
 class Connection:
-    """One connection's hold on its target; released exactly once."""
+    """A connection that counts towards its target's load until it is released."""
 
     __slots__ = ("_active", "_released", "_template", "target")
 
@@ -176,8 +176,8 @@ class Pool:
         # Persistent clients stay with an overloaded server, but leave one that has weight 0 or
         # refuses.
         target = template.target
-        lasting = template.connections > 0 or now < template.expires
-        return lasting and target.available and target.weight > 0 and not target.excluded
+        alive = template.connections > 0 or now < template.expires
+        return alive and target.available and target.weight > 0 and not target.excluded
 
     def _forget(self, network: bytes) -> None:
         template = self._templates.pop(network, None)

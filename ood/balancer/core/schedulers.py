@@ -298,8 +298,8 @@ class LocalityLeastConnections(LocalityScheduler):
     def pick(self, _flow: Flow) -> Target | None:
         last = self.last
         # the kernel heeds weight 0 here, but not an overload by thresholds
-        stands = last is not None and last.available and last.weight and not last.excluded
-        if last is None or not stands or self.crowded(last):
+        usable = last is not None and last.available and last.weight and not last.excluded
+        if last is None or not usable or self.crowded(last):
             last = least_loaded(self.targets)
             self.last = last or self.last
         return last

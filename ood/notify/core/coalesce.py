@@ -35,7 +35,7 @@ class Notification:
 
 
 @dataclass
-class _Held:
+class _Pending:
     """Coalescing state for one (app, kind) pair.
 
     :ivar sent: when the last message was sent; None: never.
@@ -56,39 +56,47 @@ class Coalescer:
     """Creates the messages for one target."""
 
     def __init__(self) -> None:
-        self._held: dict[tuple[str, str], _Held] = {}
+        self._pending: dict[tuple[str, str], _Pending] = {}
         self._recent: deque[float] = deque(maxlen=MESSAGES_PER_HOUR_MAX)
 
     def take(self, event: Event) -> None:
         key = event.app, event.kind
-        if key not in self._held and len(self._held) >= KEYS_MAX:
+        if key not in self._pending and len(self._pending) >= KEYS_MAX:
             key = "", ""
-        held = self._held.setdefault(key, _Held(event))
-        if not held.count:
-            held.since = event.time
-        held.event = event
-        held.count += 1
+        pending = self._pending.setdefault(key, _Pending(event))
+        if not pending.count:
+            pending.since = event.time
+        pending.event = event
+        pending.count += 1
 
     def ready(self, now: float) -> list[Notification]:
         """Return the messages that are due."""
-        waiting = [held for held in self._held.values() if held.count and held.due <= now]
+        waiting = [
+            pending for pending in self._pending.values() if pending.count and pending.due <= now
+        ]
         batches = []
-        for held in sorted(waiting, key=lambda one: one.event.id):
+        for pending in sorted(waiting, key=lambda one: one.event.id):
             if self._full_until(now) > now:
                 break
             self._recent.append(now)
-            batches.append(self._made(held, now))
-        self._held = {key: held for key, held in self._held.items() if held.count or held.due > now}
+            batches.append(self._drain(pending, now))
+        self._pending = {
+            key: pending
+            for key, pending in self._pending.items()
+            if pending.count or pending.due > now
+        }
         return batches
 
-    def rest(self) -> list[Notification]:
+    def flush(self) -> list[Notification]:
         """Flush all pending events as messages, at shutdown."""
-        waiting = [held for held in self._held.values() if held.count]
-        return [self._made(held, 0.0) for held in sorted(waiting, key=lambda one: one.event.id)]
+        waiting = [pending for pending in self._pending.values() if pending.count]
+        return [
+            self._drain(pending, 0.0) for pending in sorted(waiting, key=lambda one: one.event.id)
+        ]
 
     def due(self, now: float) -> float | None:
         """Return when to call :meth:`ready` again; None if nothing is pending."""
-        moments = [held.due for held in self._held.values() if held.count]
+        moments = [pending.due for pending in self._pending.values() if pending.count]
         return max(min(moments), self._full_until(now), now) if moments else None
 
     def _full_until(self, now: float) -> float:
@@ -97,7 +105,7 @@ class Coalescer:
         return self._recent[0] + HOUR_SECONDS if full else now
 
     @staticmethod
-    def _made(held: _Held, now: float) -> Notification:
-        batch = Notification(held.event, held.count, held.since)
-        held.count, held.sent = 0, now
+    def _drain(pending: _Pending, now: float) -> Notification:
+        batch = Notification(pending.event, pending.count, pending.since)
+        pending.count, pending.sent = 0, now
         return batch

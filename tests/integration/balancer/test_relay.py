@@ -155,9 +155,9 @@ class TcpTests(RelayCase):
         sending = deferToThread(send_all, server, sent)
         first = await deferToThread(client.recv, 1000)
         self.assertFalse(sending.called)
-        rest = await deferToThread(receive_all, client)
+        release_pipe = await deferToThread(receive_all, client)
         await sending
-        self.assertTrue(first + rest == sent)
+        self.assertTrue(first + release_pipe == sent)
 
     async def test_a_slow_reader_without_splice(self):
         """The same for a direction that is copied: what the sink did not take is kept."""
