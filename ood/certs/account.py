@@ -71,7 +71,7 @@ class AccountRecord(msgspec.Struct, frozen=True):
     contact: list[str]
 
 
-Keep = Callable[[AccountRecord | None], None]
+SaveRecord = Callable[[AccountRecord | None], None]
 """Called with the record to store; None if the account no longer exists."""
 
 
@@ -110,7 +110,7 @@ class AcmeSession:
         email: str = "",
         binding: ExternalAccountBinding | None = None,
         record: AccountRecord | None = None,
-        keep: Keep = lambda _: None,
+        keep: SaveRecord = lambda _: None,
     ) -> None:
         self.url = url
         self.key = key
@@ -124,7 +124,7 @@ class AcmeSession:
         self._directory_until = 0.0
         self._account = ""
         self._record = record
-        self._keep = keep
+        self._save = keep
         self._lock = DeferredLock()
 
     async def directory(self) -> AcmeDirectory:
@@ -149,7 +149,7 @@ class AcmeSession:
         if nonce:
             self._nonces = [*self._nonces, nonce][-NONCES_KEPT:]
         if reply.status >= 300:
-            raise problem_of(_plain(reply.body), reply.status, self.retry_after(reply))
+            raise problem_of(_problem_document(reply.body), reply.status, self.retry_after(reply))
         return reply
 
     def retry_after(self, reply: Response) -> float | None:
@@ -175,11 +175,11 @@ class AcmeSession:
         self._remember(None)
         return await self._post(url, payload, accept, kid=await self.account())
 
-    async def _post(self, url: str, payload: Any, accept: str, **who: Any) -> Response:
+    async def _post(self, url: str, payload: Any, accept: str, **key_header: Any) -> Response:
         allowed = {"badNonce": NONCE_TRIES, "broken": BROKEN_TRIES}
         while True:
             nonce = await self._nonce()
-            data = self.key.sign(payload, nonce=nonce, url=url, **who)
+            data = self.key.sign(payload, nonce=nonce, url=url, **key_header)
             try:
                 return await self.send("POST", url, data, accept)
             except AcmeError as error:
@@ -218,7 +218,7 @@ class AcmeSession:
 
     def _remember(self, record: AccountRecord | None) -> None:
         self._record = record
-        self._keep(record)
+        self._save(record)
 
     def _contact(self) -> list[str]:
         return [f"mailto:{self.email}"] if self.email else []
@@ -268,7 +268,7 @@ class AcmeSession:
         return self.key.binding(binding.key_id, secret, url)
 
 
-def _plain(body: bytes) -> Any:
+def _problem_document(body: bytes) -> Any:
     try:
         return msgspec.json.decode(body)  # noqa: TID251 - a CA's answer
     except (msgspec.DecodeError, RecursionError):
@@ -286,10 +286,10 @@ async def find_terms(reactor: Any, clock: IReactorTime, settings: Settings) -> s
         http = CaHttp(
             reactor, clock, Path(settings.acme_ca_file) if settings.acme_ca_file else None
         )
-        asked: Deferred[Any] = http.request(
+        request: Deferred[Any] = http.request(
             "GET", settings.acme_directory, None, {"Accept": JSON_TYPE}
         )
-        reply = await asked.addTimeout(TERMS_SECONDS, clock)
+        reply = await request.addTimeout(TERMS_SECONDS, clock)
         return decoded(AcmeDirectory, reply.body).meta.terms_of_service or ""
     except (AcmeError, TimeoutError):
         return ""
@@ -313,7 +313,7 @@ class ExternalAccountBinding:
 
     def __repr__(self) -> str:
         """Omit the secret."""
-        return f"Binding({self.key_id!r})"
+        return f"ExternalAccountBinding({self.key_id!r})"
 
 
 def account_binding(settings: Settings) -> ExternalAccountBinding | None:
@@ -331,9 +331,9 @@ def account_binding(settings: Settings) -> ExternalAccountBinding | None:
         mode = path.stat().st_mode
         secret = decode_line(path.read_bytes()[:SECRET_BYTES_MAX]).strip()
     except (OSError, TextError) as error:
-        said = getattr(error, "strerror", None) or error
+        reason = getattr(error, "strerror", None) or error
         hint = "put it right, then: ood cert renew NAME"
-        raise CertificateError(f"acmeEabKeyFile {file} can't be read: {said}", hint) from None
+        raise CertificateError(f"acmeEabKeyFile {file} can't be read: {reason}", hint) from None
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
         raise CertificateError(f"others can read {file}", f"chmod 600 {quote(str(file))}")
     return ExternalAccountBinding(kid, secret)

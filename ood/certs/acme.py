@@ -65,10 +65,10 @@ async def diagnose(name: str, resolve: Resolve, ours: Callable[[str], bool] = is
     addresses = await resolve(name)
     if not addresses:
         return "the name doesn't resolve: add an A or AAAA record for it"
-    foreign = [address for address in addresses if not ours(address)]
-    if not foreign:
+    remote = [address for address in addresses if not ours(address)]
+    if not remote:
         return ""
-    shown = ", ".join(foreign[:ADDRESSES_SHOWN])
+    shown = ", ".join(remote[:ADDRESSES_SHOWN])
     return f"the name resolves to {shown}, not to this machine (behind NAT, this may be correct)"
 
 
@@ -140,10 +140,10 @@ class Acme:
             journal_file = directory / "dnshook.json"
             command = settings.acme_dns_hook
             self.hook = DnsHookResponder(context.run, command, journal_file, replicated)
-        able = {one.challenge_type: one for one in (*responders, self.hook) if one is not None}
+        available = {one.challenge_type: one for one in (*responders, self.hook) if one is not None}
         ca_file = Path(settings.acme_ca_file) if settings.acme_ca_file else None
         if settings.http_port == 0:
-            del able[HttpResponder.challenge_type]  # the CA couldn't reach it
+            del available[HttpResponder.challenge_type]  # the CA couldn't reach it
         files = AccountFiles(directory / "accounts", settings.acme_directory)
         session_key, binding = files.key(), account_binding(settings)
         self._http = CaHttp(reactor, clock, ca_file)
@@ -162,7 +162,7 @@ class Acme:
             issued,
             self.client,
             clock,
-            _chosen(settings.acme_challenges, able),
+            _configured_responders(settings.acme_challenges, available),
             now=context.now,
             journal=journal,
             email=settings.acme_email or "",
@@ -189,11 +189,11 @@ class Acme:
         await self._http.close()
 
 
-def _chosen(names: tuple[str, ...], able: dict[str, Any]) -> list[IResponder]:
+def _configured_responders(names: tuple[str, ...], available: dict[str, Any]) -> list[IResponder]:
     """Return the configured responders, without a hook that isn't set."""
-    own = {HttpResponder.challenge_type, TlsResponder.challenge_type, "dns-01"}
+    builtin = {HttpResponder.challenge_type, TlsResponder.challenge_type, "dns-01"}
     return [
-        able[name] if name in able else plugin(IResponder, name)
+        available[name] if name in available else plugin(IResponder, name)
         for name in names
-        if name in able or name not in own
+        if name in available or name not in builtin
     ]

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 
 from ood.certs.acme import Acme
 from ood.certs.core.plan import covers
-from ood.certs.core.schedule import Leaf, Standing, standing
+from ood.certs.core.schedule import Leaf, RenewalState, renewal_state
 from ood.certs.errors import CertificateError
 from ood.certs.files import write_private
 from ood.certs.fromfiles import FileCertificate, absolute
@@ -38,11 +38,11 @@ class CertificateAdmin:
         """Return all certificates, and the public names without one."""
         issued = self._manager.issued.by_name
         names = sorted({*issued, *self._manager.plan.public})
-        own = self._manager.own_names()
-        acme = [name for name in names if name in issued or not covers(own, name)]
+        covered = self._manager.names_from_files()
+        acme = [name for name in names if name in issued or not covers(covered, name)]
         local = self._manager.local.made.items()
         return [
-            *(self._own_status(name, one) for name, one in self._manager.from_files().items()),
+            *(self._file_status(name, one) for name, one in self._manager.from_files().items()),
             *(self._acme_status(name) for name in acme),
             *(
                 self._status(name, *made, apps=self._manager.plan.apps_of([name]))
@@ -54,42 +54,42 @@ class CertificateAdmin:
         self, name: str, certificate: Certificate, leaf: Leaf, **more: Any
     ) -> CertificateStatus:
         now = self._manager.now().timestamp()
-        state = "valid" if standing(leaf.span, now) is Standing.VALID else "due"
+        state = "valid" if renewal_state(leaf.validity, now) is RenewalState.VALID else "due"
         return CertificateStatus(
             name=name,
             names=certificate.names,
             source=certificate.source,
-            state="expired" if leaf.span.end <= now else state,
+            state="expired" if leaf.validity.end <= now else state,
             not_after=rfc3339(certificate.not_after),
             issuer=leaf.issuer,
             fingerprint=certificate.fingerprint,
             **more,
         )
 
-    def _own_status(self, name: str, own: FileCertificate) -> CertificateStatus:
-        apps = self._manager.plan.apps_of(own.certificate.names)
+    def _file_status(self, name: str, from_file: FileCertificate) -> CertificateStatus:
+        apps = self._manager.plan.apps_of(from_file.certificate.names)
         return self._status(
             name,
-            own.certificate,
-            own.leaf,
+            from_file.certificate,
+            from_file.leaf,
             apps=apps,
-            trouble=own.trouble or own.lacking,
-            files=own.place.files(),
+            trouble=from_file.problem or from_file.warning,
+            files=from_file.paths.files(),
         )
 
     def _acme_status(self, name: str) -> CertificateStatus:
-        entry, held = self._manager.journal.entry(name), self._manager.issued.by_name.get(name)
+        entry, issued = self._manager.journal.entry(name), self._manager.issued.by_name.get(name)
         wanted = name in self._manager.plan.public
         agreed = self._manager.settings is not None and self._manager.settings.acme_agree_tos
         next_try = datetime.fromtimestamp(entry.next_try, self._manager.now().tzinfo)
-        trouble = (self._manager.acme_trouble if agreed else TERMS) if wanted else ""
+        problem = (self._manager.acme_problem if agreed else TERMS) if wanted else ""
         more: dict[str, Any] = {
             "apps": self._manager.plan.apps_of([name]),
-            "trouble": trouble or (entry.problem if wanted else ""),
+            "trouble": problem or (entry.problem if wanted else ""),
             "next_try": rfc3339(next_try) if wanted and entry.failures else None,
         }
-        if held is not None:
-            return self._status(name, held.certificate, held.leaf, **more)
+        if issued is not None:
+            return self._status(name, issued.certificate, issued.leaf, **more)
         state = "failed" if agreed and more["trouble"] else "pending"
         return CertificateStatus(name=name, names=(name,), source="acme", state=state, **more)
 
@@ -109,13 +109,13 @@ class CertificateAdmin:
     async def add(
         self, cert: str, key: str, chain: str = "", password_file: str = ""
     ) -> CertificateStatus:
-        place = absolute(cert, key, chain, password_file)
+        paths = absolute(cert, key, chain, password_file)
         await self._manager.replicated()
-        name = self._manager.own.add(place)
+        name = self._manager.file_certificates.add(paths)
         self._manager.want()
         self._manager.update_table()
         await self._manager.replicated()
-        self._manager.tell(name, f"the certificate of {name} is read from {place.cert}", "added")
+        self._manager.report(name, f"the certificate of {name} is read from {paths.cert}", "added")
         return self.status(name)
 
     async def renew(self, name: str) -> CertificateStatus:
@@ -141,7 +141,7 @@ class CertificateAdmin:
         :raises ConflictError: there is none.
         """
         if self._manager.acme is None:
-            advice = self._manager.acme_trouble or "ood config --set acmeAgreeTos true"
+            advice = self._manager.acme_problem or "ood config --set acmeAgreeTos true"
             raise ConflictError("there is no CA to ask", advice)
         return self._manager.acme
 
@@ -150,12 +150,12 @@ class CertificateAdmin:
         status = self.status(name)
         if forwarded := self._manager.forward("revoke", status):
             return await forwarded
-        held = self._manager.issued.by_name.get(status.name)
-        if status.source != "acme" or held is None:
+        issued = self._manager.issued.by_name.get(status.name)
+        if status.source != "acme" or issued is None:
             raise ConflictError(f"{status.name} does not come from a CA that ood asks")
         renewed = await self._renew(status)
-        await self._ca().client.revoke(held.certificate.chain_pem)
-        self._manager.tell(
+        await self._ca().client.revoke(issued.certificate.chain_pem)
+        self._manager.report(
             status.name, f"the old certificate of {status.name} is revoked", "revoked"
         )
         return renewed
@@ -165,7 +165,7 @@ class CertificateAdmin:
         status = self.status(name)
         await self._manager.replicated()
         if status.source == "file":
-            self._manager.remove_own(status.name)
+            self._manager.remove_from_files(status.name)
             self._manager.want()
         elif status.source == "acme" and status.name not in self._manager.plan.public:
             self._manager.forget(status.name)
@@ -175,7 +175,7 @@ class CertificateAdmin:
         self._manager.update_table()
         await self._manager.replicated()
         text = f"the certificate of {status.name} is removed"
-        self._manager.tell(status.name, text, "removed")
+        self._manager.report(status.name, text, "removed")
 
     # -- certificates in copies of sites
 

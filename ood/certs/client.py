@@ -24,13 +24,13 @@ from ood.net.httpsclient import Response
 POLL_SECONDS = 300.0
 """Timeout for validation or issuance: some CAs validate from several locations."""
 POLL_FIRST_SECONDS = 0.5
-POLL_LONGEST_SECONDS = 15.0
+POLL_INTERVAL_MAX_SECONDS = 15.0
 """Range of the interval between polls, which grows if the CA doesn't specify one."""
-POLL_NAMED_MAX_SECONDS = 60.0
+POLL_RETRY_AFTER_MAX_SECONDS = 60.0
 """Longest interval between polls that a CA can request."""
 ARI_INTERVAL_SECONDS = (3600.0, 86_400.0)
 """Range of the interval between requests for renewal information."""
-ARI_USUAL_SECONDS = 21_600.0
+ARI_DEFAULT_SECONDS = 21_600.0
 """Default interval between requests for renewal information (RFC 9773, 4.3.3)."""
 KEY_COMPROMISE = 1
 """Reason code for revocation (RFC 5280, 5.3.1)."""
@@ -51,7 +51,7 @@ class AcmeOrder(msgspec.Struct):
     url: str = ""
 
 
-class OneChallenge(msgspec.Struct):
+class OfferedChallenge(msgspec.Struct):
     """A challenge as listed in an authorization."""
 
     type: str
@@ -69,7 +69,7 @@ class Identifier(msgspec.Struct):
 class Authorization(msgspec.Struct):
     status: str
     identifier: Identifier
-    challenges: list[OneChallenge] = []
+    challenges: list[OfferedChallenge] = []
 
 
 class SuggestedWindow(msgspec.Struct):
@@ -134,28 +134,28 @@ class AcmeClient:
         :param began: called with a new order's URL; the order proceeds when its result has fired.
         :raises AcmeError: the certificate can't be obtained.
         """
-        placed = await self._resumed(order) if order else None
-        if placed is None:
-            placed = await self._new_order(names, profile, replaces)
-            await maybeDeferred(began, placed.url)
-        if placed.status == "pending":
-            await self._authorize_all(placed, names, responders)
-            placed = await self._poll(placed.url, AcmeOrder, {"pending"})
-        if placed.status == "ready":
+        current = await self._resumed(order) if order else None
+        if current is None:
+            current = await self._new_order(names, profile, replaces)
+            await maybeDeferred(began, current.url)
+        if current.status == "pending":
+            await self._authorize_all(current, names, responders)
+            current = await self._poll(current.url, AcmeOrder, {"pending"})
+        if current.status == "ready":
             request = {"csr": b64(make_request(tuple(names), key))}
-            await self.session.post(placed.finalize, request)
-        if placed.status in {"ready", "processing"}:
-            placed = await self._poll(placed.url, AcmeOrder, {"ready", "processing"})
-        if placed.status != "valid" or not placed.certificate:
-            raise problem_of(placed.error or {"detail": f"the order is {placed.status}"})
-        reply = await self.session.post(placed.certificate, accept=CHAIN_TYPE)
+            await self.session.post(current.finalize, request)
+        if current.status in {"ready", "processing"}:
+            current = await self._poll(current.url, AcmeOrder, {"ready", "processing"})
+        if current.status != "valid" or not current.certificate:
+            raise problem_of(current.error or {"detail": f"the order is {current.status}"})
+        reply = await self.session.post(current.certificate, accept=CHAIN_TYPE)
         chain = split_pem(reply.body)
         if preferred_chain and top_issuer(chain) != preferred_chain:
             return await self._other_chain(reply, chain, preferred_chain)
         return chain
 
     async def _other_chain(self, reply: Response, chain: list[bytes], wanted: str) -> list[bytes]:
-        """Return the chain with the wanted issuer, or the default one."""
+        """Return the alternate chain with the wanted issuer, or else the default one."""
         for url in _alternates(reply)[:CHAINS_MAX]:
             try:
                 other = await self.session.post(url, accept=CHAIN_TYPE)
@@ -174,18 +174,20 @@ class AcmeClient:
         if profile:
             known = directory.meta.profiles or {}
             if profile not in known:
-                there = f"it has {', '.join(known)}" if known else "it has none"
-                raise problem_of({"type": "invalidProfile", "detail": f"{profile}; {there}"})
+                offered = f"it has {', '.join(known)}" if known else "it has none"
+                raise problem_of({"type": "invalidProfile", "detail": f"{profile}; {offered}"})
             payload["profile"] = profile
         if replaces and directory.renewal_info:
             try:
-                return await self._place(directory.new_order, {**payload, "replaces": replaces})
+                return await self._post_order(
+                    directory.new_order, {**payload, "replaces": replaces}
+                )
             except AcmeError as error:
                 if error.kind not in {"alreadyReplaced", "malformed", "unauthorized", "conflict"}:
                     raise  # only the listed errors can be caused by "replaces"
-        return await self._place(directory.new_order, payload)
+        return await self._post_order(directory.new_order, payload)
 
-    async def _place(self, url: str, payload: Any) -> AcmeOrder:
+    async def _post_order(self, url: str, payload: Any) -> AcmeOrder:
         reply = await self.session.post(url, payload)
         order = decoded(AcmeOrder, reply.body)
         order.url = reply.header("location")
@@ -208,9 +210,9 @@ class AcmeClient:
         self, order: AcmeOrder, names: Sequence[str], responders: Sequence[IResponder]
     ) -> None:
         """Validate all names; the first failure is raised after all were tried."""
-        asked = frozenset(name.removeprefix("*.") for name in names)
+        requested = frozenset(name.removeprefix("*.") for name in names)
         work = [
-            Deferred.fromCoroutine(self._authorize(url, asked, responders))
+            Deferred.fromCoroutine(self._authorize(url, requested, responders))
             for url in order.authorizations
         ]
         results: Any = await DeferredList(work, consumeErrors=True)
@@ -218,14 +220,15 @@ class AcmeClient:
         for failure in sorted(failures, key=lambda one: not isinstance(one.value, CancelledError)):
             failure.raiseException()
 
-    async def _authorize(self, url: str, asked: Set[str], responders: Sequence[IResponder]) -> None:
+    async def _authorize(
+        self, url: str, requested: Set[str], responders: Sequence[IResponder]
+    ) -> None:
         wanted, _ = await self._fetch(url, Authorization)
         if wanted.status == "valid":
             return
         name = wanted.identifier.value
-        if (
-            name.removeprefix("*.") not in asked
-        ):  # a CA must not choose arbitrary values for DNS records
+        # A CA must not choose arbitrary names for DNS records.
+        if name.removeprefix("*.") not in requested:
             raise AcmeError("answer", "the CA wants a name proved that was not asked for")
         responder, one = _choose(wanted, responders)
         challenge = Challenge(one.type, one.token, self.session.key.thumbprint)
@@ -237,31 +240,31 @@ class AcmeClient:
         finally:
             await maybeDeferred(responder.stop_responding, name, challenge, challenge)
         if wanted.status != "valid":
-            raise _refused(wanted)
+            raise _authorization_error(wanted)
 
     async def _fetch(self, url: str, kind: type[T]) -> tuple[T, float | None]:
         reply = await self.session.post(url)
         value: T = decoded(kind, reply.body)
         return value, self.session.retry_after(reply)
 
-    async def _poll(self, url: str, kind: type[T], moving: set[str]) -> T:
-        """Poll until the status is no longer in ``moving``."""
+    async def _poll(self, url: str, kind: type[T], in_progress: set[str]) -> T:
+        """Poll until the status is no longer in ``in_progress``."""
         end = self._clock.seconds() + POLL_SECONDS
         pause = POLL_FIRST_SECONDS
         while True:
             try:
-                value, named = await self._fetch(url, kind)
+                value, retry_after = await self._fetch(url, kind)
             except AcmeError as error:
                 if error.status not in {0, 429, 502, 503, 504} or error.kind == "answer":
                     raise
-                named = error.retry_after
+                retry_after = error.retry_after
             else:
-                if value.status not in moving:
+                if value.status not in in_progress:
                     if isinstance(value, AcmeOrder):
                         value.url = url
                     return value
-            wait = min(max(named or 0.0, pause), POLL_NAMED_MAX_SECONDS)
-            pause = min(pause * 1.6, POLL_LONGEST_SECONDS)
+            wait = min(max(retry_after or 0.0, pause), POLL_RETRY_AFTER_MAX_SECONDS)
+            pause = min(pause * 1.6, POLL_INTERVAL_MAX_SECONDS)
             if self._clock.seconds() + wait > end:
                 raise AcmeError("timeout", "the CA did not come to an end in time")
             await deferLater(self._clock, wait)
@@ -277,9 +280,9 @@ class AcmeClient:
         reply = await self.session.send("GET", f"{directory.renewal_info.rstrip('/')}/{ari_id}")
         window = decoded(RenewalInfo, reply.body).suggested_window
         least, greatest = ARI_INTERVAL_SECONDS
-        pause = self.session.retry_after(reply) or ARI_USUAL_SECONDS
-        look = min(max(pause, least), greatest)
-        return window.start.timestamp(), window.end.timestamp(), look
+        pause = self.session.retry_after(reply) or ARI_DEFAULT_SECONDS
+        interval = min(max(pause, least), greatest)
+        return window.start.timestamp(), window.end.timestamp(), interval
 
     async def revoke(self, chain: bytes) -> None:
         """Revoke a certificate whose key may be compromised.
@@ -300,7 +303,7 @@ def _alternates(reply: Response) -> list[str]:
 
 def _choose(
     wanted: Authorization, responders: Sequence[IResponder]
-) -> tuple[IResponder, OneChallenge]:
+) -> tuple[IResponder, OfferedChallenge]:
     for responder in responders:
         for one in wanted.challenges:
             if one.type == responder.challenge_type:
@@ -313,6 +316,6 @@ def _choose(
     )
 
 
-def _refused(wanted: Authorization) -> AcmeError:
+def _authorization_error(wanted: Authorization) -> AcmeError:
     errors = [one.error for one in wanted.challenges if one.error]
     return problem_of(errors[0] if errors else {"detail": f"it is {wanted.status}"})

@@ -12,8 +12,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.interfaces import RunCommand
 
-Tell = Callable[[str, str, str], None]
-"""``tell(name, text, outcome)`` reports an event of a certificate."""
+Report = Callable[[str, str, str], None]
+"""``report(name, text, outcome)`` publishes an event of a certificate."""
 
 
 @dataclass(frozen=True)
@@ -23,7 +23,7 @@ class CertificateContext:
     :ivar now: returns the wall-clock time, for comparison with certificates.
     :ivar changed: called after the served certificates changed.
     :ivar validating: called after a validation began or ended.
-    :ivar tell: called with events.
+    :ivar report: called with events.
     :ivar run: runs ``acmeDnsHook``.
     """
 
@@ -33,5 +33,5 @@ class CertificateContext:
     now: Callable[[], datetime]
     changed: Callable[[], None]
     validating: Callable[[], None]
-    tell: Tell
+    report: Report
     run: RunCommand

@@ -31,14 +31,14 @@ DETAIL_CHARACTERS = 300
 """Maximum number of characters of the CA's message to show."""
 
 
-def in_words(kind: str, detail: str) -> str:
+def explain(kind: str, detail: str) -> str:
     """Return an explanation of a CA's error, followed by the CA's own message."""
-    said = " ".join("".join(one if one.isprintable() else " " for one in detail).split())
-    said = said if len(said) <= DETAIL_CHARACTERS else said[: DETAIL_CHARACTERS - 3] + "..."
+    text = " ".join("".join(one if one.isprintable() else " " for one in detail).split())
+    text = text if len(text) <= DETAIL_CHARACTERS else text[: DETAIL_CHARACTERS - 3] + "..."
     meaning = MEANINGS.get(kind, "")
     if not meaning:
-        return f"the CA says: {said}" if said else f"the CA says: {kind}"
-    return f"{meaning}: {said}" if said else meaning
+        return f"the CA says: {text}" if text else f"the CA says: {kind}"
+    return f"{meaning}: {text}" if text else meaning
 
 
 class CertificateError(OodError):
@@ -86,8 +86,8 @@ def problem_of(plain: Any, status: int = 0, retry_after: float | None = None) ->
     detail = str(document.get("detail") or (f"status {status}" if status else ""))
     parts = document.get("subproblems")
     if isinstance(parts, Sequence) and not isinstance(parts, str):
-        said = [str(part.get("detail", "")) for part in parts if isinstance(part, dict)]
-        detail = "; ".join(filter(None, [detail, *said]))
+        text = [str(part.get("detail", "")) for part in parts if isinstance(part, dict)]
+        detail = "; ".join(filter(None, [detail, *text]))
     # Validation results have no HTTP status; responses to requests do.
-    meant = "account" if kind == "unauthorized" and status else kind
-    return AcmeError(kind, in_words(meant, detail), status=status, retry_after=retry_after)
+    meaning = "account" if kind == "unauthorized" and status else kind
+    return AcmeError(kind, explain(meaning, detail), status=status, retry_after=retry_after)

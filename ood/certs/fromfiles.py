@@ -25,7 +25,7 @@ from ood.interfaces import Certificate
 from ood.text.certificates import PasswordError, read_certificates, read_key
 from ood.text.encoding import decode_line
 
-OWN_DIRECTORY = "own"
+SUPPLIED_DIRECTORY = "own"
 """Subdirectory that holds the list of user-supplied certificates."""
 LIST_FILE = "list.json"
 FILE_BYTES_MAX = 1 << 20
@@ -58,30 +58,30 @@ class CertificatePaths(msgspec.Struct, frozen=True, omit_defaults=True):
 class FileCertificate:
     """A certificate from files.
 
-    :ivar trouble: why the files' current content isn't used; empty if it is.
-    :ivar lacking: why many clients won't trust it.
+    :ivar problem: why the files' current content isn't used; empty if it is.
+    :ivar warning: names that it may not serve, or a missing intermediate; empty if neither.
     """
 
-    place: CertificatePaths
+    paths: CertificatePaths
     stamp: Stamp
     certificate: Certificate
     leaf: Leaf
-    trouble: str = ""
-    lacking: str = field(init=False)
+    problem: str = ""
+    warning: str = field(init=False)
 
     def __post_init__(self) -> None:
         """Check for missing intermediates, and for names that it may not serve."""
         signer = missing_signer(self.certificate.chain_pem)
-        further = [name for name in self.leaf.names if name not in self.certificate.names]
-        if further:
-            typed = shlex.join((self.place.cert, self.place.key))
-            self.lacking = (
-                f"it wasn't added for {', '.join(further)}, and others than root can change its "
-                f"files; to use it for that: ood cert add {typed}"
+        extra = [name for name in self.leaf.names if name not in self.certificate.names]
+        if extra:
+            arguments = shlex.join((self.paths.cert, self.paths.key))
+            self.warning = (
+                f"it wasn't added for {', '.join(extra)}, and others than root can change its "
+                f"files; to use it for that: ood cert add {arguments}"
             )
             return
-        self.lacking = (
-            f"the certificate of {signer}, who signed it, is missing in {self.place.cert}: "
+        self.warning = (
+            f"the certificate of {signer}, who signed it, is missing in {self.paths.cert}: "
             "many clients don't trust it (add it there, or with --chain)"
             if signer
             else ""
@@ -94,13 +94,13 @@ def import_certificates(directory: Path, pems: Mapping[str, str]) -> None:
     :param directory: the directory of :class:`FileCertificates`, which reads it at the next start.
     :param pems: key and chain by certificate name.
     """
-    places = _read_list(directory / LIST_FILE)
+    listed = _read_list(directory / LIST_FILE)
     for name, pem in pems.items():
-        if name not in places:
+        if name not in listed:
             copy = directory / _copy_of(name)
             write_private(copy, pem.encode())
-            places[name] = CertificatePaths(str(copy), str(copy))
-    write_record(directory / LIST_FILE, places)
+            listed[name] = CertificatePaths(str(copy), str(copy))
+    write_record(directory / LIST_FILE, listed)
 
 
 def _copy_of(name: str) -> str:
@@ -133,29 +133,29 @@ class FileCertificates:
         self._now = now
         self._useful = useful
         self.certificates: dict[str, FileCertificate] = {}
-        places = _read_list(self._list)
-        for name, place in places.items():
-            self._restore(name, place)
-        found = {name: own.place for name, own in self.certificates.items()}
-        if any(place.names != places[name].names for name, place in found.items()):
-            write_record(self._list, {**places, **found})  # an earlier version recorded no names
+        listed = _read_list(self._list)
+        for name, paths in listed.items():
+            self._restore(name, paths)
+        found = {name: entry.paths for name, entry in self.certificates.items()}
+        if any(paths.names != listed[name].names for name, paths in found.items()):
+            write_record(self._list, {**listed, **found})  # an earlier version recorded no names
 
-    def _restore(self, name: str, place: CertificatePaths) -> None:
+    def _restore(self, name: str, paths: CertificatePaths) -> None:
         """Load the files, or their last valid content."""
-        stamp = _stamp(place)
-        if not place.names:
-            place = msgspec.structs.replace(place, names=self._served_before(name))
+        stamp = _stamp(paths)
+        if not paths.names:
+            paths = msgspec.structs.replace(paths, names=self._served_before(name))
         try:
-            certificate, leaf = self._read(place)
-            trouble = ""
+            certificate, leaf = self._read(paths)
+            problem = ""
         except CertificateError as error:
-            trouble = _unused(place, error)
+            problem = _rejection(paths, error)
             try:
-                certificate, leaf = _limited(place, *self._last_valid(name))
+                certificate, leaf = _restricted(paths, *self._last_valid(name))
             except (OSError, CertificateError):
-                self.log.error("own certificate {name}: {why}", name=name, why=trouble)
+                self.log.error("own certificate {name}: {why}", name=name, why=problem)
                 return
-        self.certificates[name] = FileCertificate(place, stamp, certificate, leaf, trouble)
+        self.certificates[name] = FileCertificate(paths, stamp, certificate, leaf, problem)
 
     def _last_valid(self, name: str) -> tuple[Certificate, Leaf]:
         return load_objects(split_pem(self._copy(name).read_bytes()), "file")
@@ -165,20 +165,20 @@ class FileCertificates:
             return self._last_valid(name)[1].names
         return ()
 
-    def add(self, place: CertificatePaths) -> str:
+    def add(self, paths: CertificatePaths) -> str:
         """Read and record a certificate; return its name.
 
         :raises CertificateError: it can't be used; the message says why.
         """
-        certificate, leaf = self._read(place)
+        certificate, leaf = self._read(paths)
         if not self._useful(leaf.names):
             raise CertificateError(
                 f"it is valid for {', '.join(leaf.names)}, and no app answers to that",
                 "add the app or the domain first",
             )
         name = leaf.names[0]
-        place = msgspec.structs.replace(place, names=leaf.names)
-        self._keep(name, FileCertificate(place, _stamp(place), certificate, leaf))
+        paths = msgspec.structs.replace(paths, names=leaf.names)
+        self._store(name, FileCertificate(paths, _stamp(paths), certificate, leaf))
         self._write_list()
         return name
 
@@ -200,81 +200,81 @@ class FileCertificates:
         Rejected files are read each time: they can become valid with time, readable by new
         permissions, or useful to a new app, without being changed.
         """
-        own = self.certificates[name]
-        before, own.stamp = (own.stamp, own.trouble), _stamp(own.place)
-        if before == (own.stamp, ""):
+        entry = self.certificates[name]
+        before, entry.stamp = (entry.stamp, entry.problem), _stamp(entry.paths)
+        if before == (entry.stamp, ""):
             return False
         try:
-            certificate, leaf = self._read(own.place)
+            certificate, leaf = self._read(entry.paths)
             if not self._useful(certificate.names):
                 raise CertificateError(f"it is valid only for {', '.join(leaf.names)}")
         except CertificateError as error:
-            own.trouble = _unused(own.place, error)
-            if before == (own.stamp, own.trouble):
+            entry.problem = _rejection(entry.paths, error)
+            if before == (entry.stamp, entry.problem):
                 return False
-            self.log.warn("{name}: {trouble}", name=name, trouble=own.trouble)
+            self.log.warn("{name}: {problem}", name=name, problem=entry.problem)
         else:
-            self._keep(name, FileCertificate(own.place, own.stamp, certificate, leaf))
+            self._store(name, FileCertificate(entry.paths, entry.stamp, certificate, leaf))
         return True
 
-    def _keep(self, name: str, own: FileCertificate) -> None:
-        pem = own.certificate.key_pem + own.certificate.chain_pem
+    def _store(self, name: str, entry: FileCertificate) -> None:
+        pem = entry.certificate.key_pem + entry.certificate.chain_pem
         try:
             write_private(self._copy(name), pem)
         except OSError as error:  # serving it matters more than having a copy
             self.log.error("no copy of {name} can be kept: {error}", name=name, error=error)
-        self.certificates[name] = own
+        self.certificates[name] = entry
 
     def _write_list(self) -> None:
-        write_record(self._list, {name: own.place for name, own in self.certificates.items()})
+        write_record(self._list, {name: entry.paths for name, entry in self.certificates.items()})
 
     def _copy(self, name: str) -> Path:
         return self._directory / _copy_of(name)
 
-    def _read(self, place: CertificatePaths) -> tuple[Certificate, Leaf]:
-        password = _converted(_read_password, place.password) if place.password else None
-        key = _converted(lambda content: read_key(content, password), place.key)
+    def _read(self, paths: CertificatePaths) -> tuple[Certificate, Leaf]:
+        password = _parse_file(_read_password, paths.password) if paths.password else None
+        key = _parse_file(lambda content: read_key(content, password), paths.key)
         chain: list[bytes] = []
-        for path in filter(None, (place.cert, place.chain)):
-            chain += _converted(lambda content: read_certificates(content, password), path)
+        for path in filter(None, (paths.cert, paths.chain)):
+            chain += _parse_file(lambda content: read_certificates(content, password), path)
         try:
             certificate, leaf = load_pair(key, b"".join(chain), "file")
         except KeyMismatchError:
-            problem = f"{place.key}: it is not the key of the certificate in {place.cert}"
+            problem = f"{paths.key}: it is not the key of the certificate in {paths.cert}"
             raise CertificateError(problem) from None
         except CertificateError as error:
-            raise CertificateError(f"{place.cert}: {error.message}", error.hint) from None
+            raise CertificateError(f"{paths.cert}: {error.message}", error.hint) from None
         weak = weakness(certificate.chain_pem)
         if weak:
-            raise CertificateError(f"{place.cert}: {weak}", "browsers would refuse it")
+            raise CertificateError(f"{paths.cert}: {weak}", "browsers would refuse it")
         if not leaf.names:
-            raise CertificateError(f"{place.cert} names no host", "browsers want subjectAltName")
+            raise CertificateError(f"{paths.cert} names no host", "browsers want subjectAltName")
         now = self._now().timestamp()
-        if leaf.span.end <= now:
+        if leaf.validity.end <= now:
             expired = certificate.not_after
-            raise CertificateError(f"{place.cert} has expired on {expired:%Y-%m-%d}")
-        if leaf.span.start > now:
-            raise CertificateError(f"{place.cert} is not valid yet", "is the clock right?")
-        return _limited(place, certificate, leaf)
+            raise CertificateError(f"{paths.cert} has expired on {expired:%Y-%m-%d}")
+        if leaf.validity.start > now:
+            raise CertificateError(f"{paths.cert} is not valid yet", "is the clock right?")
+        return _restricted(paths, certificate, leaf)
 
 
-def _limited(
-    place: CertificatePaths, certificate: Certificate, leaf: Leaf
+def _restricted(
+    paths: CertificatePaths, certificate: Certificate, leaf: Leaf
 ) -> tuple[Certificate, Leaf]:
     """Limit a certificate to the names it was added for, if a site can modify its files.
 
     Otherwise that site could take over its neighbours' names.
     """
-    if not place.names or _only_root_changes(place):
+    if not paths.names or _only_root_can_write(paths):
         return certificate, leaf
-    names = tuple(name for name in certificate.names if name in place.names)
+    names = tuple(name for name in certificate.names if name in paths.names)
     return dataclasses.replace(certificate, names=names), leaf
 
 
-def _only_root_changes(place: CertificatePaths) -> bool:
+def _only_root_can_write(paths: CertificatePaths) -> bool:
     """Whether only this process's user, or root, can change the files."""
     try:
-        return {userfiles.owner_of(path) for path in place.files()} <= {0, os.geteuid()}
+        return {userfiles.owner_of(path) for path in paths.files()} <= {0, os.geteuid()}
     except OSError:
         return False
 
@@ -290,11 +290,11 @@ def absolute(cert: str, key: str, chain: str, password: str = "") -> Certificate
     return CertificatePaths(cert, key, chain, password)
 
 
-def _unused(place: CertificatePaths, error: CertificateError) -> str:
-    return f"what is in {place.cert} now is not used: {error}"
+def _rejection(paths: CertificatePaths, error: CertificateError) -> str:
+    return f"what is in {paths.cert} now is not used: {error}"
 
 
-def _converted(read: Callable[[bytes], T], path: str) -> T:
+def _parse_file(read: Callable[[bytes], T], path: str) -> T:
     """Read a file.
 
     :raises CertificateError: the file is unreadable or invalid; the message names it.
@@ -317,16 +317,16 @@ def _content(path: str) -> bytes:
         with open(userfiles.open_file(path, keys=True), "rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
     except (OSError, ValueError) as error:
-        said = error.strerror if isinstance(error, OSError) else error
-        raise CertificateError(f"{path} can't be read: {said}") from None
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise CertificateError(f"{path} can't be read: {reason}") from None
     if len(content) > FILE_BYTES_MAX:
         raise CertificateError(f"{path} is far too long for a certificate")
     return content
 
 
-def _stamp(place: CertificatePaths) -> Stamp:
+def _stamp(paths: CertificatePaths) -> Stamp:
     stamps = []
-    for path in place.files():
+    for path in paths.files():
         try:
             found = Path(path).stat()
             stamps.append((found.st_ino, found.st_size, found.st_mtime_ns))

@@ -90,14 +90,14 @@ class CaHttp:
             ) from None
         except (ConnectError, ConnectionClosed) as error:
             number = error.osError if isinstance(error, ConnectError) else None
-            said = os.strerror(number) if number else error
-            raise AcmeError("network", f"the CA can't be reached: {said}") from None
+            reason = os.strerror(number) if number else error
+            raise AcmeError("network", f"the CA can't be reached: {reason}") from None
         except (RequestTransmissionFailed, ResponseFailed, SSL.Error) as error:
             if problem := tls_problem(error):
                 reason = f"the CA's own certificate is not accepted: {problem}"
                 raise AcmeError("network", reason, "see acmeCaFile") from None
-            said = "; ".join(map(str, causes(error)))
-            raise AcmeError("broken", f"the connection to the CA broke: {said}") from None
+            reason = "; ".join(map(str, causes(error)))
+            raise AcmeError("broken", f"the connection to the CA broke: {reason}") from None
 
     def close(self) -> Deferred[None]:
         """Abort all connections; return a Deferred that fires when they are closed."""
@@ -111,7 +111,7 @@ def _roots(ca_file: Path | None) -> Any:
         found = read_certificates(ca_file.read_bytes())
         roots = [ssl.Certificate.loadPEM(one) for one in found]
     except (OSError, ValueError) as error:
-        said = getattr(error, "strerror", None) or error
+        reason = getattr(error, "strerror", None) or error
         hint = "put it right, then: ood cert renew NAME"
-        raise AcmeError("network", f"acmeCaFile {ca_file} can't be read: {said}", hint) from None
+        raise AcmeError("network", f"acmeCaFile {ca_file} can't be read: {reason}", hint) from None
     return ssl.trustRootFromCertificates(roots)  # type: ignore[no-untyped-call]

@@ -23,11 +23,11 @@ from twisted.python.failure import Failure
 from ood.certs.client import AcmeClient
 from ood.certs.core.schedule import (
     OrderRate,
-    Standing,
+    RenewalState,
     Window,
     next_change,
     pause_after,
-    standing,
+    renewal_state,
     why_unfit,
     why_worse,
 )
@@ -48,11 +48,11 @@ ATTEMPTS_AT_ONCE = 10
 
 WINDOW_RETRY_SECONDS = 3600.0
 """Retry delay for fetching a renewal window, which is optional for renewal."""
-PASSING = frozenset(
+RESUMABLE = frozenset(
     {"network", "broken", "timeout", "rateLimited", "serverInternal", "badNonce", "hook", "disk"}
 )
 """Failures after which an order can still be resumed."""
-VALIDATION = frozenset({"dns", "connection", "tls", "unauthorized", "incorrectResponse"})
+VALIDATION_FAILURES = frozenset({"dns", "connection", "tls", "unauthorized", "incorrectResponse"})
 """Failures that a diagnosis of the name may explain."""
 
 
@@ -96,7 +96,7 @@ class AcmeIssuingService(Service):
         client.session.email = email
         self._issued = issued
         self.journal = journal
-        self.terms = f"{client.session.url} {profile}".strip()
+        self.ca_profile = f"{client.session.url} {profile}".strip()
         self._client = client
         self._clock = clock
         self.responders = tuple(responders)
@@ -108,7 +108,7 @@ class AcmeIssuingService(Service):
         self._ended = ended
         self._replicated = replicated
         self._background = Background()
-        self._windows_asked: set[tuple[str, str]] = set()
+        self._windows_requested: set[tuple[str, str]] = set()
         self._rate = OrderRate()
         self._wanted: tuple[str, ...] = ()
         self._issuing: dict[str, list[Deferred[None]]] = {}
@@ -118,9 +118,9 @@ class AcmeIssuingService(Service):
         self.running = True
         for name, issued in self._issued.by_name.items():
             # After a crash a finished order may still be on record; it must not be resumed.
-            progress = self.journal.progress(name, self.terms)
-            if progress is not None and progress.key.encode() == issued.certificate.key_pem:
-                self._note_success(name)
+            order = self.journal.pending_order(name, self.ca_profile)
+            if order is not None and order.key.encode() == issued.certificate.key_pem:
+                self._record_success(name)
         self.check()
 
     def stopService(self) -> Deferred[None]:
@@ -130,9 +130,9 @@ class AcmeIssuingService(Service):
             self._timer.cancel()
         return self._background.stop()
 
-    def _note_success(self, name: str) -> None:
-        self.journal.note(name, IssuanceRecord(terms=self.terms))
-        self.journal.ended(name)
+    def _record_success(self, name: str) -> None:
+        self.journal.put(name, IssuanceRecord(ca_profile=self.ca_profile))
+        self.journal.delete_order(name)
 
     def want(self, names: Iterable[str]) -> None:
         """Set the names to keep certificates for."""
@@ -143,16 +143,16 @@ class AcmeIssuingService(Service):
         return self._now().timestamp()
 
     def _ari_id(self, name: str) -> str:
-        held = self._issued.by_name.get(name)
-        return "" if held is None else held.leaf.ari_id
+        current = self._issued.by_name.get(name)
+        return "" if current is None else current.leaf.ari_id
 
-    def _standing(self, name: str) -> Standing:
-        held, entry = self._issued.by_name.get(name), self.journal.entry(name)
-        if held is None or why_unfit(held.leaf, [name], self._seconds()):
-            return Standing.PANIC
-        found = standing(held.leaf.span, self._seconds(), entry.window)
-        if found is Standing.VALID and entry.terms not in {"", self.terms}:
-            return Standing.REISSUE  # another CA or profile was chosen
+    def _renewal_state(self, name: str) -> RenewalState:
+        current, entry = self._issued.by_name.get(name), self.journal.entry(name)
+        if current is None or why_unfit(current.leaf, [name], self._seconds()):
+            return RenewalState.PANIC
+        found = renewal_state(current.leaf.validity, self._seconds(), entry.window)
+        if found is RenewalState.VALID and entry.ca_profile not in {"", self.ca_profile}:
+            return RenewalState.REISSUE  # another CA or profile was chosen
         return found
 
     def check(self) -> None:
@@ -161,29 +161,31 @@ class AcmeIssuingService(Service):
             return
         now = self._seconds()
         due = [
-            (one is Standing.REISSUE, name)
+            (one is RenewalState.REISSUE, name)
             for name in self._wanted
-            if (one := self._standing(name)) is not Standing.VALID
+            if (one := self._renewal_state(name)) is not RenewalState.VALID
             and name not in self._issuing
             and self.journal.entry(name).next_try <= now
         ]
         for _, name in sorted(due)[: max(0, ATTEMPTS_AT_ONCE - len(self._issuing))]:
-            _ = self.issue_cert(name).addErrback(lambda _: None)  # _attempt has noted it
+            _ = self.issue_cert(name).addErrback(lambda _: None)  # _attempt has recorded it
         for name in self._wanted:
-            ours = self.journal.entry(name).terms == self.terms and name not in self._issuing
-            held = self._issued.by_name.get(name)
-            if ours and held is not None and held.leaf.span.end > now:
-                self._check_window(name, held.leaf.ari_id)
+            same_issuer = (
+                self.journal.entry(name).ca_profile == self.ca_profile and name not in self._issuing
+            )
+            current = self._issued.by_name.get(name)
+            if same_issuer and current is not None and current.leaf.validity.end > now:
+                self._check_window(name, current.leaf.ari_id)
         self._schedule_check(now)
 
     def _schedule_check(self, now: float) -> None:
         moments = [now + CHECK_SECONDS]
         for name in self._wanted:
-            entry, held = self.journal.entry(name), self._issued.by_name.get(name)
+            entry, current = self.journal.entry(name), self._issued.by_name.get(name)
             if entry.next_try > now:
                 moments.append(entry.next_try)
-            if held is not None:
-                moments.append(next_change(held.leaf.span, entry.window))
+            if current is not None:
+                moments.append(next_change(current.leaf.validity, entry.window))
         soonest = min((one for one in moments if one > now), default=now)
         pause = max(soonest - now, SHORTEST_PAUSE_SECONDS)
         if self._timer is not None and self._timer.active():
@@ -193,9 +195,9 @@ class AcmeIssuingService(Service):
     def _check_window(self, name: str, ari_id: str) -> None:
         """Request the renewal window of a certificate, if that is due."""
         window = self.journal.entry(name).window
-        due = window is None or window.look <= self._seconds()
-        if due and (name, ari_id) not in self._windows_asked:
-            self._windows_asked.add((name, ari_id))
+        due = window is None or window.next_poll <= self._seconds()
+        if due and (name, ari_id) not in self._windows_requested:
+            self._windows_requested.add((name, ari_id))
             self._background.run(f"renewal information of {name}", self._fetch_window(name, ari_id))
 
     async def _fetch_window(self, name: str, ari_id: str) -> None:
@@ -210,18 +212,18 @@ class AcmeIssuingService(Service):
             await deferLater(self._clock, WINDOW_RETRY_SECONDS)
         else:
             if self._ari_id(name) == ari_id:
-                self._note_window(name, *found)
-        self._windows_asked.discard((name, ari_id))
+                self._record_window(name, *found)
+        self._windows_requested.discard((name, ari_id))
         self.check()
 
-    def _note_window(self, name: str, start: float, end: float, pause: float) -> None:
+    def _record_window(self, name: str, start: float, end: float, pause: float) -> None:
         """Choose a random time in the window, unless the one chosen before is still in it."""
         entry = self.journal.entry(name)
         before = entry.window
         keep = before is not None and start <= before.chosen <= end
         chosen = before.chosen if before and keep else SystemRandom().uniform(start, end)
         window = Window(start, end, chosen, self._seconds() + pause)
-        self.journal.note(name, msgspec.structs.replace(entry, window=window))
+        self.journal.put(name, msgspec.structs.replace(entry, window=window))
 
     def issue_cert(self, server_name: str) -> Deferred[None]:
         """Get a certificate now; fire when it is stored.
@@ -245,16 +247,16 @@ class AcmeIssuingService(Service):
             result = Failure()  # type: ignore[no-untyped-call]
         except OodError as error:
             result = Failure()  # type: ignore[no-untyped-call]
-            await self._note_failure(name, error, result)
+            await self._record_failure(name, error, result)
         except OSError as error:
             lost = AcmeError("disk", f"the certificate can't be kept: {error}")
             result = Failure(lost)  # type: ignore[no-untyped-call]
-            await self._note_failure(name, lost, result)
+            await self._record_failure(name, lost, result)
         except Exception:
             result = Failure()  # type: ignore[no-untyped-call]
             self.log.failure("getting the certificate of {name} failed", name=name)
             unknown = AcmeError("unknown", "ood failed; its log says how")
-            await self._note_failure(name, unknown, result)
+            await self._record_failure(name, unknown, result)
         finally:
             waiters = self._issuing.pop(name)
         self._ended(name, result is None)
@@ -262,32 +264,32 @@ class AcmeIssuingService(Service):
             waiter.callback(None) if result is None else waiter.errback(result)
         self.check()
 
-    async def _note_failure(self, name: str, error: OodError, failure: Failure) -> None:
-        if self._standing(name) is Standing.VALID:
+    async def _record_failure(self, name: str, error: OodError, failure: Failure) -> None:
+        if self._renewal_state(name) is RenewalState.VALID:
             # It was requested explicitly: the caller gets the error, and it isn't retried.
             self.log.warn("{name} is not renewed: {error}", name=name, error=error)
             return
         retry_after = error.retry_after if isinstance(error, AcmeError) else None
         kind = error.kind if isinstance(error, AcmeError) else ""
-        broken = isinstance(error, AcmeError) and error.status >= 500
-        if kind not in PASSING and not broken and not isinstance(error, UnavailableError):
-            self.journal.ended(name)
+        server_error = isinstance(error, AcmeError) and error.status >= 500
+        if kind not in RESUMABLE and not server_error and not isinstance(error, UnavailableError):
+            self.journal.delete_order(name)
         entry = self.journal.entry(name)
         count = entry.failures + 1
         pause = pause_after(count, retry_after)
         entry = msgspec.structs.replace(
             entry, failures=count, next_try=self._seconds() + pause, problem=str(error)
         )
-        self.journal.note(name, entry)
-        if self._standing(name) is Standing.PANIC:
+        self.journal.put(name, entry)
+        if self._renewal_state(name) is RenewalState.PANIC:
             self._panic(failure, name)
         else:
             self.log.warn("{name} is not renewed: {error}", name=name, error=error)
-        if kind in VALIDATION and isinstance(error, AcmeError) and not error.status:
+        if kind in VALIDATION_FAILURES and isinstance(error, AcmeError) and not error.status:
             with suppress(CancelledError):  # the diagnosis is optional
                 found = await self._diagnose(name)
                 text = f"{found}; {error}" if found else str(error)
-                self.journal.note(name, msgspec.structs.replace(entry, problem=text))
+                self.journal.put(name, msgspec.structs.replace(entry, problem=text))
 
     def _log_panic(self, failure: Failure, name: str) -> None:
         self.log.error("no certificate for {name}: {error}", name=name, error=failure.value)
@@ -297,12 +299,14 @@ class AcmeIssuingService(Service):
         if wait > 0:
             await deferLater(self._clock, wait)
         responders = self._responders_for(name)
-        progress = self.journal.progress(name, self.terms)
-        key = progress.key.encode() if progress else new_key()
+        order = self.journal.pending_order(name, self.ca_profile)
+        key = order.key.encode() if order else new_key()
         entry = self.journal.entry(name)
 
         def began(url: str) -> Deferred[None]:
-            self.journal.began(name, PendingOrder(url=url, key=key.decode(), terms=self.terms))
+            self.journal.save_order(
+                name, PendingOrder(url=url, key=key.decode(), ca_profile=self.ca_profile)
+            )
             return self._replicated()
 
         chain = await self._client.issue(
@@ -310,23 +314,23 @@ class AcmeIssuingService(Service):
             key,
             responders,
             profile=self._profile,
-            replaces=self._ari_id(name) if entry.terms == self.terms else "",
-            order=progress.url if progress else "",
+            replaces=self._ari_id(name) if entry.ca_profile == self.ca_profile else "",
+            order=order.url if order else "",
             preferred_chain=self._preferred_chain,
             began=began,
         )
         new = IssuedCertificate(*load_pair(key, b"".join(chain), "acme"))
-        await self._keep(name, new, [key, *chain])
+        await self._install(name, new, [key, *chain])
 
-    async def _keep(self, name: str, new: IssuedCertificate, objects: list[bytes]) -> None:
+    async def _install(self, name: str, new: IssuedCertificate, objects: list[bytes]) -> None:
         """Replace the current certificate, unless the new one is worse."""
-        held = self._issued.by_name.get(name)
+        current = self._issued.by_name.get(name)
         problem = why_unfit(new.leaf, [name], self._seconds())
-        problem = problem or why_worse(held.leaf if held else None, new.leaf, self._seconds())
+        problem = problem or why_worse(current.leaf if current else None, new.leaf, self._seconds())
         if problem:
             raise CertificateError(f"the CA's certificate was not accepted: {problem}")
         await self._issued.keep(name, new, objects)
-        self._note_success(name)
+        self._record_success(name)
         with suppress(UnavailableError):  # it is served here, and others get it later
             await self._replicated()
         until = new.certificate.not_after
@@ -334,14 +338,14 @@ class AcmeIssuingService(Service):
 
     def _responders_for(self, name: str) -> list[IResponder]:
         """Return the responders for ``name``, starting with another one after each failure."""
-        able = [
+        usable = [
             one
             for one in self.responders
             if one.challenge_type == "dns-01" or not name.startswith("*.")
         ]
-        if not able:
+        if not usable:
             raise AcmeError(
                 "unsupported", "wildcards can only be validated through DNS", "set acmeDnsHook"
             )
-        first = self.journal.entry(name).failures % len(able)
-        return able[first:] + able[:first]
+        first = self.journal.entry(name).failures % len(usable)
+        return usable[first:] + usable[:first]

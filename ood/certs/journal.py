@@ -12,14 +12,14 @@ from ood.certs.files import read_record, write_record
 
 
 class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults=True):
-    """:ivar terms: CA and profile of the certificate's order; empty if unknown.
+    """:ivar ca_profile: directory URL and profile of the certificate's order; empty if unknown.
     :ivar failures: consecutive failures since the last success.
     :ivar next_try: time before which no attempt is made.
     :ivar problem: the last failure, in words.
     :ivar window: when the CA suggests renewal.
     """
 
-    terms: str = ""
+    ca_profile: str = msgspec.field(default="", name="terms")
     failures: int = 0
     next_try: float = 0.0
     problem: str = ""
@@ -35,7 +35,7 @@ class PendingOrder(msgspec.Struct, kw_only=True, rename="camel"):
 
     url: str
     key: str
-    terms: str
+    ca_profile: str = msgspec.field(name="terms")
 
 
 class Journal:
@@ -54,10 +54,10 @@ class Journal:
         self._entries = read_record(self._file, dict[str, IssuanceRecord], {})
 
     def entry(self, name: str) -> IssuanceRecord:
-        """Return a name's record; change it with :meth:`note`."""
+        """Return a name's record; change it with :meth:`put`."""
         return self._entries.get(name) or IssuanceRecord()
 
-    def note(self, name: str, entry: IssuanceRecord) -> None:
+    def put(self, name: str, entry: IssuanceRecord) -> None:
         """Store ``entry``; if the write fails, keep it in memory for this run."""
         self._entries[name] = entry
         self._write()
@@ -70,7 +70,7 @@ class Journal:
 
     def forget(self, name: str) -> None:
         """Delete a name's record."""
-        self.ended(name)
+        self.delete_order(name)
         if self._entries.pop(name, None) is not None:
             self._write()
 
@@ -84,16 +84,15 @@ class Journal:
             self._entries[name] = fresh
         self._write()
 
-    def progress(self, name: str, terms: str) -> PendingOrder | None:
-        """Return a name's order, if it was placed under the same terms."""
+    def pending_order(self, name: str, ca_profile: str) -> PendingOrder | None:
+        """Return a name's order, if it was placed with the same CA and profile."""
         found: PendingOrder | None = read_record(self._order(name), PendingOrder, None)
-        return found if found is not None and found.terms == terms else None
+        return found if found is not None and found.ca_profile == ca_profile else None
 
-    def began(self, name: str, progress: PendingOrder) -> None:
-        write_record(self._order(name), progress)
+    def save_order(self, name: str, order: PendingOrder) -> None:
+        write_record(self._order(name), order)
 
-    def ended(self, name: str) -> None:
-        """Delete a name's order."""
+    def delete_order(self, name: str) -> None:
         self._order(name).unlink(missing_ok=True)
 
     def _order(self, name: str) -> Path:

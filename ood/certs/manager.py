@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from ood.certs.acme import Acme, is_ours
 from ood.certs.context import CertificateContext
 from ood.certs.core.plan import NOTHING, CertificatePlan, covers
-from ood.certs.fromfiles import OWN_DIRECTORY, FileCertificate, FileCertificates
+from ood.certs.fromfiles import SUPPLIED_DIRECTORY, FileCertificate, FileCertificates
 from ood.certs.interfaces import IResponder
 from ood.certs.journal import Journal
 from ood.certs.local import LocalAuthority
@@ -32,7 +32,7 @@ from ood.model.status import CertificateStatus
 
 WARNING_DAYS = (14, 3, 0)
 """Days before the expiry of a user's own certificate at which a warning is sent."""
-LOOK_SECONDS = 15.0
+FILE_CHECK_SECONDS = 15.0
 """Interval between checks of user-supplied certificate files."""
 
 
@@ -41,7 +41,7 @@ class CertificateManager:
 
     :ivar plan: the names that need a certificate.
     :ivar acme: the CA in use; None if its terms aren't accepted or the settings are invalid.
-    :ivar acme_trouble: why the settings are invalid.
+    :ivar acme_problem: why the settings are invalid.
     :ivar issued: certificates of a CA.
     :ivar ordering: whether this machine orders certificates; in a cluster only one does.
     :ivar http: answers http-01, and ``tls`` tls-alpn-01.
@@ -54,17 +54,17 @@ class CertificateManager:
     def __init__(self, context: CertificateContext) -> None:
         self._context = context
         self.now = now = context.now
-        self.tell = context.tell
+        self.report = context.report
         self.plan = NOTHING
         self.settings: Settings | None = None
         self.acme: Acme | None = None
-        self.acme_trouble = ""
+        self.acme_problem = ""
         self.ordering = True
-        self._files: tuple[tuple[int, int], ...] = ()
+        self._ca_file_stamps: tuple[tuple[int, int], ...] = ()
         self._failures_reported: dict[str, int] = {}
         self._ca_lock = DeferredLock()
         self._background = Background()
-        self._checks = Periodic(context.clock, LOOK_SECONDS, self._check_files)
+        self._checks = Periodic(context.clock, FILE_CHECK_SECONDS, self._check_files)
         self._checked = now()
         self.http = HttpResponder(self._answer_http)
         self._temporary: dict[str, Certificate] = {}
@@ -74,7 +74,9 @@ class CertificateManager:
         self.journal = Journal(directory)
         self.issued = IssuedCertificates(DirectoryStore(directory / "acme"))
         self.local = LocalAuthority(directory / "local", now)
-        self.own = FileCertificates(directory / OWN_DIRECTORY, now, self._apps_of)
+        self.file_certificates = FileCertificates(
+            directory / SUPPLIED_DIRECTORY, now, self._apps_of
+        )
         self.table = self._make_table()
 
     def _apps_of(self, names: Iterable[str]) -> tuple[str, ...]:
@@ -82,7 +84,7 @@ class CertificateManager:
 
     def from_files(self) -> Mapping[str, FileCertificate]:
         """Return user-supplied certificates by name."""
-        return self.own.certificates
+        return self.file_certificates.certificates
 
     def replicated(self) -> Deferred[None]:
         """Fire when stored data is replicated to the other machines, if there are any."""
@@ -100,14 +102,14 @@ class CertificateManager:
         """Forward an operation to the responsible machine; return None if it is this one."""
         return None
 
-    def remove_own(self, name: str) -> None:
+    def remove_from_files(self, name: str) -> None:
         """Forget a user-supplied certificate; its files remain."""
-        self.own.remove(name)
+        self.file_certificates.remove(name)
 
-    def own_names(self) -> list[str]:
-        """Return the names covered by user-supplied certificates, which need no CA."""
-        own = [one.certificate for one in self.from_files().values()]
-        return [name for one in own if one.not_after > self.now() for name in one.names]
+    def names_from_files(self) -> list[str]:
+        """Return the names covered by unexpired user-supplied certificates, which need no CA."""
+        from_file = [one.certificate for one in self.from_files().values()]
+        return [name for one in from_file if one.not_after > self.now() for name in one.names]
 
     def start(self) -> None:
         """Watch the files of user-supplied certificates."""
@@ -121,34 +123,34 @@ class CertificateManager:
             await self.acme.stop()
 
     def _check_files(self) -> None:
-        changed = self.own.refresh()
+        changed = self.file_certificates.refresh()
         for name in changed:
-            own = self.own.certificates[name]
-            if own.trouble:
-                self.tell(name, f"the certificate of {name}: {own.trouble}", "refused")
+            from_file = self.file_certificates.certificates[name]
+            if from_file.problem:
+                self.report(name, f"the certificate of {name}: {from_file.problem}", "refused")
             else:
-                until = rfc3339(own.certificate.not_after)
+                until = rfc3339(from_file.certificate.not_after)
                 text = f"the certificate of {name} was read anew, valid until {until}"
-                self.tell(name, text, "read")
-        ended = self._ended()
+                self.report(name, text, "read")
+        ended = self._warn_of_expiry()
         if changed or ended or self.local.renew():
             self.want()
             self.update_table()
-        if self._files_changed():
+        if self._ca_files_changed():
             self._change_ca()
 
     def check_files_now(self) -> None:
         self._checks.now()
 
-    def _ended(self) -> bool:
+    def _warn_of_expiry(self) -> bool:
         """Warn of user-supplied certificates that expire soon; return whether any has expired since
         the last check.
         """
         now, before = self.now(), self._checked
         self._checked = now
         ended = False
-        for name, own in self.from_files().items():
-            end = own.certificate.not_after
+        for name, from_file in self.from_files().items():
+            end = from_file.certificate.not_after
             if any(before < end - timedelta(days=days) <= now for days in WARNING_DAYS):
                 over = end <= now
                 ended = ended or over
@@ -156,16 +158,18 @@ class CertificateManager:
                     continue  # another machine reports it
                 text = "has expired" if over else f"ends on {rfc3339(end)}: put a new one there"
                 outcome = "expired" if over else "ending"
-                self.tell(name, f"the certificate of {name} in {own.place.cert} {text}", outcome)
+                self.report(
+                    name, f"the certificate of {name} in {from_file.paths.cert} {text}", outcome
+                )
         return ended
 
-    # the wanted names
+    # -- the wanted names
 
     def converge(self, plan: CertificatePlan, settings: Settings) -> None:
         """Apply the plan and the CA's settings."""
         self.plan = plan
         before, self.settings = self.settings, settings
-        if _acme_of(settings) != (None if before is None else _acme_of(before)):
+        if _acme_settings(settings) != (None if before is None else _acme_settings(before)):
             if before is None:
                 self._background.run("choosing the CA", self._replace_ca())
             else:
@@ -173,25 +177,27 @@ class CertificateManager:
         self.want()
 
     def _change_ca(self) -> None:
-        """Allow new attempts for all names."""
+        """Replace the CA, and allow new attempts for all names."""
         if self.ordering:
             self.journal.retry_all()
         self._failures_reported.clear()
         self._background.run("changing the CA", self._replace_ca())
 
-    def _files_changed(self) -> bool:
+    def _ca_files_changed(self) -> bool:
         """Whether files named in the settings have changed since they were read."""
-        return self.settings is not None and self._files != _files_of(self.settings)
+        return self.settings is not None and self._ca_file_stamps != _ca_file_stamps_of(
+            self.settings
+        )
 
     def want(self) -> None:
         """Set the names to order certificates for."""
         if self.acme is not None:
-            own = self.own_names()
-            self.acme.service.want(name for name in self.plan.public if not covers(own, name))
+            from_file = self.names_from_files()
+            self.acme.service.want(name for name in self.plan.public if not covers(from_file, name))
 
     async def reload_ca(self) -> None:
         """Start the CA if its settings have become valid."""
-        if self.acme_trouble or self._files_changed():
+        if self.acme_problem or self._ca_files_changed():
             await self._replace_ca()
 
     async def _replace_ca(self) -> None:
@@ -200,9 +206,9 @@ class CertificateManager:
             old, self.acme = self.acme, None
             if old is not None:
                 await old.stop()
-            self.acme_trouble = ""
+            self.acme_problem = ""
             settings = self.settings
-            self._files = () if settings is None else _files_of(settings)
+            self._ca_file_stamps = () if settings is None else _ca_file_stamps_of(settings)
             if settings is None or not settings.acme_agree_tos or not self.ordering:
                 return
             self.acme = Acme(
@@ -219,7 +225,7 @@ class CertificateManager:
             self.want()
             await self.acme.start()
         except (OodError, OSError) as error:
-            self.acme_trouble = str(error)
+            self.acme_problem = str(error)
             self.log.error("no certificates from a CA: {error}", error=error)
         finally:
             self._ca_lock.release()
@@ -229,12 +235,12 @@ class CertificateManager:
         if obtained:
             self._failures_reported.pop(name, None)
             until = rfc3339(self.issued.by_name[name].certificate.not_after)
-            self.tell(name, f"{name} has a certificate until {until}", "obtained")
+            self.report(name, f"{name} has a certificate until {until}", "obtained")
             self.update_table()
             return
         entry = self.journal.entry(name)
         if entry.failures > self._failures_reported.get(name, 0):
-            self.tell(name, f"no new certificate for {name}: {entry.problem}", "failed")
+            self.report(name, f"no new certificate for {name}: {entry.problem}", "failed")
         self._failures_reported[name] = entry.failures
 
     def forget(self, name: str) -> None:
@@ -242,7 +248,7 @@ class CertificateManager:
         self.issued.remove(name)
         self.journal.forget(name)
 
-    # the served certificates
+    # -- the served certificates
 
     def served(self) -> Mapping[str, Certificate]:
         """Return the certificates by name, including temporary ones for a first validation."""
@@ -268,8 +274,8 @@ class CertificateManager:
         """Return the certificates by the names they serve."""
         now = self.now()
         table: dict[str, Certificate] = {}
-        own = [one.certificate for one in self.from_files().values()]
-        for certificate in (*(one.certificate for one in self.issued.by_name.values()), *own):
+        from_file = [one.certificate for one in self.from_files().values()]
+        for certificate in (*(one.certificate for one in self.issued.by_name.values()), *from_file):
             for name in certificate.names:
                 before = table.get(name)
                 if before is None or certificate.not_after > now or before.not_after <= now:
@@ -293,29 +299,29 @@ class CertificateManager:
         found = self.serving(name)
         if found is not None and found.not_after <= self.now():
             found = None
-        return NameState(found, self._trouble(name))
+        return NameState(found, self._problem(name))
 
-    def _trouble(self, name: str) -> str:
+    def _problem(self, name: str) -> str:
         """Return why a name has no new certificate, and when the next attempt is."""
         entry = self.journal.entry(name)
-        for own in self.from_files().values():
-            trouble = own.trouble or own.lacking
-            if trouble and covers(own.certificate.names, name):
-                return trouble
-        if self.acme_trouble and name in self.plan.public:
-            return self.acme_trouble
+        for from_file in self.from_files().values():
+            problem = from_file.problem or from_file.warning
+            if problem and covers(from_file.certificate.names, name):
+                return problem
+        if self.acme_problem and name in self.plan.public:
+            return self.acme_problem
         if not entry.failures or not entry.next_try or name not in self.plan.public:
             return ""  # or it will be retried at once
         again = rfc3339(datetime.fromtimestamp(entry.next_try, self.now().tzinfo))
         return f"{entry.problem}; next try {again}"
 
 
-def _acme_of(settings: Settings) -> list[object]:
+def _acme_settings(settings: Settings) -> list[object]:
     """Return the settings that the CA depends on."""
     return [getattr(settings, key) for key in settings.__struct_fields__ if key.startswith("acme_")]
 
 
-def _files_of(settings: Settings) -> tuple[tuple[int, int], ...]:
+def _ca_file_stamps_of(settings: Settings) -> tuple[tuple[int, int], ...]:
     """Return a fingerprint of the files that are read for the CA, including their permissions."""
     paths = (settings.acme_eab_key_file, settings.acme_ca_file)
     return tuple(_stamp(path) for path in paths if path)

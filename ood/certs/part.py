@@ -119,8 +119,8 @@ class CertificatesPart(Service):
     def _has_stored(self) -> bool:
         """Whether certificates are stored from an earlier run."""
         directory = self._context.directory
-        acme, own = directory / "acme", directory / "own"
-        return any(acme.glob("*.pem")) or any(own.glob("*.json"))
+        acme, from_files = directory / "acme", directory / "own"
+        return any(acme.glob("*.pem")) or any(from_files.glob("*.json"))
 
     def _load(self) -> CertificateManager:
         if self._manager is None:

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtensionOID, NameOID
 
-from ood.certs.core.schedule import Leaf, Span
+from ood.certs.core.schedule import Leaf, Validity
 from ood.certs.errors import CertificateError, KeyMismatchError
 from ood.certs.jose import b64
 from ood.common.signing import key_pem, unsigned
@@ -76,12 +76,12 @@ def read_leaf(certificate: x509.Certificate) -> Leaf:
         names = [name.lower() for name in found.value.get_values_for_type(x509.DNSName)]
     except (x509.ExtensionNotFound, ValueError):
         pass  # old tools put the name in a field that clients ignore
-    span = Span(
+    validity = Validity(
         certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     )
     commons = certificate.issuer.get_attributes_for_oid(NameOID.COMMON_NAME)
     issuer = str(commons[0].value) if commons else certificate.issuer.rfc4514_string()
-    return Leaf(tuple(dict.fromkeys(names)), span, issuer, _ari_id(certificate))
+    return Leaf(tuple(dict.fromkeys(names)), validity, issuer, _ari_id(certificate))
 
 
 def top_issuer(chain: Sequence[bytes]) -> str:
@@ -124,7 +124,7 @@ def load_pair(key: bytes, chain: bytes, source: str) -> tuple[Certificate, Leaf]
         names=leaf.names,
         key_pem=key,
         chain_pem=b"".join(texts[one] for one in certificates),
-        not_after=datetime.fromtimestamp(leaf.span.end, timezone.utc),
+        not_after=datetime.fromtimestamp(leaf.validity.end, timezone.utc),
         source=source,
         fingerprint=certificates[0].fingerprint(hashes.SHA256()).hex(),
     )

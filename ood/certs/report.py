@@ -1,4 +1,4 @@
-"""The state of HTTPS, for people and programs. Imports nothing expensive."""
+"""The state of HTTPS, for the API and metrics. Imports nothing expensive."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ class NameState:
     """State of a public name.
 
     :ivar certificate: the certificate being served.
-    :ivar trouble: why there is none, or it couldn't be renewed.
+    :ivar problem: why there is none, or it couldn't be renewed.
     """
 
     certificate: Certificate | None = None
-    trouble: str = ""
+    problem: str = ""
 
 
 def rfc3339(moment: datetime) -> str:
@@ -44,14 +44,14 @@ def app_certificate(
     states = {host: state_of(host) for host in hosts}
     served = {host: one.certificate for host, one in states.items() if one.certificate}
     wanted = [host for host in hosts if host in plan.public and host not in served]
-    trouble = [plan.without[host] for host in hosts if host in plan.without and host not in served]
-    trouble += [f"{host}: {one.trouble}" for host, one in states.items() if one.trouble]
+    problems = [plan.without[host] for host in hosts if host in plan.without and host not in served]
+    problems += [f"{host}: {one.problem}" for host, one in states.items() if one.problem]
     ends = [certificate.not_after for certificate in served.values()]
     return AppCertificate(
-        state=_state(served, wanted, any(states[host].trouble for host in wanted), agreed=agreed),
+        state=_state(served, wanted, any(states[host].problem for host in wanted), agreed=agreed),
         names=tuple(served),
         not_after=rfc3339(min(ends)) if ends else None,
-        trouble=(*dict.fromkeys(trouble), *([TERMS] if wanted and agreed is None else [])),
+        trouble=(*dict.fromkeys(problems), *([TERMS] if wanted and agreed is None else [])),
     )
 
 

@@ -118,7 +118,7 @@ class DnsHookResponder:
         self._command = command
         self._journal = journal
         self._replicated = replicated
-        self._set: list[Record] = read_record(journal, list[Record], [])
+        self._records: list[Record] = read_record(journal, list[Record], [])
 
     @deferred
     async def start_responding(
@@ -126,7 +126,7 @@ class DnsHookResponder:
     ) -> None:
         """Set the record; fire when the command has returned."""
         record = _record(server_name, response)
-        self._note([*self._set, record])
+        self._save([*self._records, record])
         await self._replicated()
         await self._call("add", record)
 
@@ -137,21 +137,21 @@ class DnsHookResponder:
         return Deferred.fromCoroutine(self._remove(_record(server_name, response)))
 
     async def _remove(self, record: Record) -> None:
-        if record not in self._set:
+        if record not in self._records:
             return
         try:
             await self._call("remove", record)
         except AcmeError as error:
             self.log.warn("{name} stays in the DNS: {error}", name=record[0], error=error)
-        self._note([one for one in self._set if one != record])
+        self._save([one for one in self._records if one != record])
 
     async def remove_leftovers(self) -> None:
         """Remove records that an earlier run left behind."""
-        for record in tuple(self._set):
+        for record in tuple(self._records):
             await self._remove(record)
 
-    def _note(self, records: list[Record]) -> None:
-        self._set = records
+    def _save(self, records: list[Record]) -> None:
+        self._records = records
         write_record(self._journal, records)
 
     async def _call(self, action: str, record: Record) -> None:
@@ -160,9 +160,9 @@ class DnsHookResponder:
         :raises AcmeError: the command failed; the message includes the end of its output.
         """
         name, value = record
-        about = {"OOD_ACME_ACTION": action, "OOD_ACME_NAME": name, "OOD_ACME_VALUE": value}
+        env = {"OOD_ACME_ACTION": action, "OOD_ACME_NAME": name, "OOD_ACME_VALUE": value}
         seconds = ADD_SECONDS if action == "add" else REMOVE_SECONDS
-        fault = await self._run((*self._command, action, name, value), about, b"", seconds)
+        fault = await self._run((*self._command, action, name, value), env, b"", seconds)
         if fault:
             raise AcmeError("hook", f"acmeDnsHook {action}: {fault}")
 

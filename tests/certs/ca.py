@@ -191,8 +191,8 @@ class MemoryCa:
         assert self.window is not None
         window = (0.0, 60.0) if rest in self.early else self.window
         start, end = (EPOCH + timedelta(seconds=one) for one in window)
-        span = {"start": start.isoformat(), "end": end.isoformat()}
-        return self._reply(200, {"suggestedWindow": span}, retry_after="21600")
+        validity = {"start": start.isoformat(), "end": end.isoformat()}
+        return self._reply(200, {"suggestedWindow": validity}, retry_after="21600")
 
     def asked(self, kind: str) -> list[float]:
         """Return the moments of the requests of a kind."""
@@ -263,4 +263,4 @@ class Machine:
     def end_of(self, name: str) -> float:
         """Return when a certificate ends, in seconds since EPOCH."""
         held = self.issued.by_name[name]
-        return held.leaf.span.end - EPOCH.timestamp()
+        return held.leaf.validity.end - EPOCH.timestamp()

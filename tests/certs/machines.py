@@ -6,11 +6,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+import msgspec
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.interfaces import IReactorTime
 
 from ood.certs.part import CertificatesPart
-from ood.certs.sharing.manager import Peers
+from ood.certs.sharing.manager import ORDERING, PREFIX, Ordering, Peers
 from ood.errors import UnavailableError
 from ood.model.status import CertificateStatus
 from tests.support.cluster import Members, SharedValues
@@ -96,7 +97,7 @@ class ClusterMachines:
             connection = self.connections[name] = Connection(self.shared)
             members = Members(name, {one: None for one in self._names if one != name})
             agreed = self.home(name) / "cluster" / "certificates.json"
-            part.share(Peers(connection, members, agreed, self._ask, {"203.0.113.10"}.__contains__))
+            part.share(Peers(connection, members, agreed, self._ask, lambda _: False))
         self.parts[name] = part
         return part
 
@@ -108,5 +109,5 @@ class ClusterMachines:
         return getattr(self.parts[machine], f"{action}_certificate")(name)
 
     def orders(self) -> str:
-        """Return the machine that orders now; empty if none does."""
-        return next((name for name, part in self.parts.items() if part._manager.ordering), "")
+        """Return the machine that last announced its turn to order."""
+        return msgspec.msgpack.decode(self.shared.values[PREFIX + ORDERING], type=Ordering).machine

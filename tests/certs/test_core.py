@@ -15,16 +15,16 @@ from ood.certs.core.schedule import (
     RETRY_AFTER_MAX_SECONDS,
     Leaf,
     OrderRate,
-    Span,
-    Standing,
+    RenewalState,
+    Validity,
     Window,
     next_change,
     pause_after,
-    standing,
+    renewal_state,
     why_unfit,
     why_worse,
 )
-from ood.certs.errors import DETAIL_CHARACTERS, MEANINGS, in_words, problem_of
+from ood.certs.errors import DETAIL_CHARACTERS, MEANINGS, explain, problem_of
 from ood.model.hostnames import wildcard_of
 
 DAY = 86_400.0
@@ -104,38 +104,38 @@ class ScheduleTests(SynchronousTestCase):
 
     def test_ninety_days(self) -> None:
         """Due at 30 days, overdue at 15."""
-        span = Span(0, 90 * DAY)
+        validity = Validity(0, 90 * DAY)
         for day, expected in (
-            (0, Standing.VALID),
-            (59, Standing.VALID),
-            (61, Standing.REISSUE),
-            (74, Standing.REISSUE),
-            (76, Standing.PANIC),
-            (100, Standing.PANIC),
+            (0, RenewalState.VALID),
+            (59, RenewalState.VALID),
+            (61, RenewalState.REISSUE),
+            (74, RenewalState.REISSUE),
+            (76, RenewalState.PANIC),
+            (100, RenewalState.PANIC),
         ):
-            self.assertEqual(standing(span, day * DAY), expected, day)
-        self.assertEqual(next_change(span), 60 * DAY)
+            self.assertEqual(renewal_state(validity, day * DAY), expected, day)
+        self.assertEqual(next_change(validity), 60 * DAY)
 
     def test_short(self) -> None:
         """Lifetimes shrink: a third and a sixth of what there is."""
         for days in (64, 45, 6):
-            span = Span(0, days * DAY)
-            self.assertEqual(standing(span, days * DAY * 0.66), Standing.VALID)
-            self.assertEqual(standing(span, days * DAY * 0.68), Standing.REISSUE)
-            self.assertEqual(standing(span, days * DAY * 0.84), Standing.PANIC)
+            validity = Validity(0, days * DAY)
+            self.assertEqual(renewal_state(validity, days * DAY * 0.66), RenewalState.VALID)
+            self.assertEqual(renewal_state(validity, days * DAY * 0.68), RenewalState.REISSUE)
+            self.assertEqual(renewal_state(validity, days * DAY * 0.84), RenewalState.PANIC)
 
     def test_window(self) -> None:
         """What the CA wants makes it due earlier, never later, and not within hours."""
-        span = Span(0, 90 * DAY)
+        validity = Validity(0, 90 * DAY)
         window = Window(20 * DAY, 30 * DAY, 25 * DAY, 0)
-        self.assertEqual(standing(span, 24 * DAY, window), Standing.VALID)
-        self.assertEqual(standing(span, 25 * DAY, window), Standing.REISSUE)
-        self.assertEqual(next_change(span, window), 25 * DAY)
+        self.assertEqual(renewal_state(validity, 24 * DAY, window), RenewalState.VALID)
+        self.assertEqual(renewal_state(validity, 25 * DAY, window), RenewalState.REISSUE)
+        self.assertEqual(next_change(validity, window), 25 * DAY)
         late = Window(80 * DAY, 81 * DAY, 80 * DAY, 0)
-        self.assertEqual(standing(span, 61 * DAY, late), Standing.REISSUE)
+        self.assertEqual(renewal_state(validity, 61 * DAY, late), RenewalState.REISSUE)
         past = Window(0, 1, 0, 0)
-        self.assertEqual(standing(span, 3600, past), Standing.VALID)
-        self.assertEqual(standing(span, 7 * 3600, past), Standing.REISSUE)
+        self.assertEqual(renewal_state(validity, 3600, past), RenewalState.VALID)
+        self.assertEqual(renewal_state(validity, 7 * 3600, past), RenewalState.REISSUE)
 
     @given(
         life=st.floats(60, 400 * DAY),
@@ -143,9 +143,9 @@ class ScheduleTests(SynchronousTestCase):
     )
     def test_next_change(self, life: float, now: float) -> None:
         """What is valid becomes due at the moment that was told, not before."""
-        span = Span(0, life)
-        valid = standing(span, now) is Standing.VALID
-        self.assertEqual(valid, now < next_change(span))
+        validity = Validity(0, life)
+        valid = renewal_state(validity, now) is RenewalState.VALID
+        self.assertEqual(valid, now < next_change(validity))
 
     def test_pauses(self) -> None:
         """As CertMagic: 1, 2, 2, 5, 10 minutes and on to 6 hours; after 30 days once a day."""
@@ -182,18 +182,18 @@ class KeepingTests(SynchronousTestCase):
 
     def test_worse(self) -> None:
         """Fewer names, or an older one; nothing is worse than expired."""
-        old = Leaf(("a.de", "b.de"), Span(0, 100))
-        same = Leaf(("b.de", "a.de"), Span(10, 110))
+        old = Leaf(("a.de", "b.de"), Validity(0, 100))
+        same = Leaf(("b.de", "a.de"), Validity(10, 110))
         self.assertEqual(why_worse(None, same, 50), "")
         self.assertEqual(why_worse(old, same, 50), "")
-        self.assertIn("b.de", why_worse(old, Leaf(("a.de",), Span(10, 110)), 50))
-        self.assertIn("older", why_worse(old, Leaf(old.names, Span(-10, 90)), 50))
-        self.assertEqual(why_worse(old, Leaf(old.names, Span(10, 90)), 50), "")
-        self.assertEqual(why_worse(old, Leaf(("c.de",), Span(100, 101)), 100), "")
+        self.assertIn("b.de", why_worse(old, Leaf(("a.de",), Validity(10, 110)), 50))
+        self.assertIn("older", why_worse(old, Leaf(old.names, Validity(-10, 90)), 50))
+        self.assertEqual(why_worse(old, Leaf(old.names, Validity(10, 90)), 50), "")
+        self.assertEqual(why_worse(old, Leaf(("c.de",), Validity(100, 101)), 100), "")
 
     def test_unfit(self) -> None:
         """What does not serve the name now."""
-        facts = Leaf(("*.a.de",), Span(0, 100))
+        facts = Leaf(("*.a.de",), Validity(0, 100))
         self.assertEqual(why_unfit(facts, ["x.a.de"], 50), "")
         self.assertIn("a.de", why_unfit(facts, ["a.de"], 50))
         self.assertIn("expired", why_unfit(facts, ["x.a.de"], 100))
@@ -205,12 +205,12 @@ class ProblemTests(SynchronousTestCase):
     def test_known(self) -> None:
         """Every known type has a meaning, and the CA's own words follow."""
         for kind, meaning in MEANINGS.items():
-            self.assertEqual(in_words(kind, " no\n good "), f"{meaning}: no good")
+            self.assertEqual(explain(kind, " no\n good "), f"{meaning}: no good")
 
     def test_unknown(self) -> None:
         """A type that nobody knows, an endless text, and an answer that is no object."""
-        self.assertEqual(in_words("odd", "hm"), "the CA says: hm")
-        self.assertLess(len(in_words("dns", "x" * 10_000)), DETAIL_CHARACTERS + 60)
+        self.assertEqual(explain("odd", "hm"), "the CA says: hm")
+        self.assertLess(len(explain("dns", "x" * 10_000)), DETAIL_CHARACTERS + 60)
         for plain in (None, [], {"type": 7, "detail": {}}, {"subproblems": [1, {}]}):
             self.assertTrue(problem_of(plain, 500).message)
 

@@ -56,7 +56,7 @@ class CrashTests(IssuingCase):
         before = self.pem()
         service = self.machine.start(NAME)
         self.assertFalse(order.exists())
-        self.assertEqual(service.journal.entry(NAME).terms, service.terms)
+        self.assertEqual(service.journal.entry(NAME).ca_profile, service.ca_profile)
         asked = service.issue_cert(NAME)
         self.machine.turn(10)
         self.successResultOf(asked)

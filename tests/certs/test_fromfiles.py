@@ -49,9 +49,9 @@ class OwnCase(SynchronousTestCase):
     def add(self) -> str:
         return self.own.add(self.write(["shop.example.com", "www.example.com"]))
 
-    def refused(self, place: CertificatePaths) -> str:
+    def refused(self, paths: CertificatePaths) -> str:
         with self.assertRaises(CertificateError) as caught:
-            self.own.add(place)
+            self.own.add(paths)
         self.assertEqual(self.own.certificates, {})
         return str(caught.exception)
 
@@ -64,7 +64,7 @@ class AddTests(OwnCase):
         self.assertEqual(self.add(), "shop.example.com")
         own = self.begin().certificates["shop.example.com"]
         self.assertEqual(own.certificate.names, ("shop.example.com", "www.example.com"))
-        self.assertEqual((own.trouble, own.certificate.source), ("", "file"))
+        self.assertEqual((own.problem, own.certificate.source), ("", "file"))
         self.assertNotIn("PRIVATE", repr(own))
         for path in (self.directory / "own").iterdir():
             self.assertEqual(path.stat().st_mode & 0o077, 0)
@@ -83,7 +83,7 @@ class AddTests(OwnCase):
         for every in (self.own, self.begin()):
             own = every.certificates["shop.example.com"]
             self.assertEqual(own.certificate.names, ("shop.example.com",))
-            self.assertIn("it wasn't added for bank.example.com", own.lacking)
+            self.assertIn("it wasn't added for bank.example.com", own.warning)
         others = SharedFiles(self.directory / "files")
         others.publish("one", self.own.certificates)
         shared = others.certificates["shop.example.com"]
@@ -91,78 +91,78 @@ class AddTests(OwnCase):
 
     def test_refused(self) -> None:
         """Key and certificate that don't fit, one that has ended, other names, no PEM."""
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         _, other = make_pair(["shop.example.com"], self.now)
-        Path(place.key).write_bytes(other)
-        self.assertIn("it is not the key of", self.refused(place))
+        Path(paths.key).write_bytes(other)
+        self.assertIn("it is not the key of", self.refused(paths))
         ended = self.write(["shop.example.com"], lifetime=timedelta(minutes=-5))
         self.assertIn("has expired on 2025-12-31", self.refused(ended))
         self.assertIn("no app answers", self.refused(self.write(["other.example.com"])))
         self.assertIn("names no host", self.refused(self.write([])))
-        place = self.write(["shop.example.com"])
-        for path in (place.cert, place.key):
+        paths = self.write(["shop.example.com"])
+        for path in (paths.cert, paths.key):
             good = Path(path).read_bytes()
             Path(path).write_bytes(b"rubbish")
-            self.assertIn(f"{path}: there is no ", self.refused(place))
+            self.assertIn(f"{path}: there is no ", self.refused(paths))
             Path(path).write_bytes(good)
-        gone = CertificatePaths(place.cert, "/nowhere/key.pem")
+        gone = CertificatePaths(paths.cert, "/nowhere/key.pem")
         self.assertIn("/nowhere/key.pem can't be read: No such file", self.refused(gone))
 
     def test_not_yet(self) -> None:
         """One that begins tomorrow."""
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         self.now -= timedelta(days=1)
-        self.assertIn("not valid yet", self.refused(place))
+        self.assertIn("not valid yet", self.refused(paths))
 
     def test_encrypted(self) -> None:
         """A key with a pass phrase is refused as what it is."""
-        place = self.write(["shop.example.com"])
-        key = load_signer(Path(place.key).read_bytes())
+        paths = self.write(["shop.example.com"])
+        key = load_signer(Path(paths.key).read_bytes())
         secret = serialization.BestAvailableEncryption(b"secret")
         form = serialization.PrivateFormat.PKCS8
         pem = key.private_bytes(serialization.Encoding.PEM, form, secret)
-        Path(place.key).write_bytes(pem)
-        self.assertIn(f"{place.key}: the key is protected by a password", self.refused(place))
+        Path(paths.key).write_bytes(pem)
+        self.assertIn(f"{paths.key}: the key is protected by a password", self.refused(paths))
 
     def test_password_file(self) -> None:
         """With its password in a file such a key is taken, and again when it is renewed."""
         password = self.files / "password"
-        place = self.write(["shop.example.com"])
-        place = CertificatePaths(place.cert, place.key, password=str(password))
+        paths = self.write(["shop.example.com"])
+        paths = CertificatePaths(paths.cert, paths.key, password=str(password))
         for secret in ("first", "second"):
             cert, key = make_pair(["shop.example.com"], self.now)
             locked = serialization.BestAvailableEncryption(secret.encode())
             pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
-            Path(place.cert).write_bytes(cert)
-            Path(place.key).write_bytes(load_signer(key).private_bytes(pem, form, locked))
+            Path(paths.cert).write_bytes(cert)
+            Path(paths.key).write_bytes(load_signer(key).private_bytes(pem, form, locked))
             password.write_text("wrong")
             if secret == "first":
-                self.assertIn(f"{place.key}: the password is wrong", self.refused(place))
+                self.assertIn(f"{paths.key}: the password is wrong", self.refused(paths))
             password.write_text(f"{secret}\n")
-            self.own.refresh() if self.own.certificates else self.own.add(place)
+            self.own.refresh() if self.own.certificates else self.own.add(paths)
             own = self.own.certificates["shop.example.com"]
-            self.assertEqual((own.trouble, own.certificate.chain_pem), ("", cert))
+            self.assertEqual((own.problem, own.certificate.chain_pem), ("", cert))
 
     def test_weak(self) -> None:
         """What OpenSSL would not show, or nobody would take, does not replace what is good."""
         for key in (rsa.generate_private_key(65537, 1024), ec.generate_private_key(ec.SECP256K1())):
-            place = self.write(["shop.example.com"])
+            paths = self.write(["shop.example.com"])
             builder = unsigned("a", "b", key, self.now, timedelta(days=9))
             alternative = x509.SubjectAlternativeName([x509.DNSName("shop.example.com")])
             signed = builder.add_extension(alternative, False).sign(key, hashes.SHA256())
-            Path(place.cert).write_bytes(signed.public_bytes(serialization.Encoding.PEM))
-            Path(place.key).write_bytes(key_pem(key))
-            self.assertIn("browsers would refuse it", self.refused(place))
+            Path(paths.cert).write_bytes(signed.public_bytes(serialization.Encoding.PEM))
+            Path(paths.key).write_bytes(key_pem(key))
+            self.assertIn("browsers would refuse it", self.refused(paths))
 
     def test_weak_between(self) -> None:
         """The same for what stands between it and a root; the root itself does not matter."""
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         key = rsa.generate_private_key(65537, 1024)
         for issuer in ("a root", "a CA"):
             builder = unsigned("a CA", issuer, key, self.now, timedelta(days=9))
             weak = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
             (self.files / "chain.pem").write_bytes(weak)
-            with_chain = CertificatePaths(place.cert, place.key, str(self.files / "chain.pem"))
+            with_chain = CertificatePaths(paths.cert, paths.key, str(self.files / "chain.pem"))
             if issuer == "a root":
                 self.assertIn("RSA key of 1024 bits", self.refused(with_chain))
             else:
@@ -170,27 +170,27 @@ class AddTests(OwnCase):
 
     def test_pipe(self) -> None:
         """A pipe is refused, and nobody is waited for."""
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         pipe = self.files / "pipe"
         os.mkfifo(pipe)
-        self.assertIn("is not a file", self.refused(CertificatePaths(str(pipe), place.key)))
+        self.assertIn("is not a file", self.refused(CertificatePaths(str(pipe), paths.key)))
 
     def test_chain(self) -> None:
         """Those between it and a root may come from a file of their own."""
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         between, _ = make_pair(["a CA"], self.now)
         chain = self.files / "chain.pem"
         chain.write_bytes(between)
-        self.own.add(CertificatePaths(place.cert, place.key, str(chain)))
+        self.own.add(CertificatePaths(paths.cert, paths.key, str(chain)))
         served = self.own.certificates["shop.example.com"].certificate.chain_pem
-        self.assertEqual(served, Path(place.cert).read_bytes() + between)
+        self.assertEqual(served, Path(paths.cert).read_bytes() + between)
 
     def test_forms(self) -> None:
         """A chain in DER or PKCS#7 is served like one in PEM, and so is all of it in PKCS#12."""
         authority = Authority("a CA")
         leaf, key = authority.pair("shop.example.com")
         self.now = wall_time()
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         chain = self.files / "chain"
         signer = x509.load_pem_x509_certificate(authority.pem)
         own, private = x509.load_pem_x509_certificate(leaf), load_signer(key)
@@ -201,10 +201,10 @@ class AddTests(OwnCase):
             (leaf, key, serialize_certificates([signer], der)),
             (container, container, b""),
         ):
-            Path(place.cert).write_bytes(cert)
-            Path(place.key).write_bytes(private_key)
+            Path(paths.cert).write_bytes(cert)
+            Path(paths.key).write_bytes(private_key)
             chain.write_bytes(between)
-            name = self.own.add(CertificatePaths(*place.files(), str(chain) if between else ""))
+            name = self.own.add(CertificatePaths(*paths.files(), str(chain) if between else ""))
             served = self.own.certificates[name].certificate
             self.assertEqual(served.chain_pem, leaf + authority.pem)
 
@@ -215,8 +215,8 @@ class AddTests(OwnCase):
         low = Authority("low", issuer=high)
         leaf, key = low.pair("shop.example.com")
         self.now = wall_time()
-        place = self.write(["shop.example.com"])
-        Path(place.key).write_bytes(key)
+        paths = self.write(["shop.example.com"])
+        Path(paths.key).write_bytes(key)
         chain = self.files / "chain.pem"
         for first, others in (
             (leaf, (low.pem, high.pem)),
@@ -224,9 +224,9 @@ class AddTests(OwnCase):
             (low.pem, (leaf, high.pem)),
             (leaf, (leaf, low.pem, high.pem)),
         ):
-            Path(place.cert).write_bytes(first)
+            Path(paths.cert).write_bytes(first)
             chain.write_bytes(b"".join(others))
-            self.own.add(CertificatePaths(place.cert, place.key, str(chain)))
+            self.own.add(CertificatePaths(paths.cert, paths.key, str(chain)))
             served = self.own.certificates["shop.example.com"].certificate.chain_pem
             self.assertEqual(served, leaf + low.pem + high.pem)
 
@@ -234,19 +234,19 @@ class AddTests(OwnCase):
         """It is said that the certificate between is missing, where there must be one."""
         self.now = wall_time()
         low = Authority("low", issuer=Authority("root"))
-        place = self.write(["shop.example.com"])
+        paths = self.write(["shop.example.com"])
         for logged, chain, missing in (
             (True, b"", True),
             (True, low.pem, False),
             (False, b"", False),
         ):
             leaf, key = low.pair("shop.example.com", logged=logged)
-            Path(place.cert).write_bytes(leaf + chain)
-            Path(place.key).write_bytes(key)
-            self.own.add(place)
+            Path(paths.cert).write_bytes(leaf + chain)
+            Path(paths.key).write_bytes(key)
+            self.own.add(paths)
             own = self.own.certificates["shop.example.com"]
-            self.assertEqual("CN=low, who signed it, is missing" in own.lacking, missing)
-            self.assertEqual(own.trouble, "")
+            self.assertEqual("CN=low, who signed it, is missing" in own.warning, missing)
+            self.assertEqual(own.problem, "")
 
     def test_relative(self) -> None:
         """Where a service stands is nobody's business."""
@@ -273,13 +273,13 @@ class ChangeTests(OwnCase):
         name = self.add()
         before = self.own.certificates[name].certificate
         cert, key = make_pair(["shop.example.com"], self.now)
-        Path(self.own.certificates[name].place.cert).write_bytes(cert)
+        Path(self.own.certificates[name].paths.cert).write_bytes(cert)
         self.assertEqual(self.own.refresh(), [name])
-        self.assertIn("it is not the key of", self.own.certificates[name].trouble)
+        self.assertIn("it is not the key of", self.own.certificates[name].problem)
         self.assertEqual(self.own.certificates[name].certificate, before)
-        Path(self.own.certificates[name].place.key).write_bytes(key)
+        Path(self.own.certificates[name].paths.key).write_bytes(key)
         self.assertEqual(self.own.refresh(), [name])
-        self.assertEqual(self.own.certificates[name].trouble, "")
+        self.assertEqual(self.own.certificates[name].problem, "")
         self.assertNotEqual(self.own.certificates[name].certificate, before)
 
     def test_refused_for_a_while(self) -> None:
@@ -290,12 +290,12 @@ class ChangeTests(OwnCase):
         self.write(["shop.example.com"])
         self.now -= timedelta(days=1)
         self.assertEqual(self.own.refresh(), [name])
-        self.assertIn("not valid yet", self.own.certificates[name].trouble)
+        self.assertIn("not valid yet", self.own.certificates[name].problem)
         self.assertEqual(self.own.refresh(), [])
         self.assertEqual(self.begin().refresh(), [])
         self.now += timedelta(days=1)
         self.assertEqual(self.own.refresh(), [name])
-        self.assertEqual(self.own.certificates[name].trouble, "")
+        self.assertEqual(self.own.certificates[name].problem, "")
         self.assertNotEqual(self.own.certificates[name].certificate, before)
         self.assertEqual(self.own.refresh(), [])
 
@@ -314,22 +314,22 @@ class ChangeTests(OwnCase):
         """Files that are gone lose nothing, not even over a restart."""
         name = self.add()
         before = self.own.certificates[name].certificate
-        Path(self.own.certificates[name].place.cert).unlink()
+        Path(self.own.certificates[name].paths.cert).unlink()
         self.own.refresh()
         again = self.begin().certificates[name]
         self.assertEqual(again.certificate, before)
-        self.assertIn("can't be read", again.trouble)
+        self.assertIn("can't be read", again.problem)
         self.write(["shop.example.com"])
         own = self.begin()
-        self.assertEqual(own.certificates[name].trouble, "")
+        self.assertEqual(own.certificates[name].problem, "")
 
     def test_removed(self) -> None:
         """What is removed is gone; the files stay."""
         name = self.add()
-        place = self.own.certificates[name].place
+        paths = self.own.certificates[name].paths
         self.own.remove(name)
         self.assertEqual(self.begin().certificates, {})
-        self.assertTrue(Path(place.cert).exists())
+        self.assertTrue(Path(paths.cert).exists())
         self.assertRaises(NotFoundError, self.own.remove, name)
 
 
@@ -349,5 +349,5 @@ class LeavingTests(OwnCase):
         keep_shared_files(self.directory, "one")
         wild.remove(name)
         own = self.begin().certificates
-        self.assertEqual(own["shop.example.com"].place, one.place)
-        self.assertEqual((own[name].certificate.names, own[name].trouble), ((name,), ""))
+        self.assertEqual(own["shop.example.com"].paths, one.paths)
+        self.assertEqual((own[name].certificate.names, own[name].problem), ((name,), ""))

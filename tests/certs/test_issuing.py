@@ -351,7 +351,7 @@ class RenewalTests(IssuingCase):
         again = self.machine.service.journal.entry(NAME).window
         assert again is not None
         self.assertEqual(window.chosen, again.chosen)
-        self.assertGreater(again.look, window.look)
+        self.assertGreater(again.next_poll, window.next_poll)
 
     def test_asked_too_early(self) -> None:
         """Where a good certificate can't be exchanged, only who asked for that is told."""

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.certs.local import LEAF_DAYS
-from ood.certs.manager import LOOK_SECONDS
+from ood.certs.manager import FILE_CHECK_SECONDS
 from ood.certs.part import CertificatesPart
 from ood.certs.report import rfc3339
 from ood.certs.store import DirectoryStore
@@ -168,7 +168,7 @@ class ServedTests(PartCase):
         self.add(SHOP)
         before, changes = self.find(SHOP), self.changes
         write_pair(self.files, [SHOP], self.now())
-        self.clock.advance(LOOK_SECONDS)
+        self.clock.advance(FILE_CHECK_SECONDS)
         self.assertNotEqual(self.find(SHOP), before)
         self.assertGreater(self.changes, changes)
         self.assertEqual(self.events[-1][3]["outcome"], "read")
@@ -178,7 +178,7 @@ class ServedTests(PartCase):
         self.add(SHOP)
         before = self.find(SHOP)
         (self.files / "key.pem").write_bytes(b"rubbish")
-        self.clock.advance(LOOK_SECONDS)
+        self.clock.advance(FILE_CHECK_SECONDS)
         self.assertEqual(self.find(SHOP), before)
         self.assertIn("there is no private key in it", self.part.certificate(SHOP).trouble)
         self.assertEqual(self.events[-1][3]["outcome"], "refused")
@@ -191,7 +191,7 @@ class ServedTests(PartCase):
         self.assertEqual(self.source("localhost"), "self-signed")
         self.assertIsNone(self.find("foreign.localhost"))
         changes = self.changes
-        self.clock.pump([LOOK_SECONDS, (LEAF_DAYS - 20) * 86_400.0])
+        self.clock.pump([FILE_CHECK_SECONDS, (LEAF_DAYS - 20) * 86_400.0])
         self.assertNotEqual(self.find("shop.localhost"), first)
         self.assertGreater(self.changes, changes)
 
@@ -248,7 +248,7 @@ class SaidTests(PartCase):
         """Nobody renews an own certificate by itself, so its end is told of, three times."""
         self.add(SHOP)
         for _ in range(92):
-            self.clock.pump([86_400.0, LOOK_SECONDS])
+            self.clock.pump([86_400.0, FILE_CHECK_SECONDS])
         told = [(kind, app, data["outcome"]) for kind, _, app, data in self.events[1:]]
         each = [("certificate", "shop", one) for one in ("ending", "ending", "expired")]
         self.assertEqual(told, each)
@@ -260,7 +260,7 @@ class SaidTests(PartCase):
     def test_expired(self) -> None:
         """An own certificate that has ended is said to, and a CA is wanted again."""
         self.add(SHOP)
-        self.clock.pump([LOOK_SECONDS, 91 * 86_400.0, LOOK_SECONDS])
+        self.clock.pump([FILE_CHECK_SECONDS, 91 * 86_400.0, FILE_CHECK_SECONDS])
         states = {one.source: one.state for one in self.part.certificates()}
         self.assertEqual(states, {"file": "expired", "acme": "pending"})
         self.assertEqual(self.app().state, "terms")
@@ -370,7 +370,7 @@ class SaidTests(PartCase):
         self.converge(SHOP, agreed=True, ca_file=str(roots))
         self.assertIn("No such file", " ".join(self.app().trouble))
         roots.write_bytes(b"")
-        self.clock.advance(LOOK_SECONDS)
+        self.clock.advance(FILE_CHECK_SECONDS)
         self.assertIn("it is empty", " ".join(self.app().trouble))
 
     def test_renew(self) -> None:

@@ -196,7 +196,7 @@ class SettingsTests(SynchronousTestCase):
             wall_time,
             changed=lambda: None,
             validating=lambda: None,
-            tell=lambda _name, _text, _outcome: None,
+            report=lambda _name, _text, _outcome: None,
             run=run_command,
         )
         return Acme(

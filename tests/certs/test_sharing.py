@@ -10,9 +10,11 @@ import msgspec
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.certs.context import CertificateContext
 from ood.certs.files import write_record
-from ood.certs.manager import LOOK_SECONDS
+from ood.certs.manager import FILE_CHECK_SECONDS
 from ood.certs.sharing.directory import RETRY_SECONDS
+from ood.certs.sharing.manager import Peers, SharedCertificateManager
 from ood.certs.store import DirectoryStore
 from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import Certificate
@@ -20,6 +22,7 @@ from ood.model.document import App, Document, Settings
 from tests.certs.ca import EPOCH
 from tests.certs.machines import ClusterMachines
 from tests.certs.pki import make_pair, write_pair
+from tests.support.cluster import Members
 from tests.support.shown import shown
 
 SHOP = "shop.example.com"
@@ -123,7 +126,7 @@ class SharingTests(SynchronousTestCase):
         self.failureResultOf(part.add_certificate(cert, key, ""), UnavailableError)
         self.failureResultOf(part.remove_certificate(SHOP), UnavailableError)
         self.assertEqual(self.find("one"), before)
-        self.clock.advance(LOOK_SECONDS)
+        self.clock.advance(FILE_CHECK_SECONDS)
         after = self.find("one")
         self.assertNotEqual(after, before)
         self.machines.shared.majority = True
@@ -141,7 +144,7 @@ class SharingTests(SynchronousTestCase):
         self.assertTrue(all(path.startswith("one:/") for path in status.files), status.files)
         before = self.find("two")
         write_pair(self.machines.directory / "one-files", [SHOP], self.now())
-        self.clock.advance(LOOK_SECONDS)
+        self.clock.advance(FILE_CHECK_SECONDS)
         self.assertNotEqual(self.find("two"), before)
         self.assertEqual(self.find("two"), self.find("one"))
 
@@ -165,7 +168,7 @@ class SharingTests(SynchronousTestCase):
         self.successResultOf(self.machines.parts["two"].remove_certificate(SHOP))
         for machine in ("one", "two"):
             self.assertIsNone(self.find(machine))
-        self.clock.advance(LOOK_SECONDS)
+        self.clock.advance(FILE_CHECK_SECONDS)
         self.stop("one")
         self.start("one")
         self.assertIsNone(self.find("one"))
@@ -216,7 +219,11 @@ class SharingTests(SynchronousTestCase):
 
     def test_addresses(self) -> None:
         """A name may lead to any machine."""
-        manager = self.start("one")._manager
+        home = self.machines.home("one")
+        context = CertificateContext(home, None, self.clock, self.now, *[lambda *_: None] * 4)
+        members, has = Members("one", {"two": None}), {"203.0.113.10"}.__contains__
+        peers = Peers(self.machines.shared, members, home / "agreed.json", None, has)
+        manager = SharedCertificateManager(peers, context)
         self.assertTrue(manager.is_ours("203.0.113.10"))
         self.assertFalse(manager.is_ours("203.0.113.11"))
 

@@ -77,9 +77,9 @@ class CertificatePlan:
     def _users(self) -> Mapping[str, list[tuple[int, str]]]:
         """The apps in order, indexed by each certificate name that would cover them."""
         users: dict[str, list[tuple[int, str]]] = {}
-        for place, (app, hosts) in enumerate(self.hosts.items()):
+        for index, (app, hosts) in enumerate(self.hosts.items()):
             for name in {one for host in hosts for one in (host, wildcard_of(host))}:
-                users.setdefault(name, []).append((place, app))
+                users.setdefault(name, []).append((index, app))
         return users
 
 

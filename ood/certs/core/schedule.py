@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
 
+import msgspec
+
 from ood.certs.core.plan import covers
 
 REISSUE_SECONDS = 30 * 86400
@@ -31,54 +33,55 @@ EARLY_LEAST_AGE_SECONDS = 6 * 3600
 """Minimum age for a renewal that the CA suggests, in case it always suggests one."""
 
 
-class Standing(Enum):
+class RenewalState(Enum):
     VALID = "valid"
     REISSUE = "reissue"
     PANIC = "panic"
 
 
 @dataclass(frozen=True)
-class Span:
+class Validity:
     start: float
     end: float
 
 
-@dataclass(frozen=True)
-class Window:
+class Window(msgspec.Struct, frozen=True):
     """The period in which the CA suggests renewing a certificate (RFC 9773).
 
     :ivar chosen: random time in the window.
-    :ivar look: when to fetch the window again.
+    :ivar next_poll: when to fetch the window again.
     """
 
     start: float
     end: float
     chosen: float
-    look: float
+    next_poll: float = msgspec.field(name="look")
 
 
-def standing(span: Span | None, now: float, window: Window | None = None) -> Standing:
+def renewal_state(
+    validity: Validity | None, now: float, window: Window | None = None
+) -> RenewalState:
     """Return the state of a certificate with this lifetime; None means no certificate."""
-    if span is None:
-        return Standing.PANIC
-    left, lifetime = span.end - now, span.end - span.start
+    if validity is None:
+        return RenewalState.PANIC
+    left, lifetime = validity.end - now, validity.end - validity.start
     if left <= min(PANIC_SECONDS, lifetime / 6):
-        return Standing.PANIC
+        return RenewalState.PANIC
     if left <= min(REISSUE_SECONDS, lifetime / 3):
-        return Standing.REISSUE
-    if window is not None and _suggested(span, window) <= now:
-        return Standing.REISSUE
-    return Standing.VALID
+        return RenewalState.REISSUE
+    if window is not None and _suggested(validity, window) <= now:
+        return RenewalState.REISSUE
+    return RenewalState.VALID
 
 
-def _suggested(span: Span, window: Window) -> float:
-    return max(window.chosen, span.start + EARLY_LEAST_AGE_SECONDS)
+def _suggested(validity: Validity, window: Window) -> float:
+    return max(window.chosen, validity.start + EARLY_LEAST_AGE_SECONDS)
 
 
-def next_change(span: Span, window: Window | None = None) -> float:
+def next_change(validity: Validity, window: Window | None = None) -> float:
     """Return when a valid certificate is due for renewal."""
-    due = span.end - min(REISSUE_SECONDS, (span.end - span.start) / 3)
-    return due if window is None else min(due, _suggested(span, window))
+    due = validity.end - min(REISSUE_SECONDS, (validity.end - validity.start) / 3)
+    return due if window is None else min(due, _suggested(validity, window))
 
 
 def pause_after(failures: int, retry_after: float | None = None) -> float:
@@ -97,15 +100,15 @@ class OrderRate:
     """Limits the rate of orders: the first ones start at once, then as the window allows."""
 
     def __init__(self) -> None:
-        self._taken: deque[float] = deque(maxlen=ORDERS_MAX)
+        self._slots: deque[float] = deque(maxlen=ORDERS_MAX)
 
     def reserve(self, now: float) -> float:
         """Reserve the next slot; return the seconds until then."""
-        place = now
-        if len(self._taken) == ORDERS_MAX:
-            place = max(now, self._taken[0] + ORDERS_WINDOW_SECONDS)
-        self._taken.append(place)
-        return place - now
+        slot = now
+        if len(self._slots) == ORDERS_MAX:
+            slot = max(now, self._slots[0] + ORDERS_WINDOW_SECONDS)
+        self._slots.append(slot)
+        return slot - now
 
 
 @dataclass(frozen=True)
@@ -117,7 +120,7 @@ class Leaf:
     """
 
     names: tuple[str, ...]
-    span: Span
+    validity: Validity
     issuer: str = ""
     ari_id: str = ""
 
@@ -127,19 +130,19 @@ def why_unfit(new: Leaf, wanted: Iterable[str], now: float) -> str:
     missing = [name for name in wanted if not covers(new.names, name)]
     if missing:
         return f"it is not valid for {', '.join(missing)}"
-    if new.span.end <= now:
+    if new.validity.end <= now:
         return "it has expired"
     return ""
 
 
 def why_worse(old: Leaf | None, new: Leaf, now: float) -> str:
     """Return why ``new`` must not replace ``old``; empty if it may."""
-    if old is None or old.span.end <= now:
+    if old is None or old.validity.end <= now:
         return ""
     missing = [name for name in old.names if not covers(new.names, name)]
     if missing:
         return f"it is not valid for {', '.join(missing)}, unlike the current one"
     # A newer one may expire earlier: CAs shorten lifetimes, and a leaked key must be replaced.
-    if new.span.end < old.span.end and new.span.start <= old.span.start:
+    if new.validity.end < old.validity.end and new.validity.start <= old.validity.start:
         return "it is older than the current one"
     return ""

@@ -61,7 +61,7 @@ class SharedAnswers:
         self._put = put
         self._known: dict[str, SharedAnswer] = {}
         self._ready: dict[str, set[str]] = {}
-        self._own: set[str] = set()
+        self._started_here: set[str] = set()
         self._changed = Waiters()
         self._background = Background()
 
@@ -79,7 +79,7 @@ class SharedAnswers:
                 self._known[token] = answer = msgspec.msgpack.decode(value, type=SharedAnswer)
                 challenge = Challenge(answer.type, token, answer.thumbprint)
                 self._responders[answer.type].start_responding(answer.name, challenge, challenge)
-                if token not in self._own:
+                if token not in self._started_here:
                     new[f"{token}/{self._me}"] = b""
         self._changed.release()
         if new:
@@ -100,7 +100,7 @@ class SharedAnswers:
 
     async def begin(self, token: str, answer: SharedAnswer) -> None:
         """Publish an answer, and wait for the other machines to be ready to serve it."""
-        self._own.add(token)
+        self._started_here.add(token)
         await self._put({token: msgspec.msgpack.encode(answer)})
         end = self._clock.seconds() + READY_SECONDS
         while missing := self._others() - self._ready.get(token, set()):
@@ -114,7 +114,7 @@ class SharedAnswers:
 
     async def end(self, *tokens: str) -> None:
         """Withdraw an answer from all machines."""
-        self._own -= {*tokens}
+        self._started_here -= {*tokens}
         seen = [f"{token}/{machine}" for token in tokens for machine in self._ready.get(token, ())]
         await self._publish(dict.fromkeys([*tokens, *seen]))
 

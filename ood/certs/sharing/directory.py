@@ -40,9 +40,9 @@ Content = Mapping[str, bytes]
 """A record's files by suffix; empty for a missing record."""
 RETRY_SECONDS = 5.0
 """Delay before a failed transfer is tried again."""
-AT_ONCE_RECORDS = 50
+BATCH_RECORDS = 50
 """Maximum records per transfer: an etcd transaction allows 128 operations."""
-AT_ONCE_BYTES = 256 * 1024
+BATCH_BYTES = 256 * 1024
 """Size of a transfer, plus one record: etcd accepts 1.5 MB."""
 
 Put = Callable[[Mapping[str, "bytes | None"]], "Deferred[None]"]
@@ -52,8 +52,8 @@ def _suffixes(name: str) -> tuple[str, ...]:
     """Return the suffixes of a record's files; empty if it isn't replicated."""
     if name in SINGLE:
         return SINGLE[name]
-    where, slash, last = name.rpartition("/")
-    return SUFFIXES.get(where + slash, ()) if _NAME.fullmatch(last) else ()
+    directory, slash, last = name.rpartition("/")
+    return SUFFIXES.get(directory + slash, ()) if _NAME.fullmatch(last) else ()
 
 
 class Records:
@@ -71,13 +71,13 @@ class Records:
         for name, suffixes in SINGLE.items():
             if any(self._path(name, suffix).exists() for suffix in suffixes):
                 yield name
-        for where, suffixes in SUFFIXES.items():
+        for directory, suffixes in SUFFIXES.items():
             found = {
                 path.name.removesuffix(suffix)
                 for suffix in suffixes
-                for path in (self._directory / where).glob(f"[!.]*{suffix}")
+                for path in (self._directory / directory).glob(f"[!.]*{suffix}")
             }
-            yield from (where + name for name in sorted(found) if _NAME.fullmatch(name))
+            yield from (directory + name for name in sorted(found) if _NAME.fullmatch(name))
 
     def read(self, name: str) -> Content:
         """Return a record.
@@ -121,7 +121,7 @@ def merged(name: str, ours: Content, theirs: Content) -> Content:
     if not ours or not theirs:
         return ours or theirs
     if name.startswith(("acme/", "files/")):
-        return max(theirs, ours, key=_begins)
+        return max(theirs, ours, key=_not_before)
     if name == "journal":
         entries = {**_entries(ours), **_entries(theirs)}
         return {".json": msgspec.json.encode(entries) + b"\n"}
@@ -135,17 +135,17 @@ def _entries(journal: Content) -> dict[str, msgspec.Raw]:
         return {}
 
 
-def _begins(certificate: Content) -> float:
+def _not_before(certificate: Content) -> float:
     """Return the start of a certificate's validity; 0 if it is damaged."""
     try:
         content = certificate.get(".pem") or _pem_of(certificate[".json"])
-        return load_objects(split_pem(content), "acme")[1].span.start
+        return load_objects(split_pem(content), "acme")[1].validity.start
     except (CertificateError, msgspec.DecodeError):
         return 0.0
 
 
-def _pem_of(said: bytes) -> bytes:
-    return msgspec.json.decode(said, type=SharedFile).pem.encode()  # noqa: TID251 - ood's own record
+def _pem_of(record: bytes) -> bytes:
+    return msgspec.json.decode(record, type=SharedFile).pem.encode()  # noqa: TID251 - ood's own record
 
 
 class SharedDirectory:
@@ -154,7 +154,7 @@ class SharedDirectory:
     :param agreed: a file with the digests of the last common version, so that a removed record
         doesn't return from a machine that was away.
     :param put: sends changes, by a record's name.
-    :param taken: called with the names of records that others changed.
+    :param on_change: called with the names of records that others changed.
     """
 
     log = Logger()
@@ -165,14 +165,14 @@ class SharedDirectory:
         agreed: Path,
         clock: IReactorTime,
         put: Put,
-        taken: Callable[[frozenset[str]], None],
+        on_change: Callable[[frozenset[str]], None],
     ) -> None:
         self._records = Records(directory)
         self._file = agreed
         self._agreed: dict[str, str] = read_record(agreed, dict[str, str], {})
         self._clock = clock
         self._put = put
-        self._taken = taken
+        self._on_change = on_change
         self._theirs: dict[str, bytes] = {}
         self._known = False
         self._unsent: dict[str, bytes | None] = {}
@@ -217,7 +217,7 @@ class SharedDirectory:
 
     def _compare(self, names: Iterable[str]) -> None:
         """Synchronize records with the other machines."""
-        taken, agreed = set(), dict(self._agreed)
+        changed, agreed = set(), dict(self._agreed)
         for name in names:
             theirs = self._theirs.get(name)
             try:
@@ -225,7 +225,7 @@ class SharedDirectory:
                 wanted = self._wanted(name, ours, theirs)
                 if wanted != ours:
                     self._records.write(name, _unpacked(wanted))
-                    taken.add(name)
+                    changed.add(name)
             except OSError as error:  # it is compared again soon
                 self.log.error("{name} can't be kept: {error}", name=name, error=error)
                 continue
@@ -235,11 +235,11 @@ class SharedDirectory:
             elif name not in self._sent or self._sent[name] != wanted:
                 self._unsent[name] = wanted
         self._agree({name: digest for name, digest in agreed.items() if digest})
-        if taken:
-            self._taken(frozenset(taken))
+        if changed:
+            self._on_change(frozenset(changed))
         if self._unsent and not self._sending:
             self._sending = True
-            self._background.run("telling of certificates", self._send())
+            self._background.run("replicating certificates", self._send())
 
     def _wanted(self, name: str, ours: bytes | None, theirs: bytes | None) -> bytes | None:
         """Return the side that has changed since the last common version, or both merged."""
@@ -262,7 +262,7 @@ class SharedDirectory:
     async def _send(self) -> None:
         try:
             while self._unsent:
-                values = self._next()
+                values = self._next_batch()
                 await self._put(values)
                 self._sent.update(values)
                 for name, value in values.items():
@@ -277,12 +277,12 @@ class SharedDirectory:
             self._sending = False
             self._waiting.release()
 
-    def _next(self) -> dict[str, bytes | None]:
+    def _next_batch(self) -> dict[str, bytes | None]:
         """Return the changes for the next transfer."""
         values: dict[str, bytes | None] = {}
-        room = AT_ONCE_BYTES
+        room = BATCH_BYTES
         for name, value in self._unsent.items():
-            if len(values) == AT_ONCE_RECORDS or room <= 0:
+            if len(values) == BATCH_RECORDS or room <= 0:
                 break
             values[name] = value
             room -= len(value or b"")

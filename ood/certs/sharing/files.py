@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from ood.certs.errors import CertificateError
 from ood.certs.files import read_record, write_record
 from ood.certs.fromfiles import (
-    OWN_DIRECTORY,
+    SUPPLIED_DIRECTORY,
     CertificatePaths,
     FileCertificate,
     import_certificates,
@@ -32,15 +32,15 @@ class SharedFile(msgspec.Struct, frozen=True, omit_defaults=True):
 
     :ivar machine: the machine that has the files.
     :ivar pem: key and chain.
-    :ivar trouble: why the files' current content isn't used.
+    :ivar problem: why the files' current content isn't used.
     :ivar names: the names that it serves; all that it is valid for if empty.
     """
 
     name: str
     machine: str
-    place: CertificatePaths
+    paths: CertificatePaths = msgspec.field(name="place")
     pem: str
-    trouble: str = ""
+    problem: str = msgspec.field(default="", name="trouble")
     names: tuple[str, ...] = ()
 
 
@@ -53,7 +53,7 @@ def keep_shared_files(directory: Path, machine: str) -> None:
     found = (read_record(path, SharedFile, None) for path in records)
     others = {one.name: one.pem for one in found if one and one.machine != machine}
     if others:
-        import_certificates(directory / OWN_DIRECTORY, others)
+        import_certificates(directory / SUPPLIED_DIRECTORY, others)
 
 
 class SharedFiles:
@@ -91,7 +91,7 @@ class SharedFiles:
             certificate = dataclasses.replace(certificate, names=shared.names)
         self._shared[record] = shared
         self.certificates[shared.name] = FileCertificate(
-            _remote_paths(shared), (), certificate, leaf, shared.trouble
+            _remote_paths(shared), (), certificate, leaf, shared.problem
         )
         return shared.name
 
@@ -100,12 +100,12 @@ class SharedFiles:
         shared = self._shared.get(_record(name))
         return "" if shared is None else shared.machine
 
-    def publish(self, machine: str, own: Mapping[str, FileCertificate]) -> None:
+    def publish(self, machine: str, local: Mapping[str, FileCertificate]) -> None:
         """Publish the certificates loaded from files on this machine, named ``machine``."""
-        for name, one in own.items():
+        for name, one in local.items():
             pem = (one.certificate.key_pem + one.certificate.chain_pem).decode()
             names = one.certificate.names
-            shared = SharedFile(name, machine, one.place, pem, one.trouble, names)
+            shared = SharedFile(name, machine, one.paths, pem, one.problem, names)
             if self._shared.get(_record(name)) != shared:
                 write_record(self._path(_record(name)), shared)
                 self.read(_record(name))
@@ -125,9 +125,9 @@ def _record(name: str) -> str:
 
 def _remote_paths(shared: SharedFile) -> CertificatePaths:
     """Return the files' location in scp's notation."""
-    place = shared.place
+    paths = shared.paths
     cert, key, chain, password = (
         path and f"{shared.machine}:{path}"
-        for path in (place.cert, place.key, place.chain, place.password)
+        for path in (paths.cert, paths.key, paths.chain, paths.password)
     )
     return CertificatePaths(cert, key, chain, password)

@@ -29,9 +29,9 @@ ANSWERS = "answers/"
 FILES = "files/"
 ORDERING = "ordering"
 """Key of the machine that orders."""
-HELD_SECONDS = 1.0
+LEASE_CHECK_SECONDS = 1.0
 """Interval at which the ordering machine checks that it still holds the lease."""
-TROUBLE_SECONDS = 60.0
+BACKOFF_SECONDS = 60.0
 """Time for which a machine that can't order lets others try."""
 
 
@@ -58,12 +58,12 @@ class Ordering(msgspec.Struct, frozen=True):
     """The machine that orders now.
 
     :ivar turn: unique for each turn.
-    :ivar trouble: why it can't order, although it is its turn.
+    :ivar problem: why it can't order, although it is its turn.
     """
 
     machine: str
     turn: str
-    trouble: str = ""
+    problem: str = msgspec.field(default="", name="trouble")
 
 
 class SharedCertificateManager(CertificateManager):
@@ -78,10 +78,10 @@ class SharedCertificateManager(CertificateManager):
         self._me = peers.members.me
         self._turn: Ordering | None = None
         self._replica = SharedDirectory(
-            self.directory, peers.agreed, clock, self._putting(FILES), self._reload
+            self.directory, peers.agreed, clock, self._put_under(FILES), self._reload
         )
         self._answers = SharedAnswers(
-            self._me, self._reachable, clock, self.responders, self._putting(ANSWERS)
+            self._me, self._reachable, clock, self.responders, self._put_under(ANSWERS)
         )
         self.responders = tuple(
             SharedResponder(one.challenge_type, self._answers) for one in self.responders
@@ -92,7 +92,7 @@ class SharedCertificateManager(CertificateManager):
 
     def from_files(self) -> Mapping[str, FileCertificate]:
         """Return user-supplied certificates by name, whichever machine has their files."""
-        return {**self._shared_files.certificates, **self.own.certificates}
+        return {**self._shared_files.certificates, **self.file_certificates.certificates}
 
     def replicated(self) -> Deferred[None]:
         """Fire when stored data is replicated to a majority of the machines.
@@ -121,15 +121,15 @@ class SharedCertificateManager(CertificateManager):
                 raise UnavailableError("no machine orders certificates yet", "try again shortly")
         return None if machine == self._me else self._peers.ask(machine, action, status.name)
 
-    def remove_own(self, name: str) -> None:
+    def remove_from_files(self, name: str) -> None:
         """Remove a user-supplied certificate from all machines; its files remain."""
-        if name in self.own.certificates:
-            self.own.remove(name)
+        if name in self.file_certificates.certificates:
+            self.file_certificates.remove(name)
         self._shared_files.remove(name)
 
     def start(self) -> None:
         super().start()
-        self._shared_files.publish(self._me, self.own.certificates)
+        self._shared_files.publish(self._me, self.file_certificates.certificates)
         self._unwatch = self._shared.watch(PREFIX, self._learn)
         self._turns.run("ordering certificates", self._take_turns())
 
@@ -151,7 +151,7 @@ class SharedCertificateManager(CertificateManager):
             and not self._members.machines[name].witness
         )
 
-    def _putting(self, prefix: str) -> Callable[[Mapping[str, bytes | None]], Deferred[None]]:
+    def _put_under(self, prefix: str) -> Callable[[Mapping[str, bytes | None]], Deferred[None]]:
         def put(values: Mapping[str, bytes | None]) -> Deferred[None]:
             return self._shared.put({PREFIX + prefix + key: one for key, one in values.items()})
 
@@ -166,21 +166,21 @@ class SharedCertificateManager(CertificateManager):
             parts[part][name.removeprefix(part)] = value
         self._replica.learn(parts[FILES])
         self._answers.learn(parts[ANSWERS])
-        told = parts[""].get(ORDERING)
-        if told is not None:
-            self._turn = msgspec.msgpack.decode(told, type=Ordering)
+        announced = parts[""].get(ORDERING)
+        if announced is not None:
+            self._turn = msgspec.msgpack.decode(announced, type=Ordering)
             if not self.ordering:
-                machine, trouble = self._turn.machine, self._turn.trouble
-                self.acme_trouble = trouble and f"{machine}: {trouble}"
+                machine, problem = self._turn.machine, self._turn.problem
+                self.acme_problem = problem and f"{machine}: {problem}"
         self._changed.release()
 
     async def _take_turns(self) -> None:
         while True:
             lease = await self._shared.alone("certificates")
-            pause = HELD_SECONDS
+            pause = LEASE_CHECK_SECONDS
             try:
                 if await self._take_turn(lease):
-                    pause = TROUBLE_SECONDS
+                    pause = BACKOFF_SECONDS
             except UnavailableError as error:
                 self.log.info("certificates are ordered elsewhere: {error}", error=error)
             finally:
@@ -198,12 +198,12 @@ class SharedCertificateManager(CertificateManager):
             await self._changed.wait()
         await self._answers.end_all()
         await self._set_ordering(True)
-        while lease.held and not self.acme_trouble:
-            await deferLater(self._clock, HELD_SECONDS)
-        trouble = self.acme_trouble
+        while lease.held and not self.acme_problem:
+            await deferLater(self._clock, LEASE_CHECK_SECONDS)
+        problem = self.acme_problem
         if lease.held:
-            await self._announce(Ordering(self._me, turn.turn, trouble))
-        return bool(trouble)
+            await self._announce(Ordering(self._me, turn.turn, problem))
+        return bool(problem)
 
     async def _announce(self, ordering: Ordering) -> None:
         await self._shared.put({PREFIX + ORDERING: msgspec.msgpack.encode(ordering)})
@@ -217,12 +217,12 @@ class SharedCertificateManager(CertificateManager):
     def _reload(self, records: frozenset[str]) -> None:
         """Load records that others changed."""
         for record in sorted(records):
-            where, _, last = record.rpartition("/")
-            if where == "acme":
+            directory, _, last = record.rpartition("/")
+            if directory == "acme":
                 self.issued.read(name_of(last))
-            elif where == "files":
+            elif directory == "files":
                 self._read_file(last)
-            elif where == "local":
+            elif directory == "local":
                 self.local.forget()
             elif record == "journal":
                 self.journal.read()
@@ -232,13 +232,16 @@ class SharedCertificateManager(CertificateManager):
 
     def _read_file(self, record: str) -> None:
         name = self._shared_files.read(record)
-        if name in self.own.certificates and self._shared_files.machine_of(name) != self._me:
-            self.own.remove(name)  # it was removed, or added on another machine
+        if (
+            name in self.file_certificates.certificates
+            and self._shared_files.machine_of(name) != self._me
+        ):
+            self.file_certificates.remove(name)  # it was removed, or added on another machine
 
     def update_table(self) -> None:
         """Update the table, here and on the other machines."""
         super().update_table()
-        self._shared_files.publish(self._me, self.own.certificates)
+        self._shared_files.publish(self._me, self.file_certificates.certificates)
         self._replica.save_soon()
 
     def _acme_ended(self, name: str, obtained: bool) -> None:

@@ -13,9 +13,13 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
+from ood.certs.account import AcmeSession
+from ood.certs.acme import AccountFiles
+from ood.certs.client import AcmeClient
 from ood.certs.errors import AcmeError
+from ood.certs.http import CaHttp
 from ood.certs.part import CertificatesPart
-from ood.common.clock import MonotonicClock
+from ood.common.clock import MonotonicClock, wall_time
 from ood.model.document import App, Document, Settings
 from tests.support.commands import run_command
 from tests.support.pebble import MISSING, Pebble, serve_http, serve_tls
@@ -197,9 +201,12 @@ class FreshTests(PartCase):
             after = await self.served("shop.ood-test.com")
             self.assertNotEqual(after.fingerprint, before.fingerprint)
             self.assertNotEqual(after.key_pem, before.key_pem)
-            assert self.part._manager is not None and self.part._manager.acme is not None
+            http = CaHttp(reactor, self.clock, Path(self.ca.ca_file))
+            self.addCleanup(http.close)
+            key = AccountFiles(self.directory / "accounts", self.ca.url).key()
+            session = AcmeSession(http, self.clock, wall_time, self.ca.url, key)
             with self.assertRaises(AcmeError) as caught:
-                await self.part._manager.acme.client.revoke(before.chain_pem)
+                await AcmeClient(session, self.clock).revoke(before.chain_pem)
             self.assertEqual(caught.exception.kind, "alreadyRevoked")
 
         return Deferred.fromCoroutine(work())
