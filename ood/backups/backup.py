@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
-from ood.backups.core.plan import TAG, chosen, outlived, settings_tags, site_tags
+from ood.backups.core.plan import TAG, expired_snapshots, select_snapshots, settings_tags, site_tags
 from ood.backups.errors import BackupError, NoRoomError
 from ood.backups.restic import Restic
 from ood.common.paths import USERS_FILE
@@ -141,8 +141,8 @@ class _Backup:
 def _size_of(directory: Path) -> int:
     """Return the total size of all files below a directory."""
     return sum(
-        os.lstat(os.path.join(where, name)).st_size
-        for where, _, names in os.walk(directory)
+        os.lstat(os.path.join(parent, name)).st_size
+        for parent, _, names in os.walk(directory)
         for name in names
     )
 
@@ -170,7 +170,7 @@ async def check(context: BackupContext, progress: Progress) -> None:
         restic = await context.repositories.open(context.place)
         order = RestoreOrder(machine=context.machine)
         known = await restic.snapshots()
-        found = chosen(known, order, context.machine)
+        found = select_snapshots(known, order, context.machine)
         for number, one in enumerate(found.sites, 1):
             progress(f"testing the backup of {one.site}, {number} of {len(found.sites)}")
             async with context.temporary("check") as directory:
@@ -182,7 +182,9 @@ async def check(context: BackupContext, progress: Progress) -> None:
                     raise BackupError(text, error.hint) from None
         if found.missing:
             raise BackupError(f"there is no backup of {', '.join(found.missing)}")
-        expired = outlived(known, context.machine, context.store.document.apps, context.wall())
+        expired = expired_snapshots(
+            known, context.machine, context.store.document.apps, context.wall()
+        )
         if expired:
             await restic.forget(*expired)
     except OodError as error:

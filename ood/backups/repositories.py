@@ -25,7 +25,7 @@ from ood.model.backups import is_elsewhere
 
 KEY_BYTES = 20
 """Length of a recovery key: 160 random bits."""
-_OWN_KEY = re.compile(r"[A-Z2-7]{32}")
+_GENERATED_KEY = re.compile(r"[A-Z2-7]{32}")
 CHECK_SECONDS = 0.5
 """Interval between free-space checks: a fast disk writes a few GB/s; the reserve is several GB."""
 
@@ -61,11 +61,11 @@ class DiskSpace:
         """:param size: number of bytes to write.
         :raises NoRoomError: there isn't enough space for it.
         """
-        for directory, room in self._available():
-            if room < size:
+        for directory, free in self._available():
+            if free < size:
                 raise NoRoomError(
                     f"the disk of {directory} has too little room for a backup: "
-                    f"{_readable(max(room, 0))} beside what the sites may need",
+                    f"{_readable(max(free, 0))} beside what the sites may need",
                     "make room there, or keep backups elsewhere: ood backup --to PLACE",
                 )
 
@@ -74,15 +74,15 @@ class DiskSpace:
 
         :raises NoRoomError: it was cancelled.
         """
-        scarce: list[NoRoomError] = []
+        errors: list[NoRoomError] = []
         running = Deferred.fromCoroutine(work)
 
         def check() -> None:
             try:
                 self.check()
             except NoRoomError as error:
-                if not scarce:
-                    scarce.append(error)
+                if not errors:
+                    errors.append(error)
                     running.cancel()
 
         checks = Periodic(self._clock, CHECK_SECONDS, check)
@@ -90,8 +90,8 @@ class DiskSpace:
         try:
             return await running
         except Exception:
-            if scarce:
-                raise scarce[0] from None
+            if errors:
+                raise errors[0] from None
             raise
         finally:
             checks.stop()
@@ -112,7 +112,7 @@ def as_key(typed: str) -> str:
     Keys that ood hasn't generated stay unchanged.
     """
     plain = re.sub(r"[\s-]", "", typed).upper()
-    return _grouped(plain) if _OWN_KEY.fullmatch(plain) else typed.strip()
+    return _grouped(plain) if _GENERATED_KEY.fullmatch(plain) else typed.strip()
 
 
 def _grouped(plain: str) -> str:
@@ -149,7 +149,7 @@ class Repositories:
             tried = file.with_name(f"{file.name}.tried")
             _write(tried, as_key(key))
             try:
-                await self._restic(place, tried).ask("cat", "config")
+                await self._restic(place, tried).query("cat", "config")
                 tried.replace(file)
             finally:
                 tried.unlink(missing_ok=True)
@@ -172,7 +172,7 @@ class Repositories:
         wanted = known or self.key(before) or new_key()
         try:
             restic = await self.open(place, wanted)
-            await restic.ask("cat", "config")
+            await restic.query("cat", "config")
         except WrongKeyError as error:
             if known:
                 raise

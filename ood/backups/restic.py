@@ -36,7 +36,7 @@ from ood.procmon.system import accounts
 from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.runner import CommandResult, Runner
 
-QUESTION_SECONDS = 300.0
+QUERY_SECONDS = 300.0
 """Timeout for queries: a slow repository has to send its index."""
 WORK_SECONDS = 12 * 3600.0
 """Timeout for transfers: the next nightly backup is due soon after."""
@@ -50,7 +50,7 @@ ALIVE_SECONDS = 30
 UNFINISHED = f"{'?' * 64}-tmp-*"
 """Names of temporary files that a killed restic never removes."""
 
-READ, WRITE, OWN = "dac_read_search", "dac_override", "chown,+dac_override,+fowner,+fsetid"
+READ, WRITE, CHOWN = "dac_read_search", "dac_override", "chown,+dac_override,+fowner,+fsetid"
 """Capabilities of root that restic keeps: reading all files, writing to others' directories, and
 restoring files with their owners.
 """
@@ -82,19 +82,19 @@ class Restic:
         self._cache = cache
 
     async def create(self) -> None:
-        await self._run(["init"], READ, seconds=QUESTION_SECONDS)
+        await self._run(["init"], READ, seconds=QUERY_SECONDS)
 
-    async def ask(self, *arguments: str) -> Any:
+    async def query(self, *arguments: str) -> Any:
         """Run a query, which needs no lock."""
         with os.fdopen(os.memfd_create("restic"), "w+b") as file:
             command = [*arguments, "--json", "--no-lock"]
-            await self._run(command, READ, seconds=QUESTION_SECONDS, stdout=file.fileno())
+            await self._run(command, READ, seconds=QUERY_SECONDS, stdout=file.fileno())
             file.seek(0)
             return msgspec.json.decode(file.read() or b"null")  # noqa: TID251 - restic's answer
 
     async def snapshots(self) -> list[Snapshot]:
         """Return all of ood's snapshots."""
-        return [one for one in map(parse_snapshot, await self.ask("snapshots") or ()) if one]
+        return [one for one in map(parse_snapshot, await self.query("snapshots") or ()) if one]
 
     async def save(
         self,
@@ -102,7 +102,7 @@ class Restic:
         machine: str,
         time: str,
         tags: Sequence[str],
-        said: Callable[[str], None],
+        on_line: Callable[[str], None],
     ) -> None:
         """Save the content of a directory.
 
@@ -113,12 +113,12 @@ class Restic:
         command += [f"--tag={','.join(tags)}", "."]
         stored: list[str] = []
 
-        def hear(line: str) -> None:
+        def parse_line(line: str) -> None:
             stored.extend(_STORED.findall(line))
-            said(line)
+            on_line(line)
 
         try:
-            await self._run_locked(command, READ, str(directory), hear)
+            await self._run_locked(command, READ, str(directory), parse_line)
         except BackupError:
             # Restic keeps incomplete snapshots; the first error is the relevant one.
             with suppress(OodError):
@@ -129,7 +129,7 @@ class Restic:
     async def restore(self, snapshot: str, directory: Path) -> None:
         """Restore a snapshot into a directory. Takes no lock: a dead machine may still hold one."""
         command = ["restore", "--no-lock", "--target", str(directory), snapshot]
-        await self._run(command, OWN, seconds=WORK_SECONDS)
+        await self._run(command, CHOWN, seconds=WORK_SECONDS)
 
     async def forget(self, *policy: str) -> None:
         """Remove snapshots that a policy doesn't keep, and their data."""
@@ -144,14 +144,16 @@ class Restic:
     async def _run_locked(
         self,
         arguments: Sequence[str],
-        rights: str,
+        capabilities: str,
         cwd: str = "/",
-        said: Callable[[str], None] = lambda _: None,
+        on_line: Callable[[str], None] = lambda _: None,
     ) -> None:
         """Run a command that needs a lock; wait while others hold it, and remove stale ones."""
         for _ in range(LOCKED_ATTEMPTS):
             try:
-                await self._run(arguments, rights, seconds=WORK_SECONDS, cwd=cwd, said=said)
+                await self._run(
+                    arguments, capabilities, seconds=WORK_SECONDS, cwd=cwd, on_line=on_line
+                )
             except LockedError:
                 if not await self._remove_stale_locks():
                     await deferLater(self._clock, LOCKED_SECONDS)
@@ -163,7 +165,7 @@ class Restic:
         )
 
     async def _remove_stale_locks(self) -> bool:
-        """Remove stale locks.
+        """Remove all locks if all are stale; return whether they were.
 
         Restic's own check would signal whichever process has reused the dead one's PID.
         """
@@ -171,22 +173,20 @@ class Restic:
         await self._run(
             ["list", "locks", "--no-lock", "--quiet"],
             READ,
-            seconds=QUESTION_SECONDS,
-            said=lines.append,
+            seconds=QUERY_SECONDS,
+            on_line=lines.append,
         )
         names = [line for line in lines if re.fullmatch(r"[0-9a-f]{64}", line)]
-        locks = [msgspec.convert(await self.ask("cat", "lock", name), Lock) for name in names]
+        locks = [msgspec.convert(await self.query("cat", "lock", name), Lock) for name in names]
         machine, now = os.uname().nodename, wall_time()
-        if not all(is_abandoned(lock, machine, now, _runs(lock.pid)) for lock in locks):
+        if not all(is_abandoned(lock, machine, now, _is_restic(lock.pid)) for lock in locks):
             return False
-        await self._run(["unlock", "--remove-all"], READ, seconds=QUESTION_SECONDS)
+        await self._run(["unlock", "--remove-all"], READ, seconds=QUERY_SECONDS)
         if not is_elsewhere(self._place):
             find = ("find", self._place, "-type", "f", "-name", UNFINISHED, "-delete")
             command = ResolvedCommand(find, "/", accounts.find(None, None))
             environment = {"PATH": SYSTEM_PATH}
-            await self._runner.run(
-                command, environment, seconds=QUESTION_SECONDS, said=lambda _: None
-            )
+            await self._runner.run(command, environment, seconds=QUERY_SECONDS)
         return True
 
     # -- processes
@@ -194,19 +194,23 @@ class Restic:
     async def _run(
         self,
         arguments: Sequence[str],
-        rights: str,
+        capabilities: str,
         *,
         seconds: float,
         cwd: str = "/",
-        said: Callable[[str], None] = lambda _: None,
+        on_line: Callable[[str], None] = lambda _: None,
         stdout: int | None = None,
     ) -> None:
         restic = shutil.which("restic")
         if restic is None:
             raise BackupError("restic, which keeps backups, is not installed", INSTALL)
         account = accounts.find(None, None)
-        there = is_elsewhere(self._place)
-        argv = (*_confined(rights if there else f"{rights},+{WRITE}"), restic, *arguments)
+        remote = is_elsewhere(self._place)
+        argv = (
+            *_confined(capabilities if remote else f"{capabilities},+{WRITE}"),
+            restic,
+            *arguments,
+        )
         if self._place.startswith("sftp:"):
             argv += ("-o", f"sftp.command={_ssh(self._place)}")
         environment = {
@@ -219,13 +223,13 @@ class Restic:
             "RESTIC_CACHE_DIR": str(self._cache),
             "RESTIC_PROGRESS_FPS": "1",
         }
-        if not there:
+        if not remote:
             argv += ("--no-cache",)
         result = await self._runner.run(
             ResolvedCommand(argv, cwd, account),
             environment,
             seconds=seconds,
-            said=said,
+            said=on_line,
             stdout=stdout,
         )
         if result.fault:
@@ -281,9 +285,9 @@ HELPERS = ("subprocess ssh: ", "rclone: ")
 def _reason(result: CommandResult) -> str:
     lines = [line for line in result.lines if line.strip() and not line.startswith("{")]
     fatal = [line for line in lines if line.startswith("Fatal: ")]
-    said = (fatal or lines or [result.fault])[0]
+    first = (fatal or lines or [result.fault])[0]
     helper = [line.partition(": ")[2] for line in lines if line.startswith(HELPERS)]
-    return (helper or [said.removeprefix("Fatal: ")])[-1]
+    return (helper or [first.removeprefix("Fatal: ")])[-1]
 
 
 def _unreadable(line: str) -> str:
@@ -301,18 +305,18 @@ def _ssh(place: str) -> str:
     found = _SFTP.fullmatch(place)
     assert found is not None, "checked by PLACE"
     user, host, port = found.groups()
-    who = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
+    login = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
     alive = f"ServerAliveInterval={ALIVE_SECONDS}"
     options = ("-o", "BatchMode=yes", "-o", "LogLevel=ERROR", "-o", alive)
-    return shlex.join(("ssh", *options, *who, host.strip("[]"), "-s", "sftp"))
+    return shlex.join(("ssh", *options, *login, host.strip("[]"), "-s", "sftp"))
 
 
-def _confined(rights: str) -> tuple[str, ...]:
+def _confined(capabilities: str) -> tuple[str, ...]:
     """Return a command prefix that limits capabilities and ends the command when ood exits."""
     setpriv = shutil.which("setpriv")
     if setpriv is None:
         return ()
-    limits = (f"--bounding-set=-all,+{rights}",) if _may_limit() else ()
+    limits = (f"--bounding-set=-all,+{capabilities}",) if _may_limit() else ()
     return (setpriv, "--pdeathsig=KILL", "--no-new-privs", *limits, "--")
 
 
@@ -322,7 +326,7 @@ def _may_limit() -> bool:
     return bool(int(lines["CapEff"], 16) >> _CAP_SETPCAP & 1)
 
 
-def _runs(pid: int) -> bool:
+def _is_restic(pid: int) -> bool:
     """Whether the process with this PID is restic."""
     try:
         return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8").strip() == "restic"

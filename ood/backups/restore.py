@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
-from ood.backups.core.plan import Snapshot, chosen
+from ood.backups.core.plan import Snapshot, select_snapshots
 from ood.backups.errors import BackupError
 from ood.backups.restic import Restic
 from ood.common import userfiles
@@ -30,7 +30,7 @@ async def restore(order: RestoreOrder, context: BackupContext, progress: Progres
     progress("looking at the backups")
     place = order.place or context.place
     restic = await context.repositories.open(place, order.key)
-    found = chosen(await restic.snapshots(), order, context.machine)
+    found = select_snapshots(await restic.snapshots(), order, context.machine)
     if order.directory:
         if len(found.sites) != 1:
             raise InvalidError([Fault("sites", "are not one site", "one, for a directory")])

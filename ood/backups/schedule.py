@@ -115,7 +115,7 @@ class Schedule:
         self._retry = None
 
     def _report_failure(self, text: str) -> None:
-        self._file.change(told=True)
+        self._file.change(notified=True)
         record = self._file.record
         times = {"good": record.good, "tried": record.tried, "checked": record.checked}
         known = {kind: stamp(time) for kind, time in times.items() if time is not None}
@@ -125,6 +125,6 @@ class Schedule:
     def report_recovery(self) -> None:
         """Notify the user that an earlier problem is solved."""
         record = self._file.record
-        if record.told and not (record.error or record.fault):
-            self._file.change(told=False)
+        if record.notified and not (record.error or record.fault):
+            self._file.change(notified=False)
             self._events.publish("backup", "Backups work again.", outcome="recovered")

@@ -113,11 +113,11 @@ class Databases(Service):
         logins = [login for by_engine in self._known.apps.values() for login in by_engine.values()]
         # All engines, because an earlier ood may have left a server running.
         for name in self._makers:
-            engine, own = self.engine(name), [one for one in logins if one.engine == name]
-            if own:
-                engine.start(own)
+            engine, its_logins = self.engine(name), [one for one in logins if one.engine == name]
+            if its_logins:
+                engine.start(its_logins)
         if self._known.unfinished:
-            self._background.run("removing unfinished databases", self._tidy())
+            self._background.run("removing unfinished databases", self._drop_unfinished())
 
     @deferred
     async def stopService(self) -> None:
@@ -132,7 +132,7 @@ class Databases(Service):
         for engine in self._engines.values():
             await engine.end()
 
-    async def _tidy(self) -> None:
+    async def _drop_unfinished(self) -> None:
         for login in self._known.unfinished:
             engine = self.engine(login.engine)
             try:
@@ -169,8 +169,8 @@ class Databases(Service):
     def engine(self, name: str) -> IDatabaseEngine:
         """:raises NotFoundError: there is no such engine."""
         if name not in self._makers:
-            there = ", ".join(sorted(self._makers))
-            raise NotFoundError(f"there is no database engine {name}", f"there: {there}")
+            known = ", ".join(sorted(self._makers))
+            raise NotFoundError(f"there is no database engine {name}", f"there: {known}")
         if name not in self._engines:
             self._engines[name] = self._makers[name]()
         return self._engines[name]
@@ -255,9 +255,9 @@ class Databases(Service):
         removed = [login for login in self.stored(app) if engine in {None, login.engine}]
         for login in removed:
             await self.engine(login.engine).drop(login)
-            mine = {k: v for k, v in self._known.apps[app].items() if k != login.engine}
+            remaining = {k: v for k, v in self._known.apps[app].items() if k != login.engine}
             others = {name: v for name, v in self._known.apps.items() if name != app}
-            apps = {**others, app: mine} if mine else others
+            apps = {**others, app: remaining} if remaining else others
             self._write(msgspec.structs.replace(self._known, apps=apps))
             # Without a majority, the other machines are notified later.
             with suppress(UnavailableError):

@@ -43,9 +43,9 @@ def _numbered(plain: str, number: int, longest: int) -> str:
 
 def url_of(scheme: str, login: Login) -> str:
     host = f"[{login.host}]" if ":" in login.host else login.host
-    who = f"{quote(login.user, safe='')}:{quote(login.password, safe='')}"
+    userinfo = f"{quote(login.user, safe='')}:{quote(login.password, safe='')}"
     options = f"?{login.options}" if login.options else ""
-    return f"{scheme}://{who}@{host}:{login.port}/{quote(login.database, safe='')}{options}"
+    return f"{scheme}://{userinfo}@{host}:{login.port}/{quote(login.database, safe='')}{options}"
 
 
 def parse_url(engine: str, port: int, url: str) -> Login:

@@ -39,7 +39,7 @@ STOP_SECONDS = 60.0
 """Time for a server to write its data to disk."""
 READY_SECONDS_MAX = 60.0
 """Time for a server to respond: after a crash it recovers its data first."""
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 Command = Callable[[], Sequence[str]]
 DATA = "data"
@@ -76,25 +76,25 @@ class ServerProcess:
         self._stop = stop
         self._process: RunningProcess | None = None
         self._background = Background()
-        self._trouble = ""
+        self._problem = ""
 
     def start(self) -> None:
         """Adopt a running server, or start one, unless that has been done."""
         if not len(self._background):
             self._background.run(f"running {self._directory.name}", self._run())
 
-    async def ready(self, answers: Callable[[], Awaitable[bool]]) -> None:
-        """Start the server, and wait until ``answers`` returns true.
+    async def ready(self, responds: Callable[[], Awaitable[bool]]) -> None:
+        """Start the server, and wait until ``responds`` returns true.
 
         :raises UnavailableError: it doesn't respond.
         """
         self.start()
         until = self._clock.seconds() + READY_SECONDS_MAX
-        while not await answers():
-            if self._trouble or self._clock.seconds() > until:
-                why = self._trouble or f"it doesn't answer; see {self._directory / LOG}"
+        while not await responds():
+            if self._problem or self._clock.seconds() > until:
+                why = self._problem or f"it doesn't answer; see {self._directory / LOG}"
                 raise UnavailableError(f"{self._directory.name} does not run: {why}")
-            await deferLater(self._clock, LOOK_SECONDS)
+            await deferLater(self._clock, POLL_SECONDS)
 
     def leave(self) -> Deferred[None]:
         """Stop supervising the server, and leave it running."""
@@ -111,32 +111,32 @@ class ServerProcess:
         while True:
             began = self._clock.seconds()
             try:
-                self._process = running_in(self._reactor, self._directory) or self._started()
+                self._process = running_in(self._reactor, self._directory) or self._spawn()
                 while self._process.running:
                     with suppress(TimeoutError):
                         await self._process.ended().addTimeout(LOG_SECONDS, self._clock)
-                    self._shorten_log()
-                self._trouble = self._last_words()
+                    self._truncate_log()
+                self._problem = self._exit_reason()
             except (OSError, OodError) as error:
-                self._trouble = str(error)
+                self._problem = str(error)
             if self._clock.seconds() - began >= STEADY_SECONDS:
                 pause = FIRST_PAUSE_SECONDS
             self.log.error(
                 "{server} does not run: {why}; next attempt in {pause} s",
                 server=self._directory,
-                why=self._trouble,
+                why=self._problem,
                 pause=pause,
             )
             await deferLater(self._clock, pause)
-            self._trouble = ""
+            self._problem = ""
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
 
-    def _shorten_log(self) -> None:
+    def _truncate_log(self) -> None:
         log = self._directory / LOG
         if log.exists() and log.stat().st_size > LOG_BYTES_MAX:
             os.truncate(log, 0)  # the server opens it in append mode
 
-    def _last_words(self) -> str:
+    def _exit_reason(self) -> str:
         """Return the cause of the server's exit, if the log contains it."""
         log = self._directory / LOG
         lines: list[str] = []
@@ -147,7 +147,7 @@ class ServerProcess:
         last = next((one.strip() for one in reversed(lines) if one.strip()), "it has ended")
         return f"{last} (see {log})"
 
-    def _started(self) -> RunningProcess:
+    def _spawn(self) -> RunningProcess:
         log = self._directory / LOG
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         output = os.open(log, flags, 0o600)

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, timezone
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.backups.core.plan import Snapshot, chosen, outlived
+from ood.backups.core.plan import Snapshot, expired_snapshots, select_snapshots
 from ood.backups.restic import Lock, is_abandoned
 from ood.errors import NotFoundError, QuestionError
 from ood.model.backups import RestoreOrder
@@ -26,13 +26,13 @@ SNAPSHOTS = (
 
 class ChosenTests(SynchronousTestCase):
     def ids(self, here: str = "a", **order: object) -> list[str]:
-        found = chosen(SNAPSHOTS, RestoreOrder(**order), here)
+        found = select_snapshots(SNAPSHOTS, RestoreOrder(**order), here)
         return [one.id for one in found.sites]
 
     def test_newest(self) -> None:
         """Each site comes from its newest backup; deleted ones only if they are named."""
         self.assertEqual(self.ids(), ["5", "3"])
-        self.assertEqual(chosen(SNAPSHOTS, RestoreOrder(), "a").missing, ("new",))
+        self.assertEqual(select_snapshots(SNAPSHOTS, RestoreOrder(), "a").missing, ("new",))
         self.assertEqual(self.ids(sites=("old",)), ["2"])
         self.assertRaises(NotFoundError, self.ids, sites=("new",))
 
@@ -52,8 +52,8 @@ class ChosenTests(SynchronousTestCase):
     def test_outlived(self) -> None:
         """Backups of deleted sites go after a year, those of others never for that reason."""
         later = TUESDAY + timedelta(days=366)
-        self.assertEqual(outlived(SNAPSHOTS, "a", {"shop", "blog"}, later), ["2"])
-        self.assertEqual(outlived(SNAPSHOTS, "a", {"shop", "blog"}, TUESDAY), [])
+        self.assertEqual(expired_snapshots(SNAPSHOTS, "a", {"shop", "blog"}, later), ["2"])
+        self.assertEqual(expired_snapshots(SNAPSHOTS, "a", {"shop", "blog"}, TUESDAY), [])
 
 
 class LockTests(SynchronousTestCase):

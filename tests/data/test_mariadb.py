@@ -3,13 +3,15 @@
 from pathlib import Path
 
 from msgspec.structs import replace
+from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import DatabaseError, TakenError
+from ood.data.clients import Clients, DatabaseError, TakenError
+from ood.data.engines.mariadb import BEFORE, ManagedMariadb, MariadbEngine
 from ood.errors import UnavailableError
-from tests.support.databases import NO_MARIADB, as_debian, clock, mariadb, mysql
+from tests.support.databases import NO_MARIADB, as_debian, clock, managed, mysql
 
 TABLES = """
 CREATE TABLE pages (id int PRIMARY KEY AUTO_INCREMENT, title text);
@@ -32,7 +34,8 @@ class MariadbTests(TestCase):
 
     async def test_engine(self):
         """Sites are kept apart, and a dump replaces everything or nothing."""
-        engine = mariadb(self)
+        self.server = managed(self, ManagedMariadb)
+        engine = MariadbEngine(Clients(reactor), self.server, self.server.directory, clock)
         wiki = await engine.login("a.b")
         await engine.create(wiki)
         await self.refused(engine.create(wiki), TakenError)
@@ -64,7 +67,7 @@ class MariadbTests(TestCase):
         await engine.load(wiki, directory)
         self.assertEqual(await engine.counts(wiki), COUNTS)
         await self.check_killed(engine, wiki)
-        debian = as_debian(engine)
+        debian = as_debian(self.server)
         self.assertEqual((await debian.login("a.b")).port, wiki.port)
         await debian.drop(wiki)
         await engine.drop(wiki)
@@ -73,8 +76,10 @@ class MariadbTests(TestCase):
 
     async def check_killed(self, engine, wiki):
         """The next ood brings back what was there before a load that was cut off."""
-        before = engine._before(wiki)
-        await engine._keep(wiki, before)
+        saved = self.server.directory / BEFORE
+        await engine.dump(wiki, saved)
+        before = saved / f"127.0.0.1%3A{wiki.port}%3A{wiki.database}.sql"
+        (saved / engine.file).rename(before)
         await mysql(engine, wiki, "SET foreign_key_checks = 0; DROP TABLE pages")
         await self.refused(engine.dump(wiki, Path(self.mktemp())), UnavailableError)
         engine.start([wiki])

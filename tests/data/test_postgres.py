@@ -3,12 +3,15 @@
 from pathlib import Path
 
 from msgspec.structs import replace
+from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.clients import DatabaseError, TakenError
+from ood.data.clients import Clients, DatabaseError, TakenError
+from ood.data.engines.postgres import ManagedPostgres, PostgresEngine, program
 from ood.data.serverprocess import LOG
-from tests.support.databases import NO_POSTGRES, as_debian, postgres, psql
+from ood.model.logins import ClientProgram
+from tests.support.databases import NO_POSTGRES, as_debian, managed, psql
 
 TABLES = """
 CREATE EXTENSION pgcrypto;
@@ -29,13 +32,14 @@ class PostgresTests(TestCase):
 
     async def test_engine(self):
         """Sites are kept apart, and dumps replace everything or nothing."""
-        self.engine = postgres(self)
+        self.server = managed(self, ManagedPostgres)
+        self.engine = PostgresEngine(Clients(reactor), self.server)
         self.wiki = await self.engine.login("wiki.example")
         await self.engine.create(self.wiki)
         await self.check_sites()
         await self.check_dumps()
         await self.check_foreign_dump()
-        debian = as_debian(self.engine)
+        debian = as_debian(self.server)
         self.assertEqual((await debian.login("wiki.example")).port, self.wiki.port)
         await debian.drop(self.wiki)
         await debian.create(self.wiki)
@@ -48,8 +52,12 @@ class PostgresTests(TestCase):
         """A site owns its database, nobody else gets in, and no log has its password."""
         engine, wiki = self.engine, self.wiki
         self.assertEqual(wiki.database, "wiki_example")
-        await engine._administer(
-            wiki.port, "ALTER SYSTEM SET log_statement = 'all'; SELECT pg_reload_conf();"
+        server = self.server
+        administrator = (f"--host={server.sockets}", f"--port={wiki.port}", "--dbname=postgres")
+        await Clients(reactor).run(
+            ClientProgram(arguments=(program("psql"), *administrator)),
+            user=server.user,
+            text="ALTER SYSTEM SET log_statement = 'all'; SELECT pg_reload_conf();",
         )
         shop = await engine.login("wiki_example")
         self.assertEqual(shop.database, "wiki_example_2")
@@ -60,7 +68,7 @@ class PostgresTests(TestCase):
         refused = await self.refused(psql(replace(shop, **there), "SELECT 1"))
         self.assertIn("permission denied for database", refused.message)
         await self.refused(psql(replace(shop, password="wrong"), "SELECT 1"))
-        log = (engine._server.directory / LOG).read_text()
+        log = (self.server.directory / LOG).read_text()
         self.assertIn("CREATE ROLE", log)
         self.assertNotIn(shop.password, log)
         await engine.drop(shop)

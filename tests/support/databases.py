@@ -6,7 +6,7 @@ import os
 import shutil
 import tempfile
 from pathlib import Path
-from typing import cast
+from typing import TypeVar, cast
 
 from msgspec import structs
 from twisted.internet import reactor
@@ -29,6 +29,8 @@ MEMORY = Path("/dev/shm")
 """Servers wait for the disk more than they work."""
 clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 
+S = TypeVar("S", ManagedPostgres, ManagedMariadb)
+
 
 def server_directory(case: TestCase) -> Path:
     """Return a directory that every user can reach, with a path short enough for sockets."""
@@ -43,31 +45,25 @@ def server_user() -> str | None:
     return "nobody" if os.geteuid() == 0 else None
 
 
+def managed(case: TestCase, kind: type[S]) -> S:
+    """Return a new server, which is started when it is needed."""
+    server = kind(reactor, clock, server_directory(case) / "server", server_user())
+    case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
+    return server
+
+
 def postgres(case: TestCase) -> PostgresEngine:
-    """Return an engine with a server of its own, which is started when it is needed."""
-    server = ManagedPostgres(reactor, clock, server_directory(case) / "postgres", server_user())
-    case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
-    return PostgresEngine(Clients(reactor), server)
+    return PostgresEngine(Clients(reactor), managed(case, ManagedPostgres))
 
 
-def as_debian(engine: PostgresEngine | MariadbEngine) -> PostgresEngine | MariadbEngine:
-    """Return an engine that uses the same server as it would use that of Debian's package."""
-    own = engine._server
-    places = (
-        {"sockets": own.sockets} if isinstance(own, ManagedPostgres) else {"socket": own.socket}
-    )
-    kind = SystemPostgres if isinstance(own, ManagedPostgres) else SystemMariadb
-    server = type("Server", (kind,), {**places, "user": own.user, "role": own.role})()
-    if isinstance(engine, MariadbEngine):
-        return MariadbEngine(Clients(reactor), server, engine._directory, clock)
-    return PostgresEngine(Clients(reactor), server)
-
-
-def mariadb(case: TestCase) -> MariadbEngine:
-    """Return the same for MariaDB."""
-    server = ManagedMariadb(reactor, clock, server_directory(case) / "mariadb", server_user())
-    case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
-    return MariadbEngine(Clients(reactor), server, server.directory, clock)
+def as_debian(server: ManagedPostgres | ManagedMariadb) -> PostgresEngine | MariadbEngine:
+    """Return an engine that uses a test's server as if it were that of Debian's package."""
+    administrator = {"user": server.user, "role": server.role}
+    if isinstance(server, ManagedPostgres):
+        system = type("Server", (SystemPostgres,), {"sockets": server.sockets, **administrator})
+        return PostgresEngine(Clients(reactor), system())
+    system = type("Server", (SystemMariadb,), {"socket": server.socket, **administrator})
+    return MariadbEngine(Clients(reactor), system(), server.directory, clock)
 
 
 def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:

@@ -39,6 +39,7 @@ TAG = "ood"
 
 
 DELETED_AFTER = timedelta(days=366)
+"""Time for which the backups of a deleted site are kept."""
 
 
 class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -52,7 +53,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar begun: whether a backup was started and hasn't ended.
     :ivar failures: failed attempts since the last good one.
     :ivar error: why the last backup failed; ``fault`` is why its test failed.
-    :ivar told: whether the user was notified of the problem.
+    :ivar notified: whether the user was notified of the problem.
     :ivar sizes: size of each site in bytes.
     """
 
@@ -67,7 +68,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     error: str = ""
     hint: str = ""
     fault: str = ""
-    told: bool = False
+    notified: bool = msgspec.field(default=False, name="told")
     sizes: Mapping[str, int] = {}
 
 
@@ -165,7 +166,7 @@ def sets_of(snapshots: Iterable[Snapshot]) -> list[BackupSet]:
 
 
 @dataclass(frozen=True)
-class Chosen:
+class Selection:
     """:ivar settings: None if only sites are requested, or if there are none.
     :ivar missing: sites that existed, but have no backup.
     """
@@ -175,7 +176,7 @@ class Chosen:
     missing: tuple[str, ...]
 
 
-def chosen(snapshots: Iterable[Snapshot], order: RestoreOrder, here: str) -> Chosen:
+def select_snapshots(snapshots: Iterable[Snapshot], order: RestoreOrder, here: str) -> Selection:
     """Select the newest snapshot of each site that ``order`` requests.
 
     The default is the sites listed in the newest settings, which excludes deleted ones.
@@ -200,13 +201,15 @@ def chosen(snapshots: Iterable[Snapshot], order: RestoreOrder, here: str) -> Cho
     wanted = order.sites or (settings.sites if settings else tuple(sorted(newest)))
     missing = tuple(site for site in wanted if site not in newest)
     if missing and order.sites:
-        there = ", ".join(sorted(newest)) or "none"
-        raise NotFoundError(f"there is no backup of {missing[0]}", f"there are those of: {there}")
+        available = ", ".join(sorted(newest)) or "none"
+        raise NotFoundError(
+            f"there is no backup of {missing[0]}", f"there are those of: {available}"
+        )
     sites = tuple(newest[site] for site in wanted if site in newest)
-    return Chosen(sites, None if order.sites else settings, missing)
+    return Selection(sites, None if order.sites else settings, missing)
 
 
-def outlived(
+def expired_snapshots(
     snapshots: Iterable[Snapshot], machine: str, sites: Container[str], now: datetime
 ) -> list[str]:
     """Return the snapshots of sites that were deleted long ago, to which no other rule applies."""

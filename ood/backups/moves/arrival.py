@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from ood.backups.context import Progress
 from ood.backups.errors import NoRoomError
 from ood.backups.moves.differences import complete
-from ood.backups.moves.side import MoveContext, MoveRecord, Side
+from ood.backups.moves.side import MoveContext, MoveRecord, MoveSide
 from ood.common.atomic import room_bytes
 from ood.common.clock import Periodic
 from ood.errors import ConflictError, UnavailableError
@@ -41,7 +41,7 @@ COPIES = 2
 """Temporary copies of a site's files: as received, and in their final place."""
 
 
-class Arrival(Side):
+class Arrival(MoveSide):
     """Receives a site, and runs it."""
 
     log = Logger()
@@ -64,7 +64,7 @@ class Arrival(Side):
 
     async def begin(self) -> None:
         present = self.context.store.document.apps.get(self.name)
-        if present is not None and not _has_left(present, self._before):
+        if present is not None and not _is_forwarding_stub(present, self._before):
             raise ConflictError(
                 f"there is an app {self.name} on that machine already",
                 f"to replace it, delete it there: ood delete {quote(self.name)} --purge",
@@ -89,11 +89,11 @@ class Arrival(Side):
         return MoveState() if step.step == ALIVE else await super().take(step)
 
     async def _receive(self, step: MoveStep) -> MoveState:
-        room = room_bytes(os.statvfs(self.directory))
-        if room < COPIES * step.size:
+        free = room_bytes(os.statvfs(self.directory))
+        if free < COPIES * step.size:
             raise NoRoomError(
                 f"the other machine has too little room: {self.name} needs "
-                f"{COPIES * step.size >> 20} MB for a while, and there are {int(room) >> 20} MB",
+                f"{COPIES * step.size >> 20} MB for a while, and there are {int(free) >> 20} MB",
                 "make room there",
             )
         http, https = self.context.ports()
@@ -145,7 +145,7 @@ class Arrival(Side):
         await super()._end()
 
 
-def _has_left(present: App, record: MoveRecord) -> bool:
+def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:
     """Whether an app is just the forwarding stub left by an earlier move of the site."""
     upstreams = tuple(one.address for one in present.upstreams)
     return present.type == PROXY and record.state == LEAVE and upstreams == record.upstreams

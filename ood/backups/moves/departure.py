@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from ood.backups.moves.differences import write_lists
-from ood.backups.moves.side import Side
+from ood.backups.moves.side import MoveSide
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
 from ood.model.document import App
@@ -25,15 +25,15 @@ def forwarding(name: str, app: App, upstream: str) -> App:
     """Return the settings of a site that forwards requests to its new machine."""
     if not app.is_site:
         return msgspec.structs.replace(app, running=False)
-    own = {name, f"{name}.localhost"}
+    implicit = {name, f"{name}.localhost"}
     kept = {
         **{key: getattr(app, key) for key in KEPT},
-        "domains": tuple(host for host in app.hosts(name) if host not in own),
+        "domains": tuple(host for host in app.hosts(name) if host not in implicit),
     }
     return App(type=PROXY, upstreams=UPSTREAMS.parse(upstream), running=app.running, **kept)
 
 
-class Departure(Side):
+class Departure(MoveSide):
     """Copies a site, and transfers it."""
 
     _first: KeptCopy | None = None

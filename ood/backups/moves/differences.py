@@ -35,19 +35,19 @@ def _compared(first: bytes, last: bytes, since: float) -> Iterator[tuple[bytes, 
     :param since: time of the first copy: files that it shares with the site may have changed since
         then.
     """
-    for place, directories, names in os.walk(last):
-        inner = place[len(last) + 1 :]
+    for parent, directories, names in os.walk(last):
+        inner = parent[len(last) + 1 :]
         if inner:
             yield inner, False
-        links = [one for one in directories if os.path.islink(os.path.join(place, one))]
+        links = [one for one in directories if os.path.islink(os.path.join(parent, one))]
         for name in (*links, *names):
             path = os.path.join(inner, name)
             status = os.lstat(os.path.join(last, path))
             same = stat.S_ISREG(status.st_mode) and status.st_mtime < since
-            yield path, same and _number(os.path.join(first, path)) == status.st_ino
+            yield path, same and _inode(os.path.join(first, path)) == status.st_ino
 
 
-def _number(path: bytes) -> int | None:
+def _inode(path: bytes) -> int | None:
     try:
         return os.lstat(path).st_ino
     except (FileNotFoundError, NotADirectoryError):
@@ -60,9 +60,9 @@ def complete(first: Path, last: Path) -> None:
     paths = listed.read_bytes().split(b"\0")[:-1]
     listed.unlink()
     for directory, group in groupby(paths, os.path.dirname):
-        place = os.path.join(os.fsencode(last), directory)
-        before = os.stat(place)
+        parent = os.path.join(os.fsencode(last), directory)
+        before = os.stat(parent)
         for path in group:
             source = os.path.join(os.fsencode(first), path)
             os.link(source, os.path.join(os.fsencode(last), path), follow_symlinks=False)
-        os.utime(place, ns=(before.st_atime_ns, before.st_mtime_ns))
+        os.utime(parent, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -12,7 +12,7 @@ from zope.interface import implementer
 from ood.backups.context import Progress
 from ood.backups.moves.arrival import Arrival, remove
 from ood.backups.moves.departure import Departure
-from ood.backups.moves.side import MoveContext, Side
+from ood.backups.moves.side import MoveContext, MoveSide
 from ood.common.background import Background, TaskService, to_the_end
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces.backups import IMoves
@@ -28,7 +28,7 @@ class Moves(TaskService):
         super().__init__()
         self._context = context
         self._in_cluster = in_cluster
-        self._moves: dict[str, Side] = {}
+        self._moves: dict[str, MoveSide] = {}
         self._background = Background()
         self._interrupted: set[str] = set()
 

@@ -61,7 +61,7 @@ class MoveContext:
         return RecordFile(self.directory / f"{name}.json", MoveRecord)
 
 
-class Side(ABC):
+class MoveSide(ABC):
     """One side of a move, which is undone unless it is completed.
 
     :ivar directory: data in transit, removed at the end.

@@ -24,7 +24,7 @@ CHANGING_TRIES_MAX = 5
 """Attempts for a file that is written continuously, such as a log."""
 CHANGING_MAX = 200
 """Total attempts across all files, which take 10 s."""
-ROOM_LOOK_BYTES = 64 << 20
+SPACE_CHECK_BYTES = 64 << 20
 """Bytes to write between checks of free space."""
 
 
@@ -38,7 +38,7 @@ class FileCopier:
 
     def __init__(self, interrupt: Event, *, changing: bool) -> None:
         self._interrupt = interrupt
-        self._unchecked = ROOM_LOOK_BYTES
+        self._unchecked = SPACE_CHECK_BYTES
         self.retries = CHANGING_MAX if changing else 0
 
     def copy(self, source: int, target: str) -> os.stat_result:
@@ -51,23 +51,23 @@ class FileCopier:
             tries = CHANGING_TRIES_MAX
             while True:
                 before = os.fstat(source)
-                self._check_room(copy, before.st_blocks * BLOCK_BYTES)
+                self._check_space(copy, before.st_blocks * BLOCK_BYTES)
                 clone(source, copy, before.st_size, self._interrupt)
                 tries -= 1
-                if tries == 0 or not self._changes(source, before):
+                if tries == 0 or not self._has_changed(source, before):
                     return before
         finally:
             os.close(copy)
 
-    def _check_room(self, copy: int, size: int) -> None:
+    def _check_space(self, copy: int, size: int) -> None:
         self._unchecked += size
-        if self._unchecked < ROOM_LOOK_BYTES:
+        if self._unchecked < SPACE_CHECK_BYTES:
             return
         if room_bytes(os.fstatvfs(copy)) < self._unchecked:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._unchecked = 0
 
-    def _changes(self, source: int, before: os.stat_result) -> bool:
+    def _has_changed(self, source: int, before: os.stat_result) -> bool:
         """Whether a file was written during the copy, or just before."""
         if self.retries == 0:
             return False
@@ -95,20 +95,20 @@ def clone(source: int, copy: int, size: int, interrupt: Event) -> None:
         fcntl.ioctl(copy, REFLINK, source)
         return
     os.ftruncate(copy, size)
-    place = 0
-    while place < size:
+    offset = 0
+    while offset < size:
         try:
-            place = os.lseek(source, place, os.SEEK_DATA)
-            end = min(os.lseek(source, place, os.SEEK_HOLE), size)
+            offset = os.lseek(source, offset, os.SEEK_DATA)
+            end = min(os.lseek(source, offset, os.SEEK_HOLE), size)
         except OSError as error:
             if error.errno == errno.ENXIO:  # the rest is a hole, or was truncated
                 return
             raise
-        os.lseek(copy, place, os.SEEK_SET)
-        while place < end:
+        os.lseek(copy, offset, os.SEEK_SET)
+        while offset < end:
             check_interrupted(interrupt)
-            done = os.sendfile(copy, source, place, min(end - place, PIECE_BYTES_MAX))
+            done = os.sendfile(copy, source, offset, min(end - offset, PIECE_BYTES_MAX))
             if done == 0:
-                os.ftruncate(copy, place)
+                os.ftruncate(copy, offset)
                 return
-            place += done
+            offset += done

@@ -64,13 +64,13 @@ class Reader:
 
     :ivar user: the site's user.
     :ivar owners: users all of whose files belong to the site.
-    :ivar places: directories to copy.
+    :ivar roots: directories to copy.
     :ivar workers: the site's processes, which are paused to copy files that must be consistent.
     """
 
     user: Identity
     owners: frozenset[int]
-    places: tuple[str, ...] = ()
+    roots: tuple[str, ...] = ()
     workers: tuple[int, ...] = ()
 
 
@@ -103,13 +103,13 @@ class EarlierCopy(NamedTuple):
 class _Entry:
     """An entry of a directory, with its status when it was found.
 
-    :ivar place: an O_PATH descriptor for the entry.
+    :ivar fd: an O_PATH descriptor for the entry.
     :ivar directory: the open directory.
     :ivar path: path relative to the top of the copy.
     :ivar present: all names in the directory.
     """
 
-    place: int
+    fd: int
     status: os.stat_result
     directory: int
     name: str
@@ -179,13 +179,13 @@ class TreeCopy:
         if path.count("/") > DEPTH_MAX:
             self._problem(path, "too many directories within each other")
             return
-        self._names(source, target, path, os.listdir(source))
+        self._copy_entries(source, target, path, os.listdir(source))
         if self._reader is not None and is_multifile_database(os.listdir(target)):
             with paused(self._reader.workers):
                 self._refresh(source, target, path)
-        self._describe(target, os.fstat(source))
+        self._copy_metadata(target, os.fstat(source))
 
-    def _names(self, source: int, target: str, path: str, names: Collection[str]) -> None:
+    def _copy_entries(self, source: int, target: str, path: str, names: Collection[str]) -> None:
         present, done = (
             frozenset(names),
             set(self._left_out if self._everywhere or not path else ()),
@@ -196,12 +196,12 @@ class TreeCopy:
             check_interrupted(self._interrupt)
             inner = f"{path}/{name}" if path else name
             with suppress(FileNotFoundError):  # removed meanwhile
-                place = os.open(name, userfiles.PATH_FLAGS, dir_fd=source)
+                fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=source)
                 try:
-                    entry = _Entry(place, os.fstat(place), source, name, inner, present)
+                    entry = _Entry(fd, os.fstat(fd), source, name, inner, present)
                     done.update(self._entry(entry, f"{target}/{name}"))
                 finally:
-                    os.close(place)
+                    os.close(fd)
 
     def _refresh(self, source: int, target: str, path: str) -> None:
         """Recopy a directory's files that have changed since, while the site is paused."""
@@ -221,7 +221,7 @@ class TreeCopy:
                 self.copied.size -= copy.st_size
         new = {*os.listdir(source)} - {*os.listdir(target)}
         names = [name for name in new if not name.endswith(sqlite.BESIDE)]
-        self._names(source, target, path, names)
+        self._copy_entries(source, target, path, names)
         self._files.retries = retries
 
     def _entry(self, entry: _Entry, target: str) -> Collection[str]:
@@ -235,13 +235,13 @@ class TreeCopy:
                     os.mkdir(target, 0o700)
                     self._directory(source, target, entry.path)
         elif kind == stat.S_IFLNK:
-            leads_to = os.readlink("", dir_fd=entry.place)
-            self._note_link(entry, leads_to)
-            os.symlink(leads_to, target)
-            self._describe(target, entry.status)
+            link_target = os.readlink("", dir_fd=entry.fd)
+            self._record_link(entry, link_target)
+            os.symlink(link_target, target)
+            self._copy_metadata(target, entry.status)
         elif kind == stat.S_IFIFO:
             os.mkfifo(target, 0o600)
-            self._describe(target, entry.status)
+            self._copy_metadata(target, entry.status)
         elif kind != stat.S_IFSOCK:  # programs create their sockets themselves
             self._problem(entry.path, "a device")
         return ()
@@ -254,26 +254,26 @@ class TreeCopy:
             return ()
         self.copied.files += 1
         self.copied.size += status.st_size
-        if self._spent and self._take(entry, target):
+        if self._spent and self._move(entry, target):
             return ()
         if PACKAGES in f"/{entry.path}" and self._share(entry, target):
             return ()
         beside = [entry.name + end for end in sqlite.BESIDE]
         if entry.present.isdisjoint(beside) and self._reuse(entry, target):
             return ()
-        if self._plain(entry, target):
+        if self._copy_plain(entry, target):
             return ()
         try:
             self._database(entry, target)
         except DamagedDatabaseError:  # as after an incomplete upload
             os.unlink(target)
-            self._plain(entry, target, anyway=True)
+            self._copy_plain(entry, target, anyway=True)
             return ()
         except UnreadableDatabaseError as error:
             self._problem(entry.path, f"a database that can't be copied: {error.message}")
         return beside
 
-    def _plain(self, entry: _Entry, target: str, *, anyway: bool = False) -> bool:
+    def _copy_plain(self, entry: _Entry, target: str, *, anyway: bool = False) -> bool:
         """Copy a file; return False if it is a database that the site may be writing to.
 
         :param anyway: whether to copy such a database, too.
@@ -285,16 +285,16 @@ class TreeCopy:
             if live and os.pread(source, len(sqlite.HEADER), 0) == sqlite.HEADER:
                 return False
             status = self._files.copy(source, target)
-        self._describe(target, status)
+        self._copy_metadata(target, status)
         if status.st_nlink > 1:
             self._links[status.st_dev, status.st_ino] = target
         return True
 
-    def _take(self, entry: _Entry, target: str) -> bool:
+    def _move(self, entry: _Entry, target: str) -> bool:
         """Move the original into the copy; return whether that was possible."""
         with suppress(OSError):  # it is on another disk
-            os.link(f"/proc/self/fd/{entry.place}", target, follow_symlinks=True)
-            self._describe(target, entry.status)
+            os.link(f"/proc/self/fd/{entry.fd}", target, follow_symlinks=True)
+            self._copy_metadata(target, entry.status)
             self._links[entry.status.st_dev, entry.status.st_ino] = target
             return True
         return False
@@ -305,8 +305,8 @@ class TreeCopy:
         if not self._is_readable(entry) or (self._root and self._owner(*owner) != owner):
             return False
         with suppress(OSError):  # it is on another disk, or has too many links
-            os.link(f"/proc/self/fd/{entry.place}", target, follow_symlinks=True)
-            self._note_owner(entry.status)
+            os.link(f"/proc/self/fd/{entry.fd}", target, follow_symlinks=True)
+            self._record_owner(entry.status)
             return True
         return False
 
@@ -325,19 +325,19 @@ class TreeCopy:
             known = self._earlier.copied.databases.get(key)
             if known is not None:
                 self.copied.databases[key] = known
-            self._note_owner(status)
+            self._record_owner(status)
             return True
         return False
 
     def _database(self, entry: _Entry, target: str) -> None:
-        assert self._reader is not None, "nobody writes to others"
+        assert self._reader is not None, "only live files are copied as databases"
         uid = entry.status.st_uid
         trusted = self._root and uid != 0 and uid in self._reader.owners
         user = userfiles.identity_of(uid) if trusted else self._reader.user
         source = os.path.join(os.readlink(f"/proc/self/fd/{entry.directory}"), entry.name)
         rows = sqlite.copy(source, target, user)
         self.copied.databases[quoted(entry.path)] = dict(rows)
-        self._describe(target, entry.status)
+        self._copy_metadata(target, entry.status)
 
     def _is_readable(self, entry: _Entry) -> bool:
         """Whether a file belongs to the site, which could therefore make it readable."""
@@ -347,11 +347,11 @@ class TreeCopy:
     @contextmanager
     def _opened(self, entry: _Entry, flags: int) -> Iterator[int | None]:
         """Open an entry; yield None if the site can't read it."""
-        place, reader = f"/proc/self/fd/{entry.place}", self._reader
-        ours = reader is None or self._is_readable(entry)
+        path, reader = f"/proc/self/fd/{entry.fd}", self._reader
+        readable = reader is None or self._is_readable(entry)
         try:
-            with nullcontext() if reader is None or ours else userfiles.acting_as(reader.user):
-                opened = os.open(place, flags)
+            with nullcontext() if reader is None or readable else userfiles.acting_as(reader.user):
+                opened = os.open(path, flags)
         except PermissionError:
             self._problem(entry.path, "not readable")
             yield None
@@ -361,9 +361,9 @@ class TreeCopy:
         finally:
             os.close(opened)
 
-    def _describe(self, target: str, status: os.stat_result) -> None:
+    def _copy_metadata(self, target: str, status: os.stat_result) -> None:
         """Give ``target`` the owner, mode and times of the original."""
-        self._note_owner(status)
+        self._record_owner(status)
         if self._root:
             uid, gid = self._owner(status.st_uid, status.st_gid)
             os.chown(target, uid, gid, follow_symlinks=False)
@@ -372,19 +372,19 @@ class TreeCopy:
         times = (status.st_atime_ns, status.st_mtime_ns)
         os.utime(target, ns=times, follow_symlinks=False)
 
-    def _note_link(self, entry: _Entry, leads_to: str) -> None:
+    def _record_link(self, entry: _Entry, link_target: str) -> None:
         """Record a link to the site's files elsewhere, as on a larger disk."""
         if self._reader is None or PACKAGES in f"/{entry.path}/":
             return
-        where = os.readlink(f"/proc/self/fd/{entry.directory}")
-        path = os.path.normpath(os.path.join(where, leads_to))
-        if any(path == place or path.startswith(f"{place}/") for place in self._reader.places):
+        directory = os.readlink(f"/proc/self/fd/{entry.directory}")
+        path = os.path.normpath(os.path.join(directory, link_target))
+        if any(path == root or path.startswith(f"{root}/") for root in self._reader.roots):
             return
         with suppress(OSError):  # its target is missing, or the site can't access it
             if userfiles.status(path).st_uid in self._reader.owners - {0}:
                 self.copied.outside.add(path)
 
-    def _note_owner(self, status: os.stat_result) -> None:
+    def _record_owner(self, status: os.stat_result) -> None:
         self.copied.users.add(status.st_uid)
         self.copied.groups.add(status.st_gid)
 

@@ -19,11 +19,11 @@ from ood.model.document import App
 from ood.model.release import data_directory, release_directory
 
 RELEASE, CWD, DATA = "release", "cwd", "data"
-"""Names of places. A deployment moves files from the first to the last, so they are copied in this
-order.
+"""Names of a site's directory trees. A deployment moves files from the first to the last, so they
+are copied in this order.
 """
 STAGING = ".ood-restore"
-"""Subdirectory of a place that stages its new and its previous content."""
+"""Subdirectory of a tree that stages its new and its previous content."""
 
 COPYING, NEW, MOVING, OLD = "copying", "new", "moving", "old"
 """Staging subdirectories: the new content while incomplete, once complete, and while being moved
@@ -36,7 +36,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def site_directories(apps: Path, name: str, app: App) -> dict[str, str]:
-    """Return the paths of a site's directories by the names of their places."""
+    """Return the paths of a site's directory trees by name."""
     found = {}
     if app.release is not None:
         found[RELEASE] = release_directory(str(apps), name, app.release)
@@ -52,11 +52,11 @@ def opened(path: str) -> Iterator[int]:
     :raises OSError: it doesn't exist.
     """
     with userfiles.directory(path) as handle:
-        place = os.dup(handle)
+        fd = os.dup(handle)
     try:
-        yield place
+        yield fd
     finally:
-        os.close(place)
+        os.close(fd)
 
 
 class ReplaceableDirectory:
@@ -70,18 +70,18 @@ class ReplaceableDirectory:
 
     def __init__(self, path: str) -> None:
         self._path = path
-        with opened(path) as place:
-            owner = os.fstat(place).st_uid
+        with opened(path) as fd:
+            owner = os.fstat(fd).st_uid
             if os.geteuid() == 0 and owner != userfiles.owner_of(path):
                 reason = f"{path} leads to another user's directory"
                 raise ConflictError(reason, "name the directory itself as the site's cwd")
-            self._place = os.dup(place)
+            self._fd = os.dup(fd)
 
     def __enter__(self) -> ReplaceableDirectory:
         return self
 
     def __exit__(self, *_: object) -> None:
-        os.close(self._place)
+        os.close(self._fd)
 
     def prepare(
         self,
@@ -96,13 +96,13 @@ class ReplaceableDirectory:
         :param spent: whether the files of ``copy`` aren't needed afterwards.
         :raises OodError: there isn't enough space, or something can't be replaced.
         """
-        real = os.readlink(f"/proc/self/fd/{self._place}")
+        real = os.readlink(f"/proc/self/fd/{self._fd}")
         for disk in psutil.disk_partitions(all=True):
             if disk.mountpoint.startswith(f"{real}/"):
                 reason = f"{disk.mountpoint} is a mount point, which can't be replaced"
                 raise ConflictError(reason, "unmount it first")
         self.discard(interrupt)
-        os.mkdir(STAGING, 0o700, dir_fd=self._place)
+        os.mkdir(STAGING, 0o700, dir_fd=self._fd)
         with self._staging() as staging, opened(str(copy)) as source:
             os.mkdir(OLD, 0o700, dir_fd=staging)
             os.mkdir(COPYING, 0o700, dir_fd=staging)
@@ -113,7 +113,7 @@ class ReplaceableDirectory:
 
     @contextmanager
     def _staging(self) -> Iterator[int]:
-        staging = os.open(STAGING, userfiles.DIRECTORY_FLAGS, dir_fd=self._place)
+        staging = os.open(STAGING, userfiles.DIRECTORY_FLAGS, dir_fd=self._fd)
         try:
             status = os.fstat(staging)
             if status.st_uid != os.geteuid() or status.st_mode & 0o077:
@@ -129,9 +129,9 @@ class ReplaceableDirectory:
         with suppress(FileNotFoundError), self._staging() as staging:
             with _inner(staging, OLD) as old:
                 if NEW in os.listdir(staging):
-                    for name in os.listdir(self._place):
+                    for name in os.listdir(self._fd):
                         if name != STAGING:
-                            os.rename(name, name, src_dir_fd=self._place, dst_dir_fd=old)
+                            os.rename(name, name, src_dir_fd=self._fd, dst_dir_fd=old)
                     os.rename(NEW, MOVING, src_dir_fd=staging, dst_dir_fd=staging)
                 if MOVING in os.listdir(staging):
                     with _inner(staging, MOVING) as moving:
@@ -143,8 +143,8 @@ class ReplaceableDirectory:
     def _put(self, name: str, moving: int, old: int) -> None:
         """Move an entry into place, even if a program has just created another with its name."""
         with suppress(FileNotFoundError):
-            os.rename(name, f"{name}{LATE}", src_dir_fd=self._place, dst_dir_fd=old)
-        os.rename(name, name, src_dir_fd=moving, dst_dir_fd=self._place)
+            os.rename(name, f"{name}{LATE}", src_dir_fd=self._fd, dst_dir_fd=old)
+        os.rename(name, name, src_dir_fd=moving, dst_dir_fd=self._fd)
 
     def discard(self, interrupt: Event) -> None:
         """Remove the prepared and the previous content.
@@ -154,7 +154,7 @@ class ReplaceableDirectory:
         with suppress(FileNotFoundError), self._staging() as staging:
             for name in os.listdir(staging):
                 remove_tree(f"/proc/self/fd/{staging}/{name}", interrupt)
-            os.rmdir(STAGING, dir_fd=self._place)
+            os.rmdir(STAGING, dir_fd=self._fd)
 
 
 @contextmanager

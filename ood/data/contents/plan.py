@@ -39,12 +39,12 @@ Merged = Callable[[str, App, Release | None], App]
 
 class Planned(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar app: the site's new settings.
-    :ivar places: its directories by the names of their copies.
+    :ivar trees: paths of its directory trees, by name.
     :ivar records: ood's records about its release, by path.
     """
 
     app: App
-    places: Mapping[str, str]
+    trees: Mapping[str, str]
     records: Mapping[str, str]
 
 
@@ -108,8 +108,8 @@ class Planner:
         here = msgspec.structs.replace(app, port=_port(name, app, document), machines=())
         check_change(document, document.with_app(name, here), root=os.geteuid() == 0)
         if app.is_program and self._nodes is not None:
-            place = saved.place(RELEASE if app.release else CWD) / app.directory
-            await self._nodes.choose(msgspec.structs.replace(app, cwd=str(place), release=None))
+            tree = saved.tree(RELEASE if app.release else CWD) / app.directory
+            await self._nodes.choose(msgspec.structs.replace(app, cwd=str(tree), release=None))
 
     async def remove_user(self, name: str) -> None:
         """Remove the user that was created for a site."""
@@ -136,14 +136,14 @@ class Planner:
 
     def _copied(self, name: str, app: App, saved: SavedDirectory) -> Planned:
         """Plan to use the saved release."""
-        notes, found = {}, site_directories(self._apps, name, app)
+        contents, found = {}, site_directories(self._apps, name, app)
         files, account = ReleaseFiles(self._apps), find(app.user, app.group)
         if app.release is not None:
             kept = records(self._apps, name, app.release)
             present = {
                 one: path for one, path in kept.items() if (saved.path / RECORDS / one).exists()
             }
-            notes = {
+            contents = {
                 str(path): (saved.path / RECORDS / one).read_text("utf-8")
                 for one, path in present.items()
             }
@@ -153,13 +153,13 @@ class Planner:
             time = saved.site().time
             record = Release(name=release, time=time, source=app.cwd, script=app.script)
             app = msgspec.structs.replace(app, release=release)
-            note = records(self._apps, name, release)["release.json"]
-            notes = {str(note): msgspec.json.encode(record).decode()}
+            record_path = records(self._apps, name, release)["release.json"]
+            contents = {str(record_path): msgspec.json.encode(record).decode()}
             found = {CWD: site_directories(self._apps, name, app)[RELEASE], DATA: found[DATA]}
         if app.release is not None and not files.directory(name, app.release).exists():
             files.make(name, app.release, account)
-        present_places = {one: path for one, path in found.items() if saved.place(one).is_dir()}
-        return Planned(app=app, places=present_places, records=notes)
+        present_trees = {one: path for one, path in found.items() if saved.tree(one).is_dir()}
+        return Planned(app=app, trees=present_trees, records=contents)
 
     async def _built(self, name: str, app: App, saved: SavedDirectory, site: SavedSite) -> Planned:
         """Plan to rebuild the release from the saved sources and their lock file."""
@@ -174,8 +174,8 @@ class Planner:
             work = TreeCopy(
                 None, owner=owners, interrupt=self._interrupt, left_out=UNWATCHED, everywhere=True
             )
-            place = RELEASE if saved.place(RELEASE).is_dir() else CWD
-            with opened(str(saved.place(place))) as source:
+            tree = RELEASE if saved.tree(RELEASE).is_dir() else CWD
+            with opened(str(saved.tree(tree))) as source:
                 work.copy(source, str(sources), str(saved.path))
 
         await self._in_thread(copy)
@@ -194,7 +194,7 @@ class Planner:
         merged = self._merged(name, app, record)
         app = msgspec.structs.replace(merged, shared=app.shared, node_choice=record.node)
         data = site_directories(self._apps, name, app)[DATA]
-        return Planned(app=app, places={DATA: data}, records={})
+        return Planned(app=app, trees={DATA: data}, records={})
 
     def _release_of(self, site: str, **values: str) -> Release | None:
         """Return the newest release of a site with these values."""

@@ -42,7 +42,7 @@ HELD = Maintenance(hold=HOLD_MS_MAX)
 class Replacement(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar before: the site's previous settings; None if it didn't exist.
     :ivar after: its new settings.
-    :ivar places: directories that are replaced.
+    :ivar directories: directories that are replaced.
     :ivar copy: path of a copy of the previous content, once it is complete.
     :ivar databases: number of databases that are replaced.
     :ivar records: ood's own files to write, by path.
@@ -51,7 +51,7 @@ class Replacement(msgspec.Struct, frozen=True, kw_only=True):
     state: str
     before: Mapping[str, Any] | None
     after: Mapping[str, Any]
-    places: tuple[str, ...] = ()
+    directories: tuple[str, ...] = msgspec.field(default=(), name="places")
     copy: str = ""
     databases: int = 0
     records: Mapping[str, str] = {}
@@ -132,7 +132,7 @@ class Replacer:
             state=PREPARING,
             before=None if before is None else to_plain(before),
             after=to_plain(plan.app),
-            places=tuple(plan.places.values()),
+            directories=tuple(plan.trees.values()),
             records=plan.records,
         )
         replaced: list[str] = []
@@ -158,9 +158,9 @@ class Replacer:
     def _prepare(self, saved: SavedDirectory, site: SavedSite, plan: Planned, spent: bool) -> None:
         account = find(plan.app.user, plan.app.group)
         owners = Owners(site, (account.uid, account.gid))
-        for name, path in plan.places.items():
-            with ReplaceableDirectory(path) as place:
-                place.prepare(saved.place(name), owners, self.interrupt, spent=spent)
+        for name, path in plan.trees.items():
+            with ReplaceableDirectory(path) as directory:
+                directory.prepare(saved.tree(name), owners, self.interrupt, spent=spent)
 
     async def hold(self, name: str) -> None:
         """Stop a site, and hold its requests until :meth:`release`."""
@@ -211,7 +211,7 @@ class Replacer:
         free = list(self.databases.of(name))
         for number, database in enumerate(site.databases):
             engine = self.databases.engine(database.engine)
-            login = _same(free, database.engine, database.name)
+            login = _matching_login(free, database.engine, database.name)
             if login is not None:
                 free.remove(login)
             elif database.external is not None:
@@ -243,19 +243,19 @@ class Replacer:
             self.journals.remove(name)
 
     def _exchange(self, work: Replacement) -> None:
-        for path in work.places:
-            with ReplaceableDirectory(path) as place:
-                place.replace()
+        for path in work.directories:
+            with ReplaceableDirectory(path) as directory:
+                directory.replace()
         for path, content in work.records.items():
             Path(path).parent.mkdir(exist_ok=True, mode=0o700)
             replace_file(Path(path), content.encode())
 
     def _discard(self, work: Replacement) -> bool:
         """Remove temporary files; return False if the next run has to finish the job."""
-        for path in work.places:
+        for path in work.directories:
             try:
-                with ReplaceableDirectory(path) as place:
-                    place.discard(self.interrupt)
+                with ReplaceableDirectory(path) as directory:
+                    directory.discard(self.interrupt)
             except FileNotFoundError:
                 continue  # it didn't exist before
             except (OSError, OodError) as error:
@@ -283,7 +283,9 @@ class Replacer:
         await self.store.update(change)
 
 
-def _same(logins: Sequence[Login], engine: str, name: str) -> Login | None:
+def _matching_login(logins: Sequence[Login], engine: str, name: str) -> Login | None:
     """Return the login for a saved database; on another machine it may have another name."""
-    able = [login for login in logins if login.engine == engine]
-    return next((login for login in able if login.database == name), next(iter(able), None))
+    candidates = [login for login in logins if login.engine == engine]
+    return next(
+        (login for login in candidates if login.database == name), next(iter(candidates), None)
+    )

@@ -3,8 +3,8 @@
 ==========================  =============================================================
 ``site.json``               its description, written when everything else is complete
 ``config.json``             its settings
-``PLACE/``                  ``release``, ``cwd`` and ``data``: copies of its directories
-``PLACE.json``              their contents
+``TREE/``                   ``release``, ``cwd`` and ``data``: copies of its directories
+``TREE.json``               their contents
 ``records/``                ood's records of its release
 ``certificates/``           its certificates, with their keys
 ``databases/NUMBER/``       dumps
@@ -103,19 +103,19 @@ class SavedDirectory:
     def __init__(self, path: Path) -> None:
         self.path = path
 
-    def place(self, name: str) -> Path:
+    def tree(self, name: str) -> Path:
         """Return the copy of one of the site's directories."""
         return self.path / name
 
     def dump(self, number: int) -> Path:
         return self.path / DATABASES / str(number)
 
-    def write_copied(self, place: str, copied: Copied) -> None:
-        replace_file(self.path / f"{place}.json", msgspec.json.encode(copied), durable=False)
+    def write_copied(self, tree: str, copied: Copied) -> None:
+        replace_file(self.path / f"{tree}.json", msgspec.json.encode(copied), durable=False)
 
-    def copied(self, place: str) -> Copied:
-        """Return the record of what the copy of a place contains."""
-        return self._read(f"{place}.json", Copied)
+    def copied(self, tree: str) -> Copied:
+        """Return the record of what the copy of a tree contains."""
+        return self._read(f"{tree}.json", Copied)
 
     def write_certificates(self, copied: Mapping[str, bytes]) -> None:
         """Store certificates with their keys."""
@@ -217,7 +217,7 @@ class SiteCopy:
         self._interrupt = interrupt
         self._earlier = earlier
         self._workers = workers
-        self._places = site_directories(apps, name, app)
+        self._trees = site_directories(apps, name, app)
 
     def write(self, target: SavedDirectory) -> None:
         """Copy everything except databases.
@@ -229,10 +229,10 @@ class SiteCopy:
         if os.listdir(target.path):
             raise ConflictError(f"{target.path} is not empty", "name a new or an empty directory")
         account = find(self._app.user, self._app.group)
-        for place, path in self._places.items():
+        for tree, path in self._trees.items():
             if userfiles.is_directory(path):
-                self._copy(place, path, target, account)
-            elif place == RELEASE:
+                self._copy(tree, path, target, account)
+            elif tree == RELEASE:
                 raise NotFoundError(f"the files of {self._name} are not on this machine")
         if self._app.release is not None:
             (target.path / RECORDS).mkdir()
@@ -240,36 +240,36 @@ class SiteCopy:
                 with suppress(FileNotFoundError):
                     shutil.copyfile(file, target.path / RECORDS / kept)
 
-    def _copy(self, place: str, path: str, target: SavedDirectory, account: SystemUser) -> None:
+    def _copy(self, tree: str, path: str, target: SavedDirectory, account: SystemUser) -> None:
         owners = frozenset({account.uid, userfiles.owner_of(path)})
-        inside = [os.path.realpath(one) for one in self._places.values()]
+        inside = [os.path.realpath(one) for one in self._trees.values()]
         work = TreeCopy(
             Reader(account.identity, owners, tuple(inside), self._workers),
-            earlier=self._earlier_copy(place),
+            earlier=self._earlier_copy(tree),
             interrupt=self._interrupt,
             left_out=(STAGING,),
         )
-        copy = target.place(place)
+        copy = target.tree(tree)
         copy.mkdir(mode=0o700)
         with opened(path) as source:
             work.copy(source, str(copy), path)
-        target.write_copied(place, work.copied)
+        target.write_copied(tree, work.copied)
 
-    def _earlier_copy(self, place: str) -> EarlierCopy | None:
+    def _earlier_copy(self, tree: str) -> EarlierCopy | None:
         if self._earlier is None:
             return None
         try:
-            copied = self._earlier.copied(place)
+            copied = self._earlier.copied(tree)
         except OodError:
             return None
-        return EarlierCopy(str(self._earlier.place(place)), copied)
+        return EarlierCopy(str(self._earlier.tree(tree)), copied)
 
     def complete(self, target: SavedDirectory, databases: tuple[SavedDatabase, ...]) -> None:
         """Write the copy's description, once it is complete."""
-        present = [place for place in self._places if target.place(place).is_dir()]
-        copies = [target.copied(place) for place in present]
+        present = [tree for tree in self._trees if target.tree(tree).is_dir()]
+        copies = [target.copied(tree) for tree in present]
         account = find(self._app.user, self._app.group)
-        programs = any(has_programs(target.place(place)) for place in present)
+        programs = any(has_programs(target.tree(tree)) for tree in present)
         users = {uid for copy in copies for uid in copy.users}
         groups = {gid for copy in copies for gid in copy.groups}
         site = SavedSite(
@@ -306,24 +306,24 @@ def check_files(saved: SavedDirectory, scratch: Path, interrupt: Event) -> None:
     """
     saved.app(saved.site().name)
     scratch.mkdir(exist_ok=True, mode=0o700)
-    for place in (RELEASE, CWD, DATA):
-        if not saved.place(place).is_dir():
+    for tree in (RELEASE, CWD, DATA):
+        if not saved.tree(tree).is_dir():
             continue
         directory = tempfile.mkdtemp(prefix=TEMPORARY, dir=scratch)
         try:
-            _check_place(saved, place, directory, interrupt)
+            _check_tree(saved, tree, directory, interrupt)
         finally:
             remove_tree(directory, interrupt)
 
 
-def _check_place(saved: SavedDirectory, place: str, directory: str, interrupt: Event) -> None:
-    noted, work = saved.copied(place), TreeCopy(None, interrupt=interrupt)
-    with opened(str(saved.place(place))) as source:
-        work.copy(source, directory, str(saved.place(place)))
+def _check_tree(saved: SavedDirectory, tree: str, directory: str, interrupt: Event) -> None:
+    recorded, work = saved.copied(tree), TreeCopy(None, interrupt=interrupt)
+    with opened(str(saved.tree(tree))) as source:
+        work.copy(source, directory, str(saved.tree(tree)))
     found = work.copied
-    if found.files != noted.files:
-        raise DamagedError(f"the saved {place} has {found.files} files instead of {noted.files}")
-    for path, rows in noted.databases.items():
+    if found.files != recorded.files:
+        raise DamagedError(f"the saved {tree} has {found.files} files instead of {recorded.files}")
+    for path, rows in recorded.databases.items():
         name = os.fsdecode(unquote_to_bytes(path))
         try:
             exact = {table: (count, count) for table, count in rows.items()}
@@ -333,16 +333,16 @@ def _check_place(saved: SavedDirectory, place: str, directory: str, interrupt: E
 
 
 def check_rows(
-    database: str, noted: Mapping[str, tuple[int, int]], found: Mapping[str, int]
+    database: str, recorded: Mapping[str, tuple[int, int]], found: Mapping[str, int]
 ) -> None:
     """Compare a database's row counts at the time of saving with those after loading.
 
-    :param noted: numbers by table before and after saving, because visitors may have written
+    :param recorded: numbers by table before and after saving, because visitors may have written
         meanwhile.
     :raises DamagedError: they differ.
     """
-    for table, span in noted.items():
+    for table, span in recorded.items():
         rows = found.get(table)
         if rows is None or not min(span) <= rows <= max(span):
-            there = "no table" if rows is None else f"{rows} rows in"
-            raise DamagedError(f"{database} has {there} {table} instead of {span[0]}")
+            actual = "no table" if rows is None else f"{rows} rows in"
+            raise DamagedError(f"{database} has {actual} {table} instead of {span[0]}")

@@ -119,8 +119,8 @@ def has_files(app: App) -> bool:
     """Whether the app's own directory contains files, which remain when the app is deleted."""
     if app.release is not None or not app.cwd:
         return False
-    with suppress(OSError), opened(app.cwd) as place:
-        return bool(os.listdir(place))
+    with suppress(OSError), opened(app.cwd) as fd:
+        return bool(os.listdir(fd))
     return False
 
 

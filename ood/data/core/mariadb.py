@@ -56,11 +56,11 @@ def creation(login: Login) -> str:
     name = identifier(login.database)
     pattern = name.replace("_", r"\_")  # it is a wildcard in grants
     users = [f"'{login.user}'@'{host}'" for host in HOSTS]
-    way = f"IDENTIFIED VIA mysql_native_password USING '{verifier(login.password)}'"
+    authentication = f"IDENTIFIED VIA mysql_native_password USING '{verifier(login.password)}'"
     return "".join(
         (
             f"CREATE DATABASE {name} CHARACTER SET utf8mb4;\n",
-            *(f"CREATE USER {user} {way};\n" for user in users),
+            *(f"CREATE USER {user} {authentication};\n" for user in users),
             *(f"GRANT ALL PRIVILEGES ON {pattern}.* TO {user};\n" for user in users),
         )
     )

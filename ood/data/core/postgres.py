@@ -25,7 +25,7 @@ ENCODING = """\
 SELECT pg_encoding_to_char(encoding) FROM pg_database WHERE datname = 'template1';
 """
 
-OWN_SCHEMA = """\
+GRANT_SCHEMA = """\
 ALTER SCHEMA public OWNER TO {name};
 REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 """
@@ -97,8 +97,8 @@ def new_database(login: Login, encoding: str) -> str:
     return f"CREATE DATABASE {name} {owner};\nREVOKE ALL ON DATABASE {name} FROM PUBLIC;\n"
 
 
-def own_schema(login: Login) -> str:
-    return OWN_SCHEMA.replace("{name}", identifier(login.user))
+def grant_schema(login: Login) -> str:
+    return GRANT_SCHEMA.replace("{name}", identifier(login.user))
 
 
 def removal(login: Login) -> str:

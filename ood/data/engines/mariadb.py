@@ -42,7 +42,7 @@ DUMPING = (
     *("--single-transaction", "--quick", "--routines", "--triggers", "--events", "--hex-blob"),
     *("--no-tablespaces", "--skip-dump-date", "--default-character-set=utf8mb4"),
 )
-BEGINS, ENDS = b"-- M", b"-- Dump completed"
+FIRST_LINE, LAST_LINE = b"-- M", b"-- Dump completed"
 """Parts of the first and last lines of a complete dump."""
 EDGE_BYTES = 200
 """Bytes at the start and end of a dump in which to look for these markers."""
@@ -91,12 +91,15 @@ class ManagedMariadb(ManagedServer):
 
     def init_command(self) -> tuple[str, ...]:
         program("mariadbd")
-        way = ("--auth-root-authentication-method=socket", f"--auth-root-socket-user={self.role}")
+        authentication = (
+            "--auth-root-authentication-method=socket",
+            f"--auth-root-socket-user={self.role}",
+        )
         return (
             program("mariadb-install-db"),
             "--no-defaults",
             f"--datadir={self.data}",
-            *way,
+            *authentication,
             "--skip-test-db",
         )
 
@@ -112,8 +115,8 @@ class ManagedMariadb(ManagedServer):
         )
 
     def ping_command(self) -> tuple[str, ...]:
-        who = (f"--socket={self.socket}", f"--user={self.role}")
-        return (program("mariadb-admin"), "--no-defaults", *who, "ping")
+        connection = (f"--socket={self.socket}", f"--user={self.role}")
+        return (program("mariadb-admin"), "--no-defaults", *connection, "ping")
 
 
 @implementer(IDatabaseEngine)
@@ -144,7 +147,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         """Start the server if ood manages it; roll back an earlier run's unfinished loads."""
         super().start(logins)
         for login in logins:
-            before = self._before(login)
+            before = self._rollback_file(login)
             if before.exists():
                 self._roll_back_later(login, before)
 
@@ -171,7 +174,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         if not login.external:
             await self._server.reach()
             await self._administer(sql.removal(login))
-        self._before(login).unlink(missing_ok=True)
+        self._rollback_file(login).unlink(missing_ok=True)
 
     def shell(self, login: Login) -> ClientProgram:
         return _as_site(login, "mariadb")
@@ -187,7 +190,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
         :raises UnavailableError: a dump is being loaded into it.
         """
-        if self._before(login).exists():
+        if self._rollback_file(login).exists():
             reason = f"a dump is being loaded into the database {login.database}"
             raise UnavailableError(reason, "try again when that has finished")
         await self._clients.dump_to(self.dumping(login), directory / self.file)
@@ -198,13 +201,13 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         MariaDB can't do that in one transaction. So the previous content is kept until the dump is
         loaded, and restored after a failure, if necessary by the next ood.
         """
-        before = self._before(login)
+        before = self._rollback_file(login)
         with open_dump(directory / self.file) as dump:
             _check_complete(dump.fileno())
             async with self._locks[before]:
                 await self._rollbacks[before].stop()
                 if not before.exists():
-                    await self._keep(login, before)
+                    await self._save_for_rollback(login, before)
                 try:
                     await to_the_end(self._replace(login, dump))
                 except BaseException:
@@ -212,14 +215,14 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                     raise
                 before.unlink()
 
-    def _before(self, login: Login) -> Path:
+    def _rollback_file(self, login: Login) -> Path:
         """Return the file with a database's previous content; it exists while a rollback may be
         needed.
         """
-        place = quote(f"{login.host}:{login.port}:{login.database}", safe="")
-        return self._directory / BEFORE / f"{place}.sql"
+        name = quote(f"{login.host}:{login.port}:{login.database}", safe="")
+        return self._directory / BEFORE / f"{name}.sql"
 
-    async def _keep(self, login: Login, before: Path) -> None:
+    async def _save_for_rollback(self, login: Login, before: Path) -> None:
         before.parent.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=before.parent) as directory:
             await self.dump(login, Path(directory))
@@ -266,21 +269,21 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return dict(parse_json(line.encode()) for line in lines)
 
     async def _query(self, login: Login, text: str) -> Sequence[str]:
-        asked = _as_site(login, "mariadb", *QUERY)
-        return await self._clients.query(asked, text, unprivileged())
+        client = _as_site(login, "mariadb", *QUERY)
+        return await self._clients.query(client, text, unprivileged())
 
     async def _administer(self, text: str) -> Sequence[str]:
         server = self._server
-        to = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
-        asked = ClientProgram(arguments=(program("mariadb"), *to, *QUERY))
-        return await self._clients.query(asked, text, server.user)
+        connection = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
+        client = ClientProgram(arguments=(program("mariadb"), *connection, *QUERY))
+        return await self._clients.query(client, text, server.user)
 
 
 def _as_site(login: Login, name: str, *options: str) -> ClientProgram:
-    to = (f"--host={login.host}", f"--port={login.port}", f"--user={login.user}")
+    connection = (f"--host={login.host}", f"--port={login.port}", f"--user={login.user}")
     secret = f"--defaults-file={SECRET_FILE}"  # must be the first option
     return ClientProgram(
-        arguments=(program(name), secret, "--protocol=TCP", *to, *options, login.database),
+        arguments=(program(name), secret, "--protocol=TCP", *connection, *options, login.database),
         secret=sql.option_file(login),
     )
 
@@ -292,5 +295,5 @@ def _check_complete(dump: int) -> None:
         os.pread(dump, EDGE_BYTES, 0),
         os.pread(dump, EDGE_BYTES, max(size - EDGE_BYTES, 0)),
     )
-    if BEGINS in begin and ENDS not in end:
+    if FIRST_LINE in begin and LAST_LINE not in end:
         raise DatabaseError("the dump is incomplete: its last line is missing")

@@ -31,7 +31,7 @@ PACKAGES = ("postgresql",)
 USUAL_PORT = 5432
 ADMINISTRATION = "postgres"
 """Database for administrative connections."""
-OWN_FORMAT = b"PGDMP"
+CUSTOM_FORMAT = b"PGDMP"
 """Magic bytes of a dump in PostgreSQL's custom format."""
 SALT_BYTES = 16
 QUERY = ("--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1")
@@ -142,7 +142,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         async with undoing(lambda: self.drop(login)):
             (encoding,) = await self._administer(port, sql.ENCODING)
             await self._administer(port, sql.new_database(login, encoding))
-            await self._administer(port, sql.own_schema(login), login.database)
+            await self._administer(port, sql.grant_schema(login), login.database)
 
     async def drop(self, login: Login) -> None:
         """Remove the database and its user, if they exist and were created by ood."""
@@ -172,8 +172,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         Dumps in SQL are also accepted.
         """
         with open_dump(directory / self.file) as dump:
-            own = os.pread(dump.fileno(), len(OWN_FORMAT), 0) == OWN_FORMAT
-            reader = (program("pg_restore"), *RESTORE) if own else sql.WITHOUT_OWNERS
+            is_custom = os.pread(dump.fileno(), len(CUSTOM_FORMAT), 0) == CUSTOM_FORMAT
+            reader = (program("pg_restore"), *RESTORE) if is_custom else sql.WITHOUT_OWNERS
             script = ("/bin/sh", "-c", REPLACING, "sh", sql.EMPTY, *reader)
             await self._clients.pipe(
                 ClientProgram(arguments=script),
@@ -189,16 +189,18 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """Run a query and return its lines. It runs as the site's role, because a database may
         contain malicious functions.
         """
-        asked = _as_site(login, "psql", *QUERY)
-        return await self._clients.query(asked, text, unprivileged())
+        client = _as_site(login, "psql", *QUERY)
+        return await self._clients.query(client, text, unprivileged())
 
     async def _administer(
         self, port: int, text: str, database: str = ADMINISTRATION
     ) -> Sequence[str]:
         server = self._server
-        to = (f"--host={server.sockets}", f"--port={port}", f"--username={server.role}")
-        asked = ClientProgram(arguments=(program("psql"), *QUERY, *to, f"--dbname={database}"))
-        return await self._clients.query(asked, text, server.user)
+        connection = (f"--host={server.sockets}", f"--port={port}", f"--username={server.role}")
+        client = ClientProgram(
+            arguments=(program("psql"), *QUERY, *connection, f"--dbname={database}")
+        )
+        return await self._clients.query(client, text, server.user)
 
 
 def _as_site(login: Login, name: str, *options: str) -> ClientProgram:

@@ -86,14 +86,14 @@ class RedisEngine:
     def start(self, logins: Sequence[Login]) -> None:
         for login in logins:
             if not login.external:
-                self._undo_load(self._place(login))
+                self._undo_load(self._server_directory(login))
                 self._server(login).start()
 
-    def _undo_load(self, place: Path) -> None:
+    def _undo_load(self, server_directory: Path) -> None:
         """Restore the previous data if ood was killed before the server had loaded a dump."""
-        before = place / BEFORE
-        if before.exists() and running_in(self._reactor, place) is None:
-            before.replace(place / DATA / SNAPSHOT)
+        before = server_directory / BEFORE
+        if before.exists() and running_in(self._reactor, server_directory) is None:
+            before.replace(server_directory / DATA / SNAPSHOT)
         before.unlink(missing_ok=True)
 
     async def leave(self) -> None:
@@ -105,7 +105,7 @@ class RedisEngine:
         for server in self._servers.values():
             await server.end()
 
-    def _place(self, login: Login) -> Path:
+    def _server_directory(self, login: Login) -> Path:
         return self._directory / str(login.port)
 
     def _server(self, login: Login) -> ServerProcess:
@@ -113,7 +113,7 @@ class RedisEngine:
             self._servers[login.port] = ServerProcess(
                 self._reactor,
                 self._clock,
-                self._place(login),
+                self._server_directory(login),
                 lambda: (find("server"), CONFIGURATION),
                 user=self._user,
             )
@@ -122,14 +122,14 @@ class RedisEngine:
     async def _ready(self, login: Login) -> None:
         if login.external:
             return
-        if not (self._place(login) / CONFIGURATION).exists():
+        if not (self._server_directory(login) / CONFIGURATION).exists():
             raise DatabaseError(f"there is no server for port {login.port}")
-        await self._server(login).ready(partial(self._answers, login))
+        await self._server(login).ready(partial(self._responds, login))
 
-    async def _answers(self, login: Login) -> bool:
+    async def _responds(self, login: Login) -> bool:
         with suppress(DatabaseError):
-            said = await self._ask(login, "PING")
-            return bool(said) and not said[0].startswith("LOADING")
+            lines = await self._query(login, "PING")
+            return bool(lines) and not lines[0].startswith("LOADING")
         return False
 
     # -- databases
@@ -144,12 +144,12 @@ class RedisEngine:
 
     async def create(self, login: Login) -> None:
         """Create a server for a site."""
-        place, user = self._place(login), self._user()
-        if place.exists():
+        server_directory, user = self._server_directory(login), self._user()
+        if server_directory.exists():
             raise TakenError(f"there is a server on port {login.port} already")
         async with undoing(lambda: self.drop(login)):
-            make_data(place, user)
-            configuration = place / CONFIGURATION
+            make_data(server_directory, user)
+            configuration = server_directory / CONFIGURATION
             write_file(configuration, _configuration(login).encode(), mode=PRIVATE_MODE)
             if user is not None:
                 os.chown(configuration, user.pw_uid, user.pw_gid)
@@ -160,34 +160,34 @@ class RedisEngine:
         if not login.external:
             await self._server(login).end()
             del self._servers[login.port]
-            shutil.rmtree(self._place(login), ignore_errors=True)
+            shutil.rmtree(self._server_directory(login), ignore_errors=True)
 
     def shell(self, login: Login) -> ClientProgram:
-        to = ("-h", login.host, "-p", str(login.port), "-n", login.database or "0")
+        connection = ("-h", login.host, "-p", str(login.port), "-n", login.database or "0")
         user = ("--user", login.user) if login.user else ()
         return ClientProgram(
-            arguments=(find("cli"), *to, *user), env={"REDISCLI_AUTH": login.password}
+            arguments=(find("cli"), *connection, *user), env={"REDISCLI_AUTH": login.password}
         )
 
     def dumping(self, login: Login) -> ClientProgram:
         shell = self.shell(login)
         return ClientProgram(arguments=(*shell.arguments, "--rdb", "-"), env=shell.env)
 
-    async def _ask(self, login: Login, question: str) -> list[str]:
+    async def _query(self, login: Login, command: str) -> list[str]:
         """Run a query as the servers' user, so that no site sees the password; return its lines."""
-        asked = self.shell(login)
-        return await self._clients.query(asked, question, self._user())
+        client = self.shell(login)
+        return await self._clients.query(client, command, self._user())
 
     async def check(self, login: Login) -> None:
         await self._ready(login)
-        said = await self._ask(login, "PING")
-        if said != ["PONG"]:
-            raise DatabaseError(f"Redis: {' '.join(said) or 'no answer'}")
+        lines = await self._query(login, "PING")
+        if lines != ["PONG"]:
+            raise DatabaseError(f"Redis: {' '.join(lines) or 'no answer'}")
 
     async def counts(self, login: Login) -> Mapping[str, int]:
         """Return the number of keys that don't expire, by database."""
         await self.check(login)
-        found = filter(None, map(_KEYS.match, await self._ask(login, "INFO keyspace")))
+        found = filter(None, map(_KEYS.match, await self._query(login, "INFO keyspace")))
         return {one[1]: int(one[2]) - int(one[3]) for one in found}
 
     async def dump(self, login: Login, directory: Path) -> None:
@@ -201,12 +201,12 @@ class RedisEngine:
                 "a dump can't be loaded into an external Redis server",
                 "copy the file to its server, and start it there",
             )
-        place, server = self._place(login), self._server(login)
-        new = self._copied(directory / self.file, place)
+        server_directory, server = self._server_directory(login), self._server(login)
+        new = self._copied(directory / self.file, server_directory)
         checking = ClientProgram(arguments=(find("check-rdb"), str(new)))
         await self._clients.run(checking, user=self._user())
         await server.end()  # the server saves its data first
-        snapshot, before = place / DATA / SNAPSHOT, place / BEFORE
+        snapshot, before = server_directory / DATA / SNAPSHOT, server_directory / BEFORE
         before.unlink(missing_ok=True)
         with suppress(FileNotFoundError):
             os.link(snapshot, before)  # one always exists, even if ood is killed
@@ -222,9 +222,9 @@ class RedisEngine:
             raise
         before.unlink(missing_ok=True)
 
-    def _copied(self, path: Path, place: Path) -> Path:
+    def _copied(self, path: Path, server_directory: Path) -> Path:
         """Return a copy of a dump that the site's server can read."""
-        new, user = place / f"{SNAPSHOT}.new", self._user()
+        new, user = server_directory / f"{SNAPSHOT}.new", self._user()
         with open_dump(path) as dump, new.open("wb") as target:
             shutil.copyfileobj(dump, target)
             target.flush()

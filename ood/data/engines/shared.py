@@ -80,7 +80,7 @@ class ManagedServer(Server, ABC):
         """Start the server if necessary; return its port."""
         if not (self.directory / PORT).exists():
             await self._initialise()
-        await self._server.ready(self._answers)
+        await self._server.ready(self._responds)
         return self.port
 
     async def _initialise(self) -> None:
@@ -91,7 +91,7 @@ class ManagedServer(Server, ABC):
         port = next(one for one in range(self.usual_port, 65536) if port_is_free(one))
         (self.directory / PORT).write_text(str(port), "ascii")
 
-    async def _answers(self) -> bool:
+    async def _responds(self) -> bool:
         try:
             await self._clients.run(ClientProgram(arguments=self.ping_command()), user=self.user)
         except DatabaseError:
