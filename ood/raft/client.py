@@ -14,6 +14,7 @@ from uuid import uuid4
 from twisted.internet.defer import Deferred, FailureGroup, race
 from twisted.internet.error import ConnectError
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from ood.common.clock import reactor_clock
@@ -51,14 +52,14 @@ RETRY_SECONDS = 0.05
 # Time without an answer after which to look for another leader: if this one is paused or cut off,
 # the others have elected one by then. It doubles with each failure, up to the second value.
 SILENCE_SECONDS = 1.0
-SILENCE_MOST_SECONDS = 8.0
+SILENCE_SECONDS_MAX = 8.0
 
 # Delay before the next member is asked for the leader, while the previous one is silent.
 STAGGER_SECONDS = 0.1
 
 # Refusals after which a call may be resent; those in _ELSEWHERE require another leader.
 _ELSEWHERE = {error.code for error in (NotLeaderError, OutcomeUnknownError, StoppedError)}
-_AGAIN = _ELSEWHERE | {BusyError.code}
+_RETRYABLE = _ELSEWHERE | {BusyError.code}
 
 # Errors after which to look for the leader through another member.
 _LOST = (ConnectionClosedError, OutcomeUnknownError, HandshakeError, ConnectError)
@@ -144,11 +145,11 @@ class RaftClient:
                 why = reason_of(error)
             except RemoteError as error:
                 why = reason_of(error)
-                if error.remote_code not in _AGAIN:
+                if error.remote_code not in _RETRYABLE:
                     raise
             if self._clock.seconds() >= deadline:
                 raise OutcomeUnknownError(f"no member answered in time; the last one: {why}")
-            await self._sleep(RETRY_SECONDS)
+            await deferLater(self._clock, RETRY_SECONDS)
         raise OutcomeUnknownError("the client was closed")
 
     async def _try(self, type: str, arguments: bytes, deadline: float) -> bytes:
@@ -170,7 +171,7 @@ class RaftClient:
         """Apply a timeout to a member's response; if it expires, lengthen the next timeout."""
 
         def too_late(_: object, __: float) -> Any:
-            self._silence = min(max(self._silence, 2 * seconds), SILENCE_MOST_SECONDS)
+            self._silence = min(max(self._silence, 2 * seconds), SILENCE_SECONDS_MAX)
             raise ConnectionClosedError(f"no answer in {seconds:.1f} s")
 
         return asked.addTimeout(seconds, self._clock, onTimeoutCancel=too_late)
@@ -212,7 +213,7 @@ class RaftClient:
 
     async def _leader_through(self, address: Any, delay: float) -> IConnection:
         """Return a connection to the leader that the member at ``address`` names."""
-        await self._sleep(delay)
+        await deferLater(self._clock, delay)
         member = await self._greet(address)
         leader = None
         try:
@@ -238,7 +239,7 @@ class RaftClient:
                     why = f"the leader at {address}: {reason_of(error)}"
             if self._clock.seconds() >= end:
                 raise ConnectionClosedError(why)
-            await self._sleep(RETRY_SECONDS)
+            await deferLater(self._clock, RETRY_SECONDS)
 
     def _greet(self, address: Any) -> Deferred[IConnection]:
         return self._in_time(Deferred.fromCoroutine(self._greeted(address)), self._silence)
@@ -257,11 +258,6 @@ class RaftClient:
         if connection is not None:
             self._lost(connection)
             _ = connection.close()
-
-    def _sleep(self, seconds: float) -> Deferred[None]:
-        done: Deferred[None] = Deferred(lambda _: timer.cancel())
-        timer = self._clock.callLater(seconds, done.callback, None)
-        return done
 
     async def close(self) -> None:
         """Close all connections; the outcome of pending commands is unknown."""

@@ -109,7 +109,7 @@ class Driver:
         self._ticked = clock.seconds()
         self._identity = raw.identity
         self._hard_state = HardState()
-        self._promise: tuple[int, str | None] | None = None  # the term and vote saved last
+        self._saved_vote: tuple[int, str | None] | None = None  # the term and vote saved last
         self._in_force = raw.configuration
         self.committed_configuration = raw.configuration
         self._snapshot_index = machine.index
@@ -214,18 +214,18 @@ class Driver:
             self._failed(error)
 
     def _handle(self, ready: Ready) -> None:
-        self._look_at_members()
+        self._update_links()
         if ready.token is None:
             # The messages only carry a commit index: callers on this node go first.
-            self._look_at_machine(ready)
+            self._update_machine(ready)
             self.outbox.send(ready.messages)
             self._save(ready)
         else:
             self.outbox.send(ready.messages)
             self._save(ready)
-            self._look_at_machine(ready)
+            self._update_machine(ready)
 
-    def _look_at_machine(self, ready: Ready) -> None:
+    def _update_machine(self, ready: Ready) -> None:
         if ready.soft_state is not None:
             self._soft_state_changed(ready.soft_state)
         if ready.snapshot is not None:
@@ -263,7 +263,7 @@ class Driver:
             # Entries without their log's origin would be taken for another log.
             self._identity = self.raw.identity
             saves.append(store.save_meta(self._identity, HardState(state.term, state.vote)))
-            self._promise = (state.term, state.vote)
+            self._saved_vote = (state.term, state.vote)
         if ready.snapshot is not None:
             saves.append(store.snapshot(ready.snapshot, True))
         if ready.truncate is not None:
@@ -272,8 +272,8 @@ class Driver:
             self.counters.entries_saved += len(ready.entries)
             saves.append(store.append(ready.entries))
         # A commit index alone isn't worth a save: the next leader resends it.
-        if state.term and (state.term, state.vote) != self._promise:
-            self._promise = (state.term, state.vote)
+        if state.term and (state.term, state.vote) != self._saved_vote:
+            self._saved_vote = (state.term, state.vote)
             saves.append(store.save_meta(self._identity, state))
         return saves or [store.append(())]
 
@@ -322,7 +322,7 @@ class Driver:
         self._members_changed()
         self._events.emit(MembershipChanged(self.committed_configuration))
 
-    def _look_at_members(self) -> None:
+    def _update_links(self) -> None:
         """Update the links: a configuration is in force before it is committed."""
         if self.raw.configuration is not self._in_force:
             self._in_force = self.raw.configuration

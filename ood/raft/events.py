@@ -85,9 +85,9 @@ class Events:
     def emit(self, event: Event) -> None:
         """Notify all subscribers; an exception in one doesn't affect the node."""
         for watcher in list(self._watchers):
-            self._tell(watcher, event)
+            self._notify(watcher, event)
 
-    def _tell(self, watcher: Watcher, event: Event) -> None:
+    def _notify(self, watcher: Watcher, event: Event) -> None:
         try:
             watcher(event)
         except Exception:

@@ -156,7 +156,7 @@ def _translated(error: RemoteError, member: str) -> RaftError:
 
 
 # Retry interval while there is no leader.
-LOOK_SECONDS = 0.02
+RETRY_SECONDS = 0.02
 
 
 class Requests:
@@ -183,11 +183,11 @@ class Requests:
         if command.data and command.session is not None and not command.sequence:
             raise ValueError("number a session's commands from 1; 0 opens it, with b'' as command")
         node = self._node
-        most = node.settings.command_bytes
-        if len(command.data) > most:
+        limit = node.settings.command_bytes
+        if len(command.data) > limit:
             return fail(
                 RaftError(
-                    f"a command of {len(command.data)} bytes; {most} are allowed",
+                    f"a command of {len(command.data)} bytes; {limit} are allowed",
                     "make it smaller, or raise Settings.command_bytes",
                 )
             )
@@ -195,7 +195,7 @@ class Requests:
         try:  # no coroutine, because this is the fast path on the leader
             done = self._propose(command, deadline)
         except (NotLeaderError, BusyError, StoppedError):
-            return self._search(command, deadline, forward=forward)
+            return self._find_leader(command, deadline, forward=forward)
         if forward:
             _ = done.addErrback(self._lost, command, deadline)
         return done
@@ -208,13 +208,13 @@ class Requests:
         """Retry the command, unless that could apply it twice."""
         error = failure.value
         if isinstance(error, NotLeaderError):
-            return self._search(command, deadline, forward=True)
+            return self._find_leader(command, deadline, forward=True)
         is_late = self._node.clock.seconds() >= deadline
         if isinstance(error, OutcomeUnknownError) and command.session is not None and not is_late:
-            return self._search(command, deadline, forward=True, unknown=error)
+            return self._find_leader(command, deadline, forward=True, unknown=error)
         return failure
 
-    def _search(
+    def _find_leader(
         self,
         command: Command,
         deadline: float,
@@ -231,7 +231,7 @@ class Requests:
             arguments=arguments,
             deadline=deadline,
             forward=forward,
-            pause=LOOK_SECONDS,
+            pause=RETRY_SECONDS,
             repeatable=command.session is not None,
         )
         return Deferred.fromCoroutine(on_leader(self._node, call, unknown))

@@ -12,6 +12,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.common.background import Background
@@ -24,14 +25,11 @@ from ood.raft.network.wire import MESSAGES, Hello, encode_messages
 
 # Shortest and longest pause before connecting again.
 RETRY_SECONDS = 0.05
-RETRY_MOST_SECONDS = 2.0
+RETRY_SECONDS_MAX = 2.0
 
 
 class Link:
-    """The connection to one member, which is reopened when lost.
-
-    :param lost: called when messages to it were lost.
-    """
+    """The connection to one member, which is reopened when lost."""
 
     log = Logger()
 
@@ -46,11 +44,11 @@ class Link:
         self.connection: IConnection | None = None
         self._links = links
         self._background = Background()
-        self._complained = ""
+        self._logged = ""
         self._stopped = False
-        self._background.run(f"link to {member}", self._keep())
+        self._background.run(f"link to {member}", self._maintain())
 
-    async def _keep(self) -> None:
+    async def _maintain(self) -> None:
         pause = RETRY_SECONDS
         while True:
             try:
@@ -58,12 +56,12 @@ class Link:
             except Exception as error:
                 if self._stopped:  # cancelling raises errors that depend on the transport
                     return
-                self._complain(error)
+                self._log_failure(error)
             else:
                 pause = RETRY_SECONDS
                 await self._use(connection)
-            await self._sleep(pause * self._links.random.uniform(0.5, 1.0))
-            pause = min(pause * 2, RETRY_MOST_SECONDS)
+            await deferLater(self._links.clock, pause * self._links.random.uniform(0.5, 1.0))
+            pause = min(pause * 2, RETRY_SECONDS_MAX)
 
     async def _connect(self) -> IConnection:
         links = self._links
@@ -76,7 +74,7 @@ class Link:
         gone: Deferred[None] = Deferred()
         connection.on_close(lambda: None if gone.called else gone.callback(None))
         self.connection = connection
-        self._complained = ""
+        self._logged = ""
         self.log.info("connected to member {member}", member=self.member)
         try:
             await gone
@@ -85,22 +83,17 @@ class Link:
             _ = connection.close()
         self._links.lost(self.member)
 
-    def _complain(self, error: Exception) -> None:
+    def _log_failure(self, error: Exception) -> None:
         """Log why the connection failed, once per reason."""
         text = reason_of(error)
-        if text != self._complained:
-            self._complained = text
+        if text != self._logged:
+            self._logged = text
             self.log.warn(
                 "no connection to member {member} at {address}: {text}",
                 member=self.member,
                 address=self.address,
                 text=text,
             )
-
-    def _sleep(self, seconds: float) -> Deferred[None]:
-        done: Deferred[None] = Deferred(lambda _: timer.cancel())
-        timer = self._links.clock.callLater(seconds, done.callback, None)
-        return done
 
     def send(self, messages: Sequence[Message]) -> bool:
         """Send messages; return False if they were lost."""
@@ -144,7 +137,6 @@ class Links:
         self.lost = lost
         self.answered = answered
         self._links: dict[str, Link] = {}
-        self._stopping: list[Deferred[None]] = []
 
     def want(self, addresses: dict[str, Any]) -> None:
         """Set the members to connect to, with their addresses."""
@@ -168,7 +160,7 @@ class Links:
     async def invoke(self, member: str, type: str, arguments: bytes) -> bytes:
         """Call a member.
 
-        :raises ConnectionClosedError: there is no connection; nothing was sent.
+        :raises NotConnectedError: there is no connection; nothing was sent.
         """
         link = self._links.get(member)
         if link is None or link.connection is None:

@@ -7,6 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.raft.core.machine import StateMachine
@@ -22,7 +23,7 @@ from ood.raft.options import Settings
 WILDCARDS = ("0.0.0.0", "[::]")  # noqa: S104  to recognize them
 
 # Members whose announced address is kept; far more than a cluster has.
-HEARD_MEMBERS = 256
+ANNOUNCED_MEMBERS_MAX = 256
 
 
 def is_wildcard(address: Any) -> bool:
@@ -58,7 +59,7 @@ class Member:
         self._identity = Identity(cluster, id)
         self._addressed = AddressedMachine(machine)
         self._first_peers = dict(peers)
-        self._heard: dict[str, Any] = {}
+        self._announced: dict[str, Any] = {}
         self._driver: Driver | None = None
         self._links: Links | None = None
         self._stopped = ""
@@ -113,9 +114,7 @@ class Member:
         return self._driver.raw.status().role if self._driver is not None else Role.FOLLOWER
 
     def sleep(self, seconds: float) -> Deferred[None]:
-        done: Deferred[None] = Deferred(lambda _: timer.cancel())
-        timer = self.clock.callLater(seconds, done.callback, None)
-        return done
+        return deferLater(self.clock, seconds)
 
     # The others
 
@@ -124,7 +123,7 @@ class Member:
         if member is None:
             return None
         # The address that a member announces is newer than the replicated one.
-        sources = (self._heard, self._addressed.addresses, self._first_peers)
+        sources = (self._announced, self._addressed.addresses, self._first_peers)
         known = [source[member] for source in sources if source.get(member) is not None]
         known.sort(key=is_wildcard)  # last: it only works on one machine
         return known[0] if known else None
@@ -161,9 +160,9 @@ class Member:
         """Record the address that a connecting member reports."""
         if hello.address is None or self.address_of(hello.id) == hello.address:
             return
-        self._heard[hello.id] = hello.address
-        while len(self._heard) > HEARD_MEMBERS:
-            del self._heard[next(iter(self._heard))]
+        self._announced[hello.id] = hello.address
+        while len(self._announced) > ANNOUNCED_MEMBERS_MAX:
+            del self._announced[next(iter(self._announced))]
         self.connect_members()
 
     def connect_members(self) -> None:
@@ -179,7 +178,7 @@ class Member:
             members |= {self._driver.leader or self.id}
             members -= {self.id}
         if not members:
-            members = {*self._first_peers, *self._heard}  # joined, but without the log yet
+            members = {*self._first_peers, *self._announced}  # joined, but without the log yet
         wanted = {member: self.address_of(member) for member in members}
         self._links.want({key: value for key, value in wanted.items() if value is not None})
 
@@ -189,7 +188,7 @@ class Member:
             self._is_removed = True
             self.connect_members()
             self.events.emit(Removed())
-        if hello.replaced and self.driver.raw.distrust():
+        if hello.replaced and self.driver.raw.stop_voting():
             self.log.error(
                 "node {id} was a member with another directory, so the others don't count on it: "
                 "remove it with leave({id!r}), then have it join with an empty directory and "

@@ -24,7 +24,7 @@ from ood.raft.network.handshake import greet
 from ood.raft.network.wire import JOIN, JOIN_LEARNER, LEAVE, TRANSFER, Hello, encode
 
 # Retry interval while another change is in progress.
-AGAIN_SECONDS = 0.1
+RETRY_SECONDS = 0.1
 
 Condition = Callable[[], bool]
 
@@ -105,17 +105,17 @@ class Members:
         forward: bool,
     ) -> Deferred[Any]:
         """Run ``here`` if this node leads, otherwise ask the leader to."""
-        call = LeaderCall(here, type, lambda: encode(argument), deadline, forward, AGAIN_SECONDS)
+        call = LeaderCall(here, type, lambda: encode(argument), deadline, forward, RETRY_SECONDS)
         return Deferred.fromCoroutine(on_leader(self._node, call))
 
     async def _join(self, peer: Any, deadline: float, *, voter: bool) -> str:
         node = self._node
-        hello = await self._ask_who(peer)
+        hello = await self._identify(peer)
         member = hello.id
         if member == node.id:
             raise ChangeError("a node can't join itself")
         if member in self._configuration().members:
-            self._check_life(hello)
+            self._check_incarnation(hello)
             if voter and member in self._configuration().learners:
                 await self._propose(lambda: node.driver.raw.promote_member(member), deadline)
         else:
@@ -139,7 +139,7 @@ class Members:
         await self._until(joined, deadline, what)
         return member
 
-    def _check_life(self, hello: Hello) -> None:
+    def _check_incarnation(self, hello: Hello) -> None:
         """Raise if a member returned with a different disk, and so has forgotten its votes."""
         known = self._configuration().incarnations.get(hello.id)
         if known is not None and known != hello.incarnation:
@@ -147,7 +147,7 @@ class Members:
                 f"{hello.id} is a member, but lost its disk", "remove it first: leave(its id)"
             )
 
-    async def _ask_who(self, peer: Any) -> Hello:
+    async def _identify(self, peer: Any) -> Hello:
         node = self._node
         connection = await connect(node.links.transport, peer)
         # Without an origin, a node with another log isn't refused here but in _join, with advice.
@@ -161,7 +161,7 @@ class Members:
             raise ChangeError(f"{member} is no member", "see Node.peers")
         if self._configuration().voters == {member}:
             raise ChangeError(f"{member} is the last member", "stop it instead")
-        self._check_rest(member)
+        self._check_quorum_without(member)
         await self._propose(lambda: self._node.driver.raw.remove_member(member), deadline)
 
         def gone() -> bool:
@@ -169,7 +169,7 @@ class Members:
 
         await self._until(gone, deadline, f"removing {member}")
 
-    def _check_rest(self, gone: str) -> None:
+    def _check_quorum_without(self, gone: str) -> None:
         """:raises ChangeError: the voters that stay could no longer elect a leader."""
         voters = self._configuration().voters
         rest = voters - {gone}
@@ -189,12 +189,12 @@ class Members:
             try:
                 propose()
             except (BusyError, ChangeError) as error:
-                if node.clock.seconds() + AGAIN_SECONDS >= deadline or _is_final(error):
+                if node.clock.seconds() + RETRY_SECONDS >= deadline or _is_final(error):
                     raise
             else:
                 node.driver.wake()
                 return
-            await node.sleep(AGAIN_SECONDS)
+            await node.sleep(RETRY_SECONDS)
 
     async def _transfer(self, member: str | None, deadline: float) -> str:
         node = self._node

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from ood.raft.core.types import Append, Heartbeat, Message
 
 # Maximum delay before a follower learns of a commit; reads on the follower wait for it.
-NEWS_SECONDS = 0.002
+COMMIT_DELAY_SECONDS = 0.002
 
 
 class Outbox:
@@ -46,7 +46,7 @@ class Outbox:
     def _hold(self, message: Heartbeat) -> None:
         self._held[message.target] = message
         if self._timer is None:
-            self._timer = self._clock.callLater(NEWS_SECONDS, self._release)
+            self._timer = self._clock.callLater(COMMIT_DELAY_SECONDS, self._release)
 
     def _release(self) -> None:
         self._timer = None

@@ -220,16 +220,13 @@ class TcpTransport:
             raise
 
     def _build(self, ready: Callable[[TcpConnection], object]) -> TcpConnection:
-        connection = TcpConnection(ready, secure=self._tls is not None)
+        def on_ready(connection: TcpConnection) -> None:
+            timer.cancel()
+            ready(connection)
+
+        connection = TcpConnection(on_ready, secure=self._tls is not None)
         self._open.add(connection)
         timer = self._clock.callLater(CONNECT_SECONDS, connection.abort)
-        ready_before = ready
-
-        def now_ready(connection: TcpConnection) -> None:
-            timer.cancel()
-            ready_before(connection)
-
-        connection._ready = now_ready
 
         def gone() -> None:
             self._open.discard(connection)

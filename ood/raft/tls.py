@@ -37,17 +37,17 @@ class TlsOptions:
     key: str | os.PathLike[str]
     authority: str | os.PathLike[str]
 
-    def _own(self) -> ssl.PrivateCertificate:
+    def _private_certificate(self) -> ssl.PrivateCertificate:
         pem = _read(self.certificate, "certificate", read_certificates)
         pem += _read(self.key, "key", read_key)
         try:
-            own: ssl.PrivateCertificate = ssl.PrivateCertificate.loadPEM(pem)  # type: ignore[no-untyped-call]
+            certificate_and_key: ssl.PrivateCertificate = ssl.PrivateCertificate.loadPEM(pem)  # type: ignore[no-untyped-call]
         except crypto.Error as error:
             raise RaftError(
                 f"{self.certificate} and {self.key} are no certificate with its key: {error}",
                 "give PEM files that belong together",
             ) from error
-        return own
+        return certificate_and_key
 
     def _trust(self) -> ssl.Certificate:
         try:
@@ -59,17 +59,19 @@ class TlsOptions:
 
     def server(self) -> ssl.CertificateOptions:
         """Return options for a listener, which requests the peer's certificate."""
-        own = self._own()
+        certificate_and_key = self._private_certificate()
         return ssl.CertificateOptions(
-            privateKey=own.privateKey.original,
-            certificate=own.original,
+            privateKey=certificate_and_key.privateKey.original,
+            certificate=certificate_and_key.original,
             trustRoot=self._trust(),
             raiseMinimumTo=ssl.TLSVersion.TLSv1_2,
         )
 
     def client(self, host: str) -> IOpenSSLClientConnectionCreator:
         """Return options for a connection to ``host``."""
-        return ssl.optionsForClientTLS(host, trustRoot=self._trust(), clientCertificate=self._own())
+        return ssl.optionsForClientTLS(
+            host, trustRoot=self._trust(), clientCertificate=self._private_certificate()
+        )
 
 
 def _read(

@@ -177,7 +177,7 @@ class Wal:
 
     def _save_meta(self) -> None:
         assert self._identity is not None
-        self._meta.save(self._identity, self._hard_state, self._segments.place)
+        self._meta.save(self._identity, self._hard_state, self._segments.position)
 
     def _write_log(self, truncate: int | None, entries: Sequence[Entry]) -> None:
         records: list[tuple[int, int, int, bytes]] = []
@@ -190,9 +190,9 @@ class Wal:
             self._append(records, last)
 
     def _append(self, records: list[tuple[int, int, int, bytes]], last_index: int) -> None:
-        segment, _ = self._segments.place
+        segment, _ = self._segments.position
         self._segments.append(records, last_index, self._floor)
-        if segment != self._segments.place[0]:
+        if segment != self._segments.position[0]:
             self._save_meta()  # or the loss of the new segment would go unnoticed
 
     def write_snapshot_file(self, snapshot: Snapshot) -> None:
@@ -245,9 +245,9 @@ class Wal:
         """Seal the log and release the directory."""
         try:
             if self._failed is None:
-                place = self._segments.place
+                position = self._segments.position
                 self._segments.close()
-                if place != self._segments.place:
+                if position != self._segments.position:
                     self._save_meta()
         finally:
             self._segments.abandon()

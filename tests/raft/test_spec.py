@@ -20,7 +20,7 @@ from ood.raft.sim import faults, trace
 from ood.raft.sim.clients import SimulatedClient
 from ood.raft.sim.member import SimulatedMember
 from ood.raft.sim.trace import Tracer
-from ood.raft.sim.world import Weather, World
+from ood.raft.sim.world import FaultRates, World
 
 SPECIFICATION = Path(__file__).parents[2] / "docs" / "raft-spec" / "Raft.tla"
 
@@ -41,8 +41,8 @@ class TracedWorld(World):
     """Records the nodes' actions."""
 
     def __init__(self, random: Random) -> None:
-        weather = Weather(loss=0.02, duplicate=0.02, straggler=0.05, delays=(1, 6), sync=(1, 8))
-        super().__init__(random, Options(heartbeat_ticks=2), weather)
+        rates = FaultRates(loss=0.02, duplicate=0.02, straggler=0.05, delays=(1, 6), sync=(1, 8))
+        super().__init__(random, Options(heartbeat_ticks=2), rates)
         self.incarnations = self.tearing = False
         self.tracer = self.monitors.tracer = Tracer()
 
@@ -65,7 +65,7 @@ def actions(seed: int) -> list[tuple[str, str, int | str]]:
         world.boot(world.add(name, NODES))
     for name in ("p", "q"):
         world.later(50, SimulatedClient(world, name, []).begin)
-    world.later(150, faults.plague, world, KINDS, LENGTH)
+    world.later(150, faults.inject, world, KINDS, LENGTH)
     world.run_until(LENGTH)
     return world.tracer.actions
 

@@ -41,18 +41,18 @@ def target(
     if current.joint:
         raise ChangeInProgressError("the last change is not finished", "retry when it is")
     wanted = current.voters if voters is None else frozenset(voters)
-    taught = (current.learners if learners is None else frozenset(learners)) - wanted
+    new_learners = (current.learners if learners is None else frozenset(learners)) - wanted
     _check(wanted)
     joint = len(wanted ^ current.voters) > 1
-    demoted = taught & current.voters if joint else frozenset()
+    demoted = new_learners & current.voters if joint else frozenset()
     known = {**current.incarnations, **(incarnations or {})}
-    members = wanted | taught | (current.voters if joint else frozenset())
+    members = wanted | new_learners | (current.voters if joint else frozenset())
     return Configuration(
         voters=wanted,
         voters_outgoing=current.voters if joint else frozenset(),
-        learners=taught - demoted,
+        learners=new_learners - demoted,
         learners_next=demoted,
-        promote=frozenset(promote) & taught,
+        promote=frozenset(promote) & new_learners,
         incarnations={name: known[name] for name in sorted(members) if name in known},
     )
 
@@ -64,7 +64,7 @@ def _check(voters: frozenset[str]) -> None:
         raise ChangeError("a member's id may not be empty")
 
 
-def left(current: Configuration) -> Configuration:
+def leave_joint(current: Configuration) -> Configuration:
     """Return the configuration that follows a joint one."""
     learners = current.learners | current.learners_next
     members = current.voters | learners
@@ -106,9 +106,8 @@ class History:
 
     def learn(self, entries: Iterable[Entry]) -> None:
         """Record the configurations in ``entries``, ignoring those already known."""
-        for entry in [
-            entry for entry in entries if entry.kind
-        ]:  # fast: most are commands, which are 0
+        # Most entries are commands, whose kind is 0; a comprehension skips them fastest.
+        for entry in [entry for entry in entries if entry.kind]:
             if entry.kind is EntryKind.CONFIGURATION and entry.index > self.index:
                 self._indexes.append(entry.index)
                 self._configurations.append(decode(entry.data))

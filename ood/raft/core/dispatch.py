@@ -30,7 +30,7 @@ _ANSWERS = (VoteReply, AppendReply, HeartbeatReply, SnapshotReply)
 
 def _on_timeout_now(core: Core, message: TimeoutNow) -> None:
     if core.leader == message.source and core.promotable:
-        election.campaign_for_real(core, transfer=True)
+        election.start_election(core, transfer=True)
 
 
 _HANDLERS: dict[type, Callable[[Core, Any], None]] = {
@@ -55,7 +55,7 @@ def step(core: Core, message: Message, sender: Identity | None) -> None:
     if message.term > core.term and not _adopt(core, message):
         return
     if message.term < core.term and not _is_pre_vote(message):
-        _answer_past(core, message)
+        _reject_stale(core, message)
         return
     _HANDLERS[type(message)](core, message)
 
@@ -73,7 +73,7 @@ def _known(core: Core, message: Message, sender: Identity | None) -> bool:
         return False
     if not same_log(sender.origin, core.identity.origin):
         return False
-    core.heard_origin = sender.origin
+    core.sender_origin = sender.origin
     if not sender.incarnation or not isinstance(message, _ANSWERS):
         return True
     core.incarnations[sender.id] = sender.incarnation
@@ -98,7 +98,7 @@ def _adopt(core: Core, message: Message) -> bool:
     return True
 
 
-def _answer_past(core: Core, message: Message) -> None:
+def _reject_stale(core: Core, message: Message) -> None:
     """Tell a deposed leader about the newer term."""
     if isinstance(message, _FROM_LEADER):
         core.send(HeartbeatReply(core.id, message.source, core.term))

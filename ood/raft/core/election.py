@@ -18,7 +18,7 @@ def campaign(core: Core) -> None:
         _ask(core, core.term + 1, pre=True)
 
 
-def campaign_for_real(core: Core, *, transfer: bool = False) -> None:
+def start_election(core: Core, *, transfer: bool = False) -> None:
     """Start a new term and request votes."""
     roles.become_candidate(core)
     _count(core, core.id, True)
@@ -48,7 +48,7 @@ def on_request(core: Core, message: VoteRequest) -> None:
     A node may be a voter without knowing it yet, and must vote then, too.
     """
     new_enough = core.log.up_to_date(message.last_index, message.last_term)
-    granted = _free(core, message) and new_enough and not core.forgetful
+    granted = _free(core, message) and new_enough and not core.lacks_acknowledged
     if message.pre:
         term = message.term if granted else core.term
         core.send(VoteReply(core.id, message.source, term, granted, True))
@@ -79,7 +79,7 @@ def _count(core: Core, voter: str, granted: bool) -> None:
     if result is VoteTally.LOST:
         roles.become_follower(core, core.term, None)
     elif result is VoteTally.WON and core.role is Role.PRE_CANDIDATE:
-        campaign_for_real(core)
+        start_election(core)
     elif result is VoteTally.WON:
         roles.become_leader(core)
 

@@ -16,7 +16,7 @@ from ood.raft.core.types import (
 )
 
 
-def hear(core: Core, message: Append | Heartbeat | SnapshotChunk) -> None:
+def follow(core: Core, message: Append | Heartbeat | SnapshotChunk) -> None:
     """Follow the leader that sent the message."""
     if core.leading:
         raise SafetyError(f"{message.source} and {core.id} both lead term {core.term}")
@@ -27,7 +27,7 @@ def hear(core: Core, message: Append | Heartbeat | SnapshotChunk) -> None:
 
 def on_append(core: Core, message: Append) -> None:
     """Accept entries that continue this log, or reply where the logs may match."""
-    hear(core, message)
+    follow(core, message)
     log, previous = core.log, message.previous_index
     if previous < log.committed:
         # Committed entries match everywhere, and may be compacted here.
@@ -65,9 +65,9 @@ def on_heartbeat(core: Core, message: Heartbeat) -> None:
     missing, the disk has lost acknowledged data: the node requests it again, and neither votes nor
     confirms anything until it has caught up.
     """
-    hear(core, message)
+    follow(core, message)
     if message.commit > core.log.last_index:
-        core.owed = max(core.owed, message.commit)
+        core.acknowledged = max(core.acknowledged, message.commit)
         _reject(core, message.source, message.commit, core.log.last_index, lost=True)
         return
     core.log.commit_to(message.commit)

@@ -40,7 +40,7 @@ def append(core: Core, change: Configuration) -> tuple[int, int]:
     """Append a configuration to the log, which puts it in force."""
     index = core.log.last_index + 1
     entry = Entry(index, core.term, EntryKind.CONFIGURATION, configurations.encode(change))
-    core.append_own(entry)
+    core.append_as_leader(entry)
     core.history.learn((entry,))
     roles.track_members(core)
     return index, core.term
@@ -56,28 +56,28 @@ def after_commit(core: Core) -> None:
         return
     current = core.configuration
     if current.joint:
-        append(core, configurations.left(current))
+        append(core, configurations.leave_joint(current))
     elif core.id not in current.voters:
         transfer.hand_to_best(core)
         roles.become_follower(core, core.term, None)
 
 
-def tend(core: Core) -> None:
+def maintain(core: Core) -> None:
     """Record new incarnations and promote learners that caught up; called once per heartbeat."""
     if core.history.index > core.log.committed or not core.committed_in_term:
         return
     if core.configuration.joint or core.transferee:
         return
-    news = _unnoted(core)
+    new = _new_incarnations(core)
     ready = [name for name in sorted(core.configuration.promote) if _caught_up(core, name)]
     if ready:
         current = core.configuration
-        propose(core, voters=current.voters | {ready[0]}, incarnations=news)
-    elif news:
-        propose(core, incarnations=news)
+        propose(core, voters=current.voters | {ready[0]}, incarnations=new)
+    elif new:
+        propose(core, incarnations=new)
 
 
-def _unnoted(core: Core) -> dict[str, str]:
+def _new_incarnations(core: Core) -> dict[str, str]:
     known = core.configuration.incarnations
     return {
         name: core.incarnations[name]

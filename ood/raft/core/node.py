@@ -95,7 +95,7 @@ class RawNode:
         core.heartbeat_elapsed += count
         if core.leading and core.heartbeat_elapsed >= core.options.heartbeat_ticks:
             core.heartbeat_elapsed = 0
-            membership.tend(core)
+            membership.maintain(core)
             reads.begin_round(core)
             core.dirty = True
 
@@ -117,7 +117,7 @@ class RawNode:
         if log.bytes_after(log.committed) > core.options.uncommitted_bytes:
             raise BusyError("too many commands wait for a majority", "slow down and retry")
         index = log.last_index + 1
-        core.append_own(Entry(index, core.term, EntryKind.COMMAND, data, session, sequence))
+        core.append_as_leader(Entry(index, core.term, EntryKind.COMMAND, data, session, sequence))
         return index, core.term
 
     def _may_propose(self) -> None:
@@ -215,8 +215,8 @@ class RawNode:
         core = self._core
         return bool(
             core.dirty
-            or core.now_box
-            or core.after_box
+            or core.messages
+            or core.messages_after
             or core.log.unsaved
             or core.log.unapplied
             or core.restored
@@ -279,18 +279,18 @@ class RawNode:
         truncate, entries = log.take_unsaved()
         token = log.write_token()
         hard = HardState(core.term, core.vote, log.committed)
-        news = hard if changed or hard != core.hard else None
+        to_save = hard if changed or hard != core.hard else None
         core.hard, core.saved_origin = hard, core.identity.origin
         core.term_writes.append((token.sequence, core.term))
-        return news, truncate, entries, token
+        return to_save, truncate, entries, token
 
     def _take_messages(
         self, token: WriteToken | None
     ) -> tuple[tuple[Message, ...], tuple[Message, ...]]:
         """Split the messages; those that depend on a new term or vote wait until it is durable."""
         core = self._core
-        early, late = core.now_box, core.after_box
-        core.now_box, core.after_box = [], []
+        early, late = core.messages, core.messages_after
+        core.messages, core.messages_after = [], []
         if token is None and not core.log.saving:
             return (*early, *late), ()
         if core.durable_term != core.term:
@@ -347,7 +347,7 @@ class RawNode:
         """Whether ``member`` is recorded with a different incarnation, perhaps an older one."""
         return self.configuration.incarnations.get(member, incarnation) != incarnation
 
-    def distrust(self) -> bool:
+    def stop_voting(self) -> bool:
         """Stop voting if this node was just bootstrapped although the cluster already knows it.
 
         Return whether it stopped. If its log is longer, the others may be the outdated ones.
@@ -355,7 +355,7 @@ class RawNode:
         core = self._core
         if not core.founding or core.log.last_index > start.FIRST_INDEX:
             return False
-        core.owed = sys.maxsize
+        core.acknowledged = sys.maxsize
         roles.become_follower(core, core.term, None)
         return True
 

@@ -21,7 +21,7 @@ class Progress:
     :ivar next: the next entry to send.
     :ivar round: the last round it confirmed.
     :ivar active: heard from since the last check of the quorum.
-    :ivar told: the commit index last sent to it.
+    :ivar sent_commit: the commit index last sent to it.
     """
 
     def __init__(self, next_index: int) -> None:
@@ -31,7 +31,7 @@ class Progress:
         self.paused = False  # a probe or a chunk is unanswered
         self.round = 0
         self.active = False
-        self.told = 0
+        self.sent_commit = 0
         self.snapshot: Snapshot | None = None
         self.offset = 0
         self._in_flight: deque[tuple[int, int]] = deque()  # last index, bytes

@@ -68,8 +68,8 @@ def begin_round(core: Core) -> None:
         if name == core.id:
             progress.round = core.round
             continue
-        progress.told = min(progress.match, committed)
-        core.send(Heartbeat(core.id, name, core.term, progress.told, core.round))
+        progress.sent_commit = min(progress.match, committed)
+        core.send(Heartbeat(core.id, name, core.term, progress.sent_commit, core.round))
 
 
 def _finish(core: Core) -> None:

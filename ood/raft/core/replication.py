@@ -49,22 +49,22 @@ def feed(core: Core, name: str, progress: Progress) -> None:
         progress.sent(progress.next - 1 + len(entries), size)
     if progress.flow is Flow.SNAPSHOT:
         snapshots.feed(core, name, progress)
-    _tell_commit(core, name, progress)
+    _send_commit(core, name, progress)
 
 
 def _append(
     core: Core, name: str, progress: Progress, previous_term: int, entries: tuple[Entry, ...]
 ) -> None:
     previous, committed = progress.next - 1, core.log.committed
-    progress.told = min(committed, previous + len(entries))
+    progress.sent_commit = min(committed, previous + len(entries))
     core.send(Append(core.id, name, core.term, previous, previous_term, committed, entries))
 
 
-def _tell_commit(core: Core, name: str, progress: Progress) -> None:
+def _send_commit(core: Core, name: str, progress: Progress) -> None:
     """Send the commit index to an idle follower; a busy one gets it with its next entries."""
     known = min(progress.match, core.log.committed)
-    if known > progress.told and not progress.in_flight:
-        progress.told = known
+    if known > progress.sent_commit and not progress.in_flight:
+        progress.sent_commit = known
         core.send(Heartbeat(core.id, name, core.term, known))
 
 
@@ -99,10 +99,10 @@ def on_heartbeat_reply(core: Core, message: HeartbeatReply) -> None:
     progress.round = max(progress.round, message.round)
     progress.alive()
     if progress.flow is Flow.REPLICATE and progress.match < core.log.last_index:
-        _nudge(core, message.source, progress)
+        _send_empty_append(core, message.source, progress)
 
 
-def _nudge(core: Core, name: str, progress: Progress) -> None:
+def _send_empty_append(core: Core, name: str, progress: Progress) -> None:
     """Send an empty append to find out whether earlier entries have arrived."""
     previous_term = core.log.term(progress.next - 1)
     if previous_term is not None:

@@ -21,11 +21,11 @@ def reset(core: Core, term: int) -> None:
     core.transferee = None
     core.handed_over = False
     core.incoming = None
-    rewind(core)
+    reset_election_timer(core)
     reads.drop(core)
 
 
-def rewind(core: Core) -> None:
+def reset_election_timer(core: Core) -> None:
     """Restart the election timer with a new random length."""
     core.election_elapsed = core.heartbeat_elapsed = 0
     core.timeout = core.options.election_ticks + core.jitter(core.options.election_ticks)
@@ -55,7 +55,7 @@ def become_leader(core: Core) -> None:
     core.round = 0
     track_members(core)
     index = core.log.last_index + 1
-    core.append_own(Entry(index, core.term, EntryKind.NOOP))
+    core.append_as_leader(Entry(index, core.term, EntryKind.NOOP))
 
 
 def track_members(core: Core) -> None:

@@ -65,7 +65,7 @@ def on_chunk(core: Core, message: SnapshotChunk) -> None:
     A snapshot of entries that are known to be committed changes nothing, nor does one that matches
     the log: the entries after it stay.
     """
-    follower.hear(core, message)
+    follower.follow(core, message)
     log, metadata = core.log, message.metadata
     if metadata.index > log.committed and log.term(metadata.index) == metadata.term:
         log.commit_to(metadata.index)

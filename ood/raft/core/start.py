@@ -54,7 +54,7 @@ def load(
     core.hard = stored.hard_state
     core.term, core.vote = _term(stored.hard_state, log.last_term)
     core.durable_term = stored.hard_state.term
-    core.owed = stored.hard_state.commit
+    core.acknowledged = stored.hard_state.commit
     if identity.incarnation:
         core.incarnations[identity.id] = identity.incarnation
     if options.lease_reads and core.term:
@@ -68,7 +68,7 @@ def load(
         core.identity = structs.replace(identity, origin=OLD_ORIGIN)
     if bootstrap is not None:
         _check_first_members(core, bootstrap.voters)
-    roles.rewind(core)
+    roles.reset_election_timer(core)
     return core
 
 

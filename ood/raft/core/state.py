@@ -59,9 +59,9 @@ class Core:
     :ivar dirty: whether something happened that may let a leader commit or send.
     :ivar durable_term: the term that is on disk, with its vote.
     :ivar founding: whether this node was started as a founding member.
-    :ivar owed: an index that this node once held; a shorter log means that entries were lost.
+    :ivar acknowledged: an index that this node once held; a shorter log has lost entries.
     :ivar saved_origin: the log's origin as it was handed out for saving.
-    :ivar heard_origin: the log origin of the last message's sender.
+    :ivar sender_origin: the log origin of the last message's sender.
     """
 
     identity: Identity
@@ -93,12 +93,12 @@ class Core:
     dirty: bool = False
     durable_term: int = 0
     founding: bool = False
-    owed: int = 0
+    acknowledged: int = 0
     saved_origin: str = ""
-    heard_origin: str = ""
+    sender_origin: str = ""
     term_writes: deque[tuple[int, int]] = field(default_factory=deque)
-    now_box: list[Message] = field(default_factory=list)
-    after_box: list[Message] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
+    messages_after: list[Message] = field(default_factory=list)
     read_states: list[ReadState] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -119,10 +119,10 @@ class Core:
         While the configuration that removes it is uncommitted, the others may need its longer log
         to continue (thesis, 4.2.2); its own vote doesn't count then.
         """
-        known, own = self.configuration.incarnations.get(self.id), self.identity.incarnation
-        if known and own and known != own:
+        known, incarnation = self.configuration.incarnations.get(self.id), self.identity.incarnation
+        if known and incarnation and known != incarnation:
             return False  # this disk is not the one the cluster relies on
-        if self.forgetful:
+        if self.lacks_acknowledged:
             return False
         if self.id in self.configuration.all_voters:
             return True
@@ -130,9 +130,9 @@ class Core:
         return self.history.index > committed and self.id in self.history.at(committed).all_voters
 
     @property
-    def forgetful(self) -> bool:
+    def lacks_acknowledged(self) -> bool:
         """Whether this node lacks entries that it has acknowledged: its vote could lose them."""
-        return self.log.last_index < self.owed
+        return self.log.last_index < self.acknowledged
 
     @property
     def changed(self) -> bool:
@@ -154,17 +154,17 @@ class Core:
 
     def send(self, message: Message) -> None:
         """Send a message that doesn't depend on this node's disk."""
-        self.now_box.append(message)
+        self.messages.append(message)
 
     def send_after(self, message: Message) -> None:
         """Send a message once the current state is durable."""
-        self.after_box.append(message)
+        self.messages_after.append(message)
 
     def acknowledge(self, target: str, index: int) -> None:
         """Acknowledge the verified part of this log; one answer for many messages."""
-        if len(self.heard_origin) > len(self.identity.origin):
-            self.identity = structs.replace(self.identity, origin=self.heard_origin)
-        box = self.after_box
+        if len(self.sender_origin) > len(self.identity.origin):
+            self.identity = structs.replace(self.identity, origin=self.sender_origin)
+        box = self.messages_after
         last = box[-1] if box else None
         known = (target, self.term, False)
         if isinstance(last, AppendReply) and (last.target, last.term, last.rejected) == known:
@@ -172,7 +172,7 @@ class Core:
             box.pop()
         box.append(AppendReply(self.id, target, self.term, index))
 
-    def append_own(self, entry: Entry) -> None:
+    def append_as_leader(self, entry: Entry) -> None:
         """Append an entry of this leader's term."""
         self.log.append((entry,))
         self.dirty = True

@@ -9,11 +9,11 @@ from ood.errors import OodError
 from ood.raft.core.machine import SessionError
 from ood.raft.sim.linearizability import Call
 from ood.raft.sim.member import SimulatedMember
-from ood.raft.sim.monitors import BrokenPromiseError
+from ood.raft.sim.monitors import InvariantError
 from ood.raft.sim.registers import RegisterOperation, encode
 from ood.raft.sim.world import World
 
-PATIENCE = 150
+TIMEOUT = 150
 """Units of time after which a client tries again elsewhere."""
 
 TRIES = 12
@@ -61,12 +61,12 @@ class SimulatedClient:
         if self._tries > TRIES or self.stopped:
             self._finish(None, None)
             return
-        self._world.later(PATIENCE, self._give_up, self._attempt)
+        self._world.later(TIMEOUT, self._give_up, self._attempt)
         self._world.later(self._world.random.randint(1, 3), self._ask, self._attempt)
 
     def _target(self) -> SimulatedMember | None:
         """Return a random node, favoring those that believe they lead."""
-        up = [m for m in self._world.own() if m.raw and m.id not in self._world.paused]
+        up = [m for m in self._world.monitored() if m.raw and m.id not in self._world.paused]
         leaders = [m for m in up if m.core.leading]
         if leaders and self._world.random.random() < 0.8:
             up = leaders
@@ -109,7 +109,7 @@ class SimulatedClient:
 
         def reply(known: bool, result: Any) -> None:
             if known and result != first:
-                raise BrokenPromiseError(f"a repeated command is applied once: {operation}")
+                raise InvariantError(f"a repeated command is applied once: {operation}")
 
         member = self._target()
         if member is not None:

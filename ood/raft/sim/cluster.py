@@ -42,15 +42,15 @@ class Cluster(ABC):
     def post(self, source: SimulatedMember, message: Message) -> None:
         """Carry a message, or lose it."""
 
-    def looked(self, member: SimulatedMember) -> None:
+    def observe(self, member: SimulatedMember) -> None:
         """Check a node's invariants after a step."""
-        member.monitors.looked(member)
+        member.monitors.observe(member)
 
-    def own(self) -> list[SimulatedMember]:
+    def monitored(self) -> list[SimulatedMember]:
         """Return the members, except those that bootstrapped another cluster by mistake."""
         return [member for member in self.members.values() if member.monitors is self.monitors]
 
     def leader(self) -> SimulatedMember | None:
         """Return the leader of the highest term."""
-        leaders = [m for m in self.own() if m.raw and m.core.role is Role.LEADER]
+        leaders = [m for m in self.monitored() if m.raw and m.core.role is Role.LEADER]
         return max(leaders, key=lambda m: m.core.term, default=None)

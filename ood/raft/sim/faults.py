@@ -9,19 +9,19 @@ from ood.raft.core.types import Configuration
 from ood.raft.errors import DamagedLogError, WrongLogError
 from ood.raft.sim.disk import LogDisk
 from ood.raft.sim.member import SimulatedMember
-from ood.raft.sim.monitors import BrokenPromiseError
+from ood.raft.sim.monitors import InvariantError
 from ood.raft.sim.world import World
 
-CALM = (60, 250)
+FAULT_INTERVAL = (60, 250)
 """Range of time between two faults."""
 
-LONG = (50, 500)
+FAULT_DURATION = (50, 500)
 """Duration of a fault."""
 
 Fault = Callable[[World], None]
 
 
-def _someone(world: World) -> SimulatedMember | None:
+def _pick_member(world: World) -> SimulatedMember | None:
     up = [m for m in world.members.values() if m.raw and m.id not in world.paused]
     leader = world.leader()
     if leader in up and world.random.random() < 0.5:
@@ -31,7 +31,7 @@ def _someone(world: World) -> SimulatedMember | None:
 
 def _cut(world: World, pairs: set[tuple[str, str]]) -> None:
     world.cut |= pairs
-    world.later(world.random.randint(*LONG), world.cut.difference_update, pairs)
+    world.later(world.random.randint(*FAULT_DURATION), world.cut.difference_update, pairs)
 
 
 def split(world: World) -> None:
@@ -45,7 +45,7 @@ def split(world: World) -> None:
 
 def isolate(world: World) -> None:
     """Cut off a node, in one or both directions."""
-    member = _someone(world)
+    member = _pick_member(world)
     if member is None:
         return
     kind = world.random.choice(("both", "deaf", "mute"))
@@ -69,7 +69,7 @@ def break_link(world: World) -> None:
 
 def crash(world: World) -> None:
     """Kill a node and start it again later."""
-    member = _someone(world)
+    member = _pick_member(world)
     if member is not None:
         world.crash(member)
         world.later(world.random.randint(10, 400), restart, world, member)
@@ -90,17 +90,17 @@ def restart(world: World, member: SimulatedMember) -> None:
 
 def pause(world: World) -> None:
     """Stop a process for a while (SIGSTOP, a virtual machine that is moved)."""
-    member = _someone(world)
+    member = _pick_member(world)
     if member is not None:
         world.pause(member)
-        world.later(world.random.randint(*LONG), world.resume, member)
+        world.later(world.random.randint(*FAULT_DURATION), world.resume, member)
 
 
 def slow_disk(world: World) -> None:
-    member = _someone(world)
+    member = _pick_member(world)
     if member is not None:
         world.slow.add(member.id)
-        world.later(world.random.randint(*LONG), world.slow.discard, member.id)
+        world.later(world.random.randint(*FAULT_DURATION), world.slow.discard, member.id)
 
 
 def transfer(world: World) -> None:
@@ -124,7 +124,7 @@ def change_members(world: World) -> None:
     leader = world.leader()
     if world.wiped or leader is None or leader.raw is None or leader.id in world.paused:
         return
-    names = sorted(member.id for member in world.own())
+    names = sorted(member.id for member in world.monitored())
     world.random.shuffle(names)
     voters = names[: world.random.randint(min(2, len(names)), len(names))]
     learners = [name for name in names if name not in voters and world.random.random() < 0.5]
@@ -138,7 +138,7 @@ def change_members(world: World) -> None:
 
 def snapshot(world: World) -> None:
     """Have a node compact its log."""
-    member = _someone(world)
+    member = _pick_member(world)
     if member is not None and member.machine.index:
         member.snapshot()
 
@@ -164,7 +164,7 @@ def shorten(world: World) -> None:
         _start_anew(world, member)
         return
     if member.disk.load() != held:
-        raise BrokenPromiseError(f"shortened logs are refused: {member.id} begins with less")
+        raise InvariantError(f"shortened logs are refused: {member.id} begins with less")
     restart(world, member)
 
 
@@ -209,7 +209,7 @@ def correct(world: World, member: SimulatedMember) -> None:
         _start_anew(world, member)
     else:
         if has_begun:
-            raise BrokenPromiseError(f"{member.id} takes part with another cluster's log")
+            raise InvariantError(f"{member.id} takes part with another cluster's log")
 
 
 def _knows(member: SimulatedMember, names: list[str]) -> bool:
@@ -257,12 +257,12 @@ ALL: dict[str, Fault] = {
 }
 
 
-def plague(world: World, kinds: list[str], end: int) -> None:
+def inject(world: World, kinds: list[str], end: int) -> None:
     """Inject faults until the end."""
     if world.now >= end or not kinds:
         return
     ALL[world.random.choice(kinds)](world)
-    world.later(world.random.randint(*CALM), plague, world, kinds, end)
+    world.later(world.random.randint(*FAULT_INTERVAL), inject, world, kinds, end)
 
 
 def heal(world: World) -> None:

@@ -179,9 +179,9 @@ def _leave_some(content: bytearray, offset: int, data: bytes | None, random: Ran
             _change(content, offset, None)
         return
     end = offset + len(data)
-    place = offset
-    while place < end:
-        stop = min(end, (place // SECTOR_BYTES + 1) * SECTOR_BYTES)
+    position = offset
+    while position < end:
+        stop = min(end, (position // SECTOR_BYTES + 1) * SECTOR_BYTES)
         if random.random() < 0.5:
-            _change(content, place, data[place - offset : stop - offset])
-        place = stop
+            _change(content, position, data[position - offset : stop - offset])
+        position = stop

@@ -13,16 +13,16 @@ from ood.raft.sim.clients import SimulatedClient
 from ood.raft.sim.disk import LogDisk
 from ood.raft.sim.linearizability import Call, violations
 from ood.raft.sim.member import SimulatedMember
-from ood.raft.sim.monitors import BrokenPromiseError, Monitors
+from ood.raft.sim.monitors import InvariantError, Monitors
 from ood.raft.sim.registers import RegisterOperation, Registers, encode
-from ood.raft.sim.world import TICK, Weather, World
+from ood.raft.sim.world import TICK, FaultRates, World
 
-STORM = 1500
+FAULTY_TIME = 1500
 """Units of time with faults."""
 
-CALM_AFTER = 1500
+RECOVERY_TIME = 1500
 """Units of time within which the cluster must recover afterwards."""
-SLOW_CALM_AFTER = 6000
+SLOW_RECOVERY_TIME = 6000
 """Recovery time when entries are sent singly, so that a new member catches up slowly."""
 
 BATCH_BYTES_MIN = 64
@@ -31,7 +31,7 @@ BATCH_BYTES_MIN = 64
 CLIENTS = 3
 """Concurrent clients."""
 
-HEIRS = ("x", "y", "z")
+RESTORED_MEMBERS = ("x", "y", "z")
 """Members of a cluster that starts with the state of another one."""
 
 
@@ -58,7 +58,7 @@ def play(seed: int) -> Result:
     try:
         _run(world, history)
         if seed % 4 == 2:
-            _begin_anew(world)
+            _check_restore(world)
     except Exception as error:  # any exception is a failure of this seed
         problem = f"{type(error).__name__}: {error}"
     answered = sum(call.end is not None for call in history)
@@ -69,7 +69,7 @@ def play(seed: int) -> Result:
 def _world(random: Random, preferred: str) -> World:
     """Choose a cluster and its fault rates."""
     rough = random.random() < 0.7
-    weather = Weather(
+    rates = FaultRates(
         loss=random.choice((0.0, 0.02, 0.1)) if rough else 0.0,
         duplicate=random.choice((0.0, 0.05)) if rough else 0.0,
         straggler=random.choice((0.0, 0.05, 0.2)) if rough else 0.0,
@@ -87,7 +87,7 @@ def _world(random: Random, preferred: str) -> World:
         promotion_lag=2,
         preferred_leader=preferred,
     )
-    return World(random, options, weather)
+    return World(random, options, rates)
 
 
 def _populate(world: World) -> None:
@@ -111,7 +111,7 @@ def _forget_peers(world: World, member: SimulatedMember) -> None:
     """Have a node mistakenly run a cluster of its own for a while."""
     member.bootstrap = Configuration(voters=frozenset({member.id}))
     member.monitors = Monitors()
-    world.later(world.random.randint(1, STORM), faults.correct, world, member)
+    world.later(world.random.randint(1, FAULTY_TIME), faults.correct, world, member)
     world.later(200, _use_alone, world, member)
 
 
@@ -136,28 +136,28 @@ def _run(world: World, history: list[Call]) -> None:
         kinds = random.sample(kinds, random.randint(1, 5))
     if isinstance(next(iter(world.members.values())).disk, LogDisk):
         kinds.append("shorten")
-    world.later(random.randint(50, 250), faults.plague, world, kinds, STORM)
-    world.run_until(STORM)
-    _calm(world)
+    world.later(random.randint(50, 250), faults.inject, world, kinds, FAULTY_TIME)
+    world.run_until(FAULTY_TIME)
+    _recover(world)
     for client in clients:
         client.stopped = True
     world.run_until(world.now + 200)
-    _judge(history)
+    _check_linearizable(history)
 
 
-def _calm(world: World) -> None:
+def _recover(world: World) -> None:
     """Repair everything and wait until the cluster has recovered."""
-    world.weather = Weather()
+    world.rates = FaultRates()
     world.run_until(world.now + 30 * TICK)  # faults that end late, messages in flight
     faults.heal(world)
     world.run_until(world.now + 50 * TICK)
     faults.heal(world)
     options = world.options
     singly = options.in_flight_messages == 1 and options.batch_bytes == BATCH_BYTES_MIN
-    deadline = world.now + (SLOW_CALM_AFTER if singly else CALM_AFTER)
+    deadline = world.now + (SLOW_RECOVERY_TIME if singly else RECOVERY_TIME)
     while not converged(world):
         if world.now >= deadline:
-            raise BrokenPromiseError(f"convergence after healing: {_picture(world)}")
+            raise InvariantError(f"convergence after healing: {_describe(world)}")
         world.run_until(world.now + 5 * TICK)
 
 
@@ -174,7 +174,7 @@ def converged(world: World) -> bool:
     return all(m.machine.index >= near and m.core.leader == leader.id for m in members)
 
 
-def _picture(world: World) -> str:
+def _describe(world: World) -> str:
     lines = []
     for member in world.members.values():
         core = member.core
@@ -188,33 +188,33 @@ def _picture(world: World) -> str:
     return "; ".join(lines)
 
 
-def _judge(history: list[Call]) -> None:
+def _check_linearizable(history: list[Call]) -> None:
     broken = violations(history)
     if broken:
         calls = [call for call in history if call.operation.key in broken]
-        raise BrokenPromiseError(f"linearizability of {broken}: {calls}")
+        raise InvariantError(f"linearizability of {broken}: {calls}")
 
 
-def _begin_anew(world: World) -> None:
+def _check_restore(world: World) -> None:
     """Start another cluster from the leader's state, and check that it works.
 
-    :raises BrokenPromiseError: it doesn't.
+    :raises InvariantError: it doesn't.
     """
     leader = world.leader()
     assert leader is not None
     registers = leader.machine.machine
     assert isinstance(registers, Registers)
     state = SessionMachine.image(FIRST_INDEX, registers.snapshot())
-    stored = first_state(state, frozenset(HEIRS))
-    heirs = World(world.random, world.options, Weather())
-    for name in HEIRS:
-        member = heirs.add(name)
+    stored = first_state(state, frozenset(RESTORED_MEMBERS))
+    restored = World(world.random, world.options, FaultRates())
+    for name in RESTORED_MEMBERS:
+        member = restored.add(name)
         member.disk.hard_state, member.disk.snapshot = stored.hard_state, stored.snapshot
-        heirs.boot(member)
-    heirs.run_until(50 * TICK)
-    first = heirs.leader()
+        restored.boot(member)
+    restored.run_until(50 * TICK)
+    first = restored.leader()
     if first is None:
-        raise BrokenPromiseError("a restored cluster elects no leader")
+        raise InvariantError("a restored cluster elects no leader")
     answers: list[object] = []
     first.command(
         encode(RegisterOperation("put", "restored", "yes")),
@@ -222,8 +222,8 @@ def _begin_anew(world: World) -> None:
         0,
         lambda applied, _: answers.append(applied),
     )
-    heirs.run_until(100 * TICK)
+    restored.run_until(100 * TICK)
     wanted = {**registers.values, "restored": "yes"}
-    held = [member.machine.machine for member in heirs.members.values()]
+    held = [member.machine.machine for member in restored.members.values()]
     if answers != [True] or any(vars(one) != {"values": wanted} for one in held):
-        raise BrokenPromiseError(f"a restored cluster holds {held}, not {wanted}")
+        raise InvariantError(f"a restored cluster holds {held}, not {wanted}")

@@ -50,7 +50,7 @@ class SimulatedMember:
     ) -> None:
         self.cluster, self.id, self.options, self.jitter = cluster, name, options, jitter
         self.bootstrap = bootstrap
-        self.life = 1
+        self.incarnation = 1
         self.snapshot_every = 0
         self.keep = 0
         self.disk = cluster.make_disk()
@@ -81,7 +81,7 @@ class SimulatedMember:
     @property
     def key(self) -> str:
         """The node's id and incarnation."""
-        return f"{self.id}.{self.life}"
+        return f"{self.id}.{self.incarnation}"
 
     @property
     def core(self) -> Core:
@@ -120,7 +120,7 @@ class SimulatedMember:
             self.crash()
         self.disk = self.cluster.make_disk()
         self.bootstrap = None
-        self.life += 1
+        self.incarnation += 1
 
     def holds(self, index: int, term: int) -> bool:
         """Whether the entry is on this disk (in the log or a snapshot)."""
@@ -182,7 +182,7 @@ class SimulatedMember:
             self._carry_out(ready)
             raw = self.raw
         if raw is not None:
-            self.cluster.looked(self)
+            self.cluster.observe(self)
 
     def _carry_out(self, ready: Ready) -> None:
         self._send(ready.messages)

@@ -23,13 +23,13 @@ if TYPE_CHECKING:
     from ood.raft.sim.trace import Tracer
 
 
-class BrokenPromiseError(AssertionError):
+class InvariantError(AssertionError):
     """A guarantee of Raft was violated; the message names it."""
 
 
-def _must(holds: bool, promise: str, detail: str) -> None:
+def _must(holds: bool, invariant: str, detail: str) -> None:
     if not holds:
-        raise BrokenPromiseError(f"{promise}: {detail}")
+        raise InvariantError(f"{invariant}: {detail}")
 
 
 class Monitors:
@@ -59,7 +59,7 @@ class Monitors:
     def sent(self, member: SimulatedMember, message: Message) -> None:
         """Check an outgoing message: nothing may be promised before it is on disk."""
         if self.tracer is not None:
-            self.tracer.looked(member)
+            self.tracer.observe(member)
         disk = member.disk
         if isinstance(message, AppendReply) and not message.rejected:
             _must(
@@ -124,10 +124,10 @@ class Monitors:
         if self.tracer is not None:
             self.tracer.restarted(member)
 
-    def looked(self, member: SimulatedMember) -> None:
+    def observe(self, member: SimulatedMember) -> None:
         """Check a node between two steps."""
         if self.tracer is not None:
-            self.tracer.looked(member)
+            self.tracer.observe(member)
         core = member.core
         if core.role is Role.LEADER and self._leaders.get(core.term) != member.key:
             self._lead(member)
@@ -150,7 +150,7 @@ class Monitors:
     def _commit(self, member: SimulatedMember) -> None:
         log = member.core.log
         first = max(member.seen_commit + 1, log.first_index)
-        news = log.committed not in self._committed
+        is_new = log.committed not in self._committed
         for entry in log.slice(first, log.committed):
             known = self._committed.setdefault(entry.index, entry)
             _must(known == entry, "committed prefixes agree", f"{member.id}: {known}, {entry}")
@@ -158,7 +158,7 @@ class Monitors:
         if member.core.role is Role.LEADER and log.committed in self._committed:
             term = member.core.term
             self._committed_by_term[term] = log.committed
-            if news:  # otherwise acknowledging members may have lost their disks
+            if is_new:  # otherwise acknowledging members may have lost their disks
                 self._majority(member)
 
     def _majority(self, leader: SimulatedMember) -> None:

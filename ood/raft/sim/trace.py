@@ -20,7 +20,7 @@ NOBODY = "none"
 
 
 @dataclass(frozen=True)
-class Picture:
+class NodeState:
     """A node's state, as the specification models it."""
 
     term: int
@@ -30,20 +30,20 @@ class Picture:
     commit: int
 
 
-FIRST = Picture(1, NOBODY, "follower", (1,), 1)
+FIRST = NodeState(1, NOBODY, "follower", (1,), 1)
 """The state in which the specification begins."""
 
 
-def picture(member: SimulatedMember) -> Picture:
+def state_of(member: SimulatedMember) -> NodeState:
     """Return a node's state; a pre-candidate counts as a follower."""
     core = member.core
     log = core.log
     role = core.role.value if core.role in (Role.CANDIDATE, Role.LEADER) else "follower"
     terms = tuple(entry.term for entry in log.slice(log.first_index, log.last_index))
-    return Picture(core.term, core.vote or NOBODY, role, terms, log.committed)
+    return NodeState(core.term, core.vote or NOBODY, role, terms, log.committed)
 
 
-def _stopped(old: Picture, new: Picture) -> bool:
+def _stopped(old: NodeState, new: NodeState) -> bool:
     """Whether a candidate or leader gave up within its term."""
     return old.role != "follower" and old.term == new.term
 
@@ -53,64 +53,64 @@ class Tracer:
 
     def __init__(self) -> None:
         self.actions: list[tuple[str, str, int | str]] = []
-        self._seen: dict[str, Picture] = {}
+        self._seen: dict[str, NodeState] = {}
         self._died: set[str] = set()
 
-    def looked(self, member: SimulatedMember) -> None:
+    def observe(self, member: SimulatedMember) -> None:
         """Record a node's actions since the last observation."""
-        new = picture(member)
+        new = state_of(member)
         old = self._seen.get(member.id, FIRST)
         if new != old:
-            self._tell(member.id, old, new)
+            self._record_step(member.id, old, new)
             self._seen[member.id] = new
 
-    def _say(self, action: str, node: str, argument: int | str = 0) -> None:
+    def _record(self, action: str, node: str, argument: int | str = 0) -> None:
         self.actions.append((action, node, argument))
 
-    def _tell(self, node: str, old: Picture, new: Picture) -> None:
-        stood = self._tell_term(node, old, new)
+    def _record_step(self, node: str, old: NodeState, new: NodeState) -> None:
+        stood = self._record_term(node, old, new)
         if new.role == "leader" and old.role != "leader":
-            self._say("Lead", node)
+            self._record("Lead", node)
         elif new.role == "follower" and (stood or _stopped(old, new)):
-            self._say("StepDown", node)
+            self._record("StepDown", node)
         if new.log != old.log:
-            self._tell_log(node, old, new)
+            self._record_log(node, old, new)
         if new.commit > old.commit:
-            self._say("Advance" if new.role == "leader" else "Learn", node, new.commit)
+            self._record("Advance" if new.role == "leader" else "Learn", node, new.commit)
 
-    def _tell_term(self, node: str, old: Picture, new: Picture) -> bool:
+    def _record_term(self, node: str, old: NodeState, new: NodeState) -> bool:
         """Record a new term and vote; return whether the node stood for election."""
         stood = new.term > old.term and new.vote == node
         seen = new.term - 1 if stood else new.term
         if seen > old.term:
-            self._say("UpdateTerm", node, seen)
+            self._record("UpdateTerm", node, seen)
         if stood:
-            self._say("Timeout", node)
+            self._record("Timeout", node)
         elif new.vote != NOBODY and (new.term, new.vote) != (old.term, old.vote):
-            self._say("Grant", node, new.vote)
+            self._record("Grant", node, new.vote)
         return stood
 
-    def _tell_log(self, node: str, old: Picture, new: Picture) -> None:
+    def _record_log(self, node: str, old: NodeState, new: NodeState) -> None:
         if new.role != "leader":
-            self._say("Accept", node, len(new.log))
+            self._record("Accept", node, len(new.log))
             return
         for _ in range(len(new.log) - len(old.log)):
-            self._say("Request", node)
+            self._record("Request", node)
 
     def issued(self, member: SimulatedMember, write: Write) -> None:
         """Record that a save begins; one that carries only messages changes no disk."""
         if write.token is not None:
-            self.looked(member)
-            self._say("Issue", member.id)
+            self.observe(member)
+            self._record("Issue", member.id)
 
     def saved(self, member: SimulatedMember, write: Write) -> None:
         """Record that a save is durable."""
         if write.token is not None:
-            self._say("Save", member.id)
+            self._record("Save", member.id)
 
     def crashed(self, member: SimulatedMember) -> None:
         """Record that a node crashed."""
-        self._say("Crash", member.id)
+        self._record("Crash", member.id)
         self._died.add(member.id)
 
     def restarted(self, member: SimulatedMember) -> None:
@@ -119,13 +119,15 @@ class Tracer:
             return
         self._died.discard(member.id)
         core = member.core
-        self._say("Restart", member.id, core.log.committed)
+        self._record("Restart", member.id, core.log.committed)
         disk = member.disk
         terms = tuple(entry.term for entry in disk.entries)
         hard = disk.hard_state
         if terms:
             vote = hard.vote or NOBODY
-            self._seen[member.id] = Picture(hard.term, vote, "follower", terms, core.log.committed)
+            self._seen[member.id] = NodeState(
+                hard.term, vote, "follower", terms, core.log.committed
+            )
         else:
             self._seen[member.id] = FIRST
 

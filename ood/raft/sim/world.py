@@ -18,12 +18,12 @@ TICK = 10
 DRIFT = 1
 """Maximum deviation of a node's tick, because clocks differ."""
 
-TOLD_APART = 1000
+FOREIGN_TERM_OFFSET = 1000
 """Offset of the terms in another cluster's messages, so that accepting one would be noticed."""
 
 
 @dataclass
-class Weather:
+class FaultRates:
     """Fault rates of the network and the disks.
 
     :ivar loss: share of messages that never arrive (or arrive damaged, which the transport's
@@ -48,9 +48,9 @@ class World(Cluster):
     :ivar slow: nodes whose disk is thirty times slower.
     """
 
-    def __init__(self, random: Random, options: Options, weather: Weather) -> None:
+    def __init__(self, random: Random, options: Options, rates: FaultRates) -> None:
         super().__init__(options, random.randrange)
-        self.random, self.weather = random, weather
+        self.random, self.rates = random, rates
         self.now = 0
         self.tearing = True
         self.steps = 0
@@ -120,7 +120,7 @@ class World(Cluster):
     # Disk
 
     def _begin_sync(self, member: SimulatedMember) -> None:
-        delay = self.random.randint(*self.weather.sync)
+        delay = self.random.randint(*self.rates.sync)
         if member.id in self.slow:
             delay *= 30
         self.later(delay, self._sync, member, member.raw)
@@ -133,22 +133,22 @@ class World(Cluster):
 
     def post(self, source: SimulatedMember, message: Message) -> None:
         """Carry a message, with delays and losses."""
-        weather, random = self.weather, self.random
-        if (source.id, message.target) in self.cut or random.random() < weather.loss:
+        rates, random = self.rates, self.random
+        if (source.id, message.target) in self.cut or random.random() < rates.loss:
             return
-        copies = 2 if random.random() < weather.duplicate else 1
+        copies = 2 if random.random() < rates.duplicate else 1
         for _ in range(copies):
-            delay = random.randint(*weather.delays)
-            if random.random() < weather.straggler:
+            delay = random.randint(*rates.delays)
+            if random.random() < rates.straggler:
                 delay *= 10
             self.later(delay, self._deliver, message, source.identity)
-        if random.random() < weather.foreign:
+        if random.random() < rates.foreign:
             self._post_foreign(message)
 
     def _post_foreign(self, message: Message) -> None:
         """Send the message that a node with the same id in another cluster would send."""
         stranger = Identity("another", message.source, f"{message.source}.1")
-        foreign = _with_term(message, message.term + TOLD_APART)
+        foreign = _with_term(message, message.term + FOREIGN_TERM_OFFSET)
         self.later(1, self._deliver, foreign, stranger)
 
     def _deliver(self, message: Message, sender: Identity) -> None:

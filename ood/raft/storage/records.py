@@ -150,18 +150,18 @@ def claims_durable(seed: int, data: bytes, offset: int) -> bool:
     The lengths in between can't be trusted, so every position is tried where the kind of a BATCH or
     SEAL, with its three zeros, might be.
     """
-    place = offset + 1
+    position = offset + 1
     while True:
         kinds = [bytes((kind, 0, 0, 0)) for kind in (RecordKind.BATCH, RecordKind.SEAL)]
-        found = [data.find(kind, place + _KIND_OFFSET) for kind in kinds]
+        found = [data.find(kind, position + _KIND_OFFSET) for kind in kinds]
         hits = [hit for hit in found if hit >= 0]
         if not hits:
             return False
-        place = min(hits) - _KIND_OFFSET
-        record = decode_record(seed, data, place)
+        position = min(hits) - _KIND_OFFSET
+        record = decode_record(seed, data, position)
         if record is not None and record.index > offset:
             return True
-        place += 1
+        position += 1
 
 
 def looks_torn(seed: int, data: bytes, offset: int) -> bool:

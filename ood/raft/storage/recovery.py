@@ -141,7 +141,7 @@ def after_snapshot(entries: list[Entry], index: int, term: int) -> list[Entry]:
     if not entries or entries[0].index > index:
         # A log that begins after the snapshot must follow it without a gap.
         return entries if entries and entries[0].index == index + 1 else []
-    place = index - entries[0].index
-    if place >= len(entries) or entries[place].term != term:
+    position = index - entries[0].index
+    if position >= len(entries) or entries[position].term != term:
         return []
-    return entries[place + 1 :]
+    return entries[position + 1 :]

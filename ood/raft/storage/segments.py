@@ -65,7 +65,7 @@ class Segments:
         return len(self.sealed) + (self._file is not None)
 
     @property
-    def place(self) -> tuple[int, int]:
+    def position(self) -> tuple[int, int]:
         """Sequence of the last segment, and the offset up to which it is durable."""
         return (self._header.sequence, self._end) if self._header is not None else (0, 0)
 

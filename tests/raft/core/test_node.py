@@ -15,6 +15,7 @@ from ood.raft.core.errors import (
 from ood.raft.core.node import RawNode
 from ood.raft.core.types import (
     Append,
+    AppendReply,
     Configuration,
     Entry,
     EntryKind,
@@ -149,7 +150,12 @@ class SnapshotTests(SynchronousTestCase):
         old, new = (Snapshot(node.snapshot_metadata(index), b"") for index in (3, 5))
         self.assertEqual(node.snapshot_taken(new, keep=1), 5)
         self.assertEqual(node.snapshot_taken(old), 5)
-        self.assertEqual(node._core.snapshot, new)
+        node.add_member("b", voter=False)
+        (probe,) = node.ready().messages
+        node.advance()
+        node.step(AppendReply("b", "a", probe.term, probe.previous_index, rejected=True))
+        (chunk,) = node.ready().messages
+        self.assertEqual(chunk.metadata, new.metadata)
 
     def test_what_is_committed_needs_no_snapshot(self) -> None:
         """A snapshot of committed entries changes nothing, and later entries stay."""

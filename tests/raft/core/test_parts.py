@@ -182,7 +182,7 @@ class ConfigurationTests(SynchronousTestCase):
         joint = self._target(abc, "abd", "c")
         self.assertEqual(joint.voters_outgoing, frozenset("abc"))
         self.assertEqual((joint.learners, joint.learners_next), (frozenset(), frozenset("c")))
-        after = configurations.left(joint)
+        after = configurations.leave_joint(joint)
         self.assertEqual((after.voters, after.learners), (frozenset("abd"), frozenset("c")))
         self.assertFalse(after.joint)
 

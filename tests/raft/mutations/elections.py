@@ -58,7 +58,7 @@ ELECTIONS = (
         "05 lets one half of a joint configuration elect",
         "quorum.py",
         "    if not configuration.voters_outgoing:\n        return result\n",
-        "    if result is not Tally.PENDING:\n        return result\n",
+        "    if result is not VoteTally.PENDING:\n        return result\n",
     ),
     Mutation(
         "05 changes several voters without a joint configuration",

@@ -37,8 +37,8 @@ LOGS = (
     Mutation(
         "11 tells a follower to commit what it may not have",
         "reads.py",
-        "        progress.told = min(progress.match, committed)\n",
-        "        progress.told = committed\n",
+        "        progress.sent_commit = min(progress.match, committed)\n",
+        "        progress.sent_commit = committed\n",
     ),
     Mutation(
         "11 acknowledges its whole log instead of what was compared",

@@ -62,7 +62,7 @@ PROMISES = (
     Mutation(
         "forgets that messages may be lost",
         "replication.py",
-        "        _nudge(core, message.source, progress)\n",
+        "        _send_empty_append(core, message.source, progress)\n",
         "        pass\n",
     ),
     Mutation(

@@ -8,7 +8,7 @@ SERVICE = (
     Mutation(
         "26 votes without the entries that it has lost",
         "election.py",
-        " and not core.forgetful\n",
+        " and not core.lacks_acknowledged\n",
         "\n",
     ),
     Mutation(
@@ -63,7 +63,7 @@ SERVICE = (
         "19 campaigns without asking first",
         "election.py",
         "    roles.become_pre_candidate(core)\n",
-        "    campaign_for_real(core)\n    return\n",
+        "    start_election(core)\n    return\n",
     ),
     Mutation(
         "20 listens to any candidate with a newer term",
@@ -152,7 +152,7 @@ SERVICE = (
     Mutation(
         "26 campaigns after it lost its disk",
         "state.py",
-        "        if known and own and known != own:\n",
+        "        if known and incarnation and known != incarnation:\n",
         "        if False:\n",
     ),
     Mutation(

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.raft.client import RaftClient
-from ood.raft.core.sessions import SessionTable
+from ood.raft.core.sessions import SESSIONS
 from ood.raft.errors import CommandError, HandshakeError, OutcomeUnknownError, RemoteError
 from ood.raft.memory import MemoryTransport
 from ood.testing.raft_cluster import MemoryCluster
@@ -145,8 +145,9 @@ class ClientTests(SynchronousTestCase):
     def test_expired_session(self) -> None:
         """When the session has expired, one command fails, and the next opens a new session."""
         self.do(self.client.command(b"1"))
-        for node in self.nodes:
-            node._sessions.sessions = SessionTable()
+        leader = self.cluster.leader()
+        newer = [leader.command(b"", f"session {number}") for number in range(SESSIONS)]
+        self.cluster.result(newer[-1])
         with self.assertRaisesRegex(RemoteError, "is not open"):
             self.do(self.client.command(b"2"))
         self.assertEqual(self.do(self.client.command(b"2")), 2)

@@ -27,7 +27,7 @@ from ood.raft.driver import Driver, Policy
 from ood.raft.events import Events
 from ood.raft.machine import AddressedMachine, NothingMachine, address_command, user_command
 from ood.raft.memory import MemoryPersistence, MemoryTransport
-from ood.raft.outbox import NEWS_SECONDS, Outbox
+from ood.raft.outbox import COMMIT_DELAY_SECONDS, Outbox
 from ood.testing.raft_cluster import ListMachine, MemoryCluster
 
 LEADER = Identity("c", "a", "life-a")
@@ -81,10 +81,11 @@ class FollowerTests(SynchronousTestCase):
             stored=Stored(),
             jitter=Random(1).randrange,
         )
+        self.machine = SessionMachine(AddressedMachine(NothingMachine()))
         self.driver = Driver(
             raw,
             persistence=self.store,
-            machine=SessionMachine(AddressedMachine(NothingMachine())),
+            machine=self.machine,
             clock=self.clock,
             events=Events(),
             send=self.sent.extend,
@@ -156,7 +157,7 @@ class FollowerTests(SynchronousTestCase):
         def explode(_: Any) -> Any:
             raise ZeroDivisionError
 
-        self.driver._machine.apply = explode  # type: ignore[method-assign]
+        self.patch(self.machine, "apply", explode)
         self.append(2, 2, 1)
         self.store.durable()
         self.driver.step([Heartbeat("a", "b", 2, 2, 1)], LEADER)
@@ -179,7 +180,7 @@ class OutboxTests(SynchronousTestCase):
         self.outbox.send([old])
         self.outbox.send([new, other])
         self.assertEqual(self.sent, [])
-        self.clock.advance(NEWS_SECONDS)
+        self.clock.advance(COMMIT_DELAY_SECONDS)
         self.assertEqual(self.sent, [new, other])
 
     def test_overtaken(self) -> None:
@@ -187,7 +188,7 @@ class OutboxTests(SynchronousTestCase):
         entries = Append("a", "b", 1, 4, 1, 4)
         self.outbox.send([Heartbeat("a", "b", 1, 4)])
         self.outbox.send([entries])
-        self.clock.advance(NEWS_SECONDS)
+        self.clock.advance(COMMIT_DELAY_SECONDS)
         self.assertEqual(self.sent, [entries])
 
     def test_rounds_are_not_held(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -57,7 +58,7 @@ class RemovedTests(ClusterCase):
         self.cluster.result(gone.stop())
         self.cluster.result(leader.leave(gone.id))
         seen: list[object] = []
-        back = self.cluster.node(gone.id, peers=gone._first_peers)
+        back = self.cluster.node(gone.id, peers={id: id for id in self.nodes if id != gone.id})
         back.subscribe(lambda event: seen.append(event) if isinstance(event, Removed) else None)
         self.cluster.result(back.start())
         self.cluster.until(lambda: seen)
@@ -168,12 +169,21 @@ class RepetitionTests(SynchronousTestCase):
         """A forwarded command without a session is still applied once."""
         cluster = MemoryCluster()
         self.addCleanup(cluster.stop)
-        nodes = [cluster.node(id, peers={p: p for p in "abc" if p != id}) for id in "abc"]
-        for node in nodes:
-            node._transport = RepeatingTransport(cluster.clock, cluster.network)
-            cluster.result(node.start())
+        for id in "abc":
+            transport = RepeatingTransport(cluster.clock, cluster.network)
+            peers = {peer: peer for peer in "abc" if peer != id}
+            cluster.nodes[id] = Node(
+                id,
+                "test",
+                transport,
+                clock=cluster.clock,
+                random=Random(id),
+                machine=ListMachine(),
+                peers=peers,
+            )
+            cluster.result(cluster.nodes[id].start())
         cluster.until(lambda: cluster.leader() is not None)
-        answers = [cluster.result(node.command(b"x")) for node in nodes]
+        answers = [cluster.result(node.command(b"x")) for node in cluster.nodes.values()]
         self.assertEqual(answers, [1, 2, 3])
 
 

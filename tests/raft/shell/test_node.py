@@ -446,7 +446,7 @@ class MembershipTests(ClusterCase):
         told: list[str] = []
         log = Logger(observer=lambda event: told.append(formatEvent(event)))
         self.patch(Member, "log", log)
-        again = self.cluster.node(lost.id, peers=lost._first_peers)
+        again = self.cluster.node(lost.id, peers={id: id for id in "abc" if id != lost.id})
         self.cluster.result(again.start())
         self.cluster.until(lambda: told)
         self.assertIn(f"remove it with leave('{lost.id}')", told[0])
@@ -485,9 +485,13 @@ class MembershipTests(ClusterCase):
 
     def forward(self, outside: str) -> None:
         """Make the node that listens at 0.0.0.0:7000 reachable only at another address."""
-        listeners = self.cluster.network._listeners
-        listeners[outside] = listeners.pop("0.0.0.0:7000")
-        self.addCleanup(self.cluster.network.remove, outside)
+        connect = self.cluster.network.open
+        routes = {outside: "0.0.0.0:7000", "0.0.0.0:7000": "nowhere"}
+        self.patch(
+            self.cluster.network,
+            "open",
+            lambda here, there: connect(here, routes.get(there, there)),
+        )
 
     def test_advertised(self) -> None:
         """New members connect to the advertised address."""

@@ -33,9 +33,9 @@ class DamageTests(SynchronousTestCase):
             wal.write(entries=[entry(1 + 2 * batch + extra, 1, size) for extra in (0, 1)])
         return content(files)
 
-    def flipped(self, names: dict[str, bytes], name: str, place: int) -> MemoryFiles:
+    def flipped(self, names: dict[str, bytes], name: str, position: int) -> MemoryFiles:
         data = bytearray(names[name])
-        data[place] ^= 0x10
+        data[position] ^= 0x10
         return MemoryFiles({**names, name: bytes(data)})
 
     def end_of_log(self, data: bytes) -> int:
@@ -53,8 +53,8 @@ class DamageTests(SynchronousTestCase):
         """A flipped bit in any acknowledged batch is found, even in the last."""
         names = self.directory()
         end = self.end_of_log(names[FIRST])
-        for place in range(0, end, 3):
-            self.assert_refused(self.flipped(names, FIRST, place), place)
+        for position in range(0, end, 3):
+            self.assert_refused(self.flipped(names, FIRST, position), position)
 
     def test_damage_names_the_place(self) -> None:
         """The error names file and byte, and says what to do."""
@@ -122,8 +122,8 @@ class DamageTests(SynchronousTestCase):
         wal.adopt_snapshot(snapshot(2, 1))
         names = content(files)
         name = next(name for name in names if name.endswith(".snap"))
-        for place in range(0, len(names[name]), 11):
-            self.assert_refused(self.flipped(names, name, place), place)
+        for position in range(0, len(names[name]), 11):
+            self.assert_refused(self.flipped(names, name, position), position)
         del names[name]
         self.assert_refused(MemoryFiles(names), "missing")
 
