@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 from twisted.application.service import MultiService
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
 from twisted.trial.unittest import TestCase
 
 from ood.api.site import Api
@@ -45,6 +46,7 @@ class Member:
         machine: Machine | None = None,
         key: EllipticCurvePrivateKey | None = None,
         ahead: timedelta = timedelta(0),
+        clock: IReactorTime | None = None,
     ) -> None:
         self.directory = directory / name
         self.machine = machine or Machine(name=name, address=ADDRESS, port=free_ports(1)[0])
@@ -57,7 +59,7 @@ class Member:
             now=lambda: wall_time() + ahead,
         )
         self.failure: OodError | None = None
-        self.clock = MonotonicClock(reactor)
+        self.clock = clock or MonotonicClock(reactor)
         self.controller = MemoryController()
         self.token = f"token-of-{name}-0123456789"
         self.api = Api(self.controller, self.token)
@@ -72,11 +74,11 @@ class Member:
         )
         self.members = self.channel.members
         self.service = MultiService()
-        members, self.port = self.channel.services(self.api, self._welcome)
+        members, self.port = self.channel.services(self.api, self._prepare_join)
         for service in (members, self.port):
             service.setServiceParent(self.service)
 
-    async def _welcome(self, machine: Machine) -> Mapping[str, Any]:
+    async def _prepare_join(self, machine: Machine) -> Mapping[str, Any]:
         if self.failure is not None:
             raise self.failure
         self.welcomed.append(machine)
@@ -122,7 +124,7 @@ class ChannelCase(TestCase):
         name: str,
         machine: Machine | None = None,
         key: EllipticCurvePrivateKey | None = None,
-        **options: timedelta,
+        **options: Any,
     ) -> Member:
         member = Member(self.directory, name, self.shared, self.authority, machine, key, **options)
         self.started.append(member)

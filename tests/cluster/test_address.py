@@ -25,8 +25,8 @@ from ood.cluster.address.configuration import (
     Instance,
     NoInterfaceError,
     configuration,
-    own_interface,
-    place,
+    find_binding,
+    interface_address,
 )
 from ood.errors import InvalidError
 from ood.model.addresses import FloatingAddress, parse_address
@@ -115,7 +115,7 @@ class KeepalivedTests(SynchronousTestCase):
         self.run_it()
         self.clock.advance(keepalived.RETRY_SECONDS)
         self.end()
-        self.assertEqual((len(self.processes), self.keepalived.trouble), (2, None))
+        self.assertEqual((len(self.processes), self.keepalived.problem), (2, None))
 
     def test_does_not_come_up(self) -> None:
         """That is told until it does, and tried at intervals."""
@@ -124,9 +124,9 @@ class KeepalivedTests(SynchronousTestCase):
             self.assertEqual(len(self.processes), attempt)
             self.end()
             self.clock.advance(keepalived.RETRY_SECONDS)
-            self.assertIn("ends as soon as it is started", str(self.keepalived.trouble))
+            self.assertIn("ends as soon as it is started", str(self.keepalived.problem))
         self.clock.advance(keepalived.RETRY_SECONDS)
-        self.assertIs(self.keepalived.trouble, None)
+        self.assertIs(self.keepalived.problem, None)
 
 
 class PlaceTests(SynchronousTestCase):
@@ -134,7 +134,7 @@ class PlaceTests(SynchronousTestCase):
 
     def find(self, floating: FloatingAddress, **addresses: str) -> Binding:
         taken = {"203.0.113.10", "203.0.113.11", "2001:db8::10"}
-        return place(floating, interfaces(**addresses), taken, MEMBER)
+        return find_binding(floating, interfaces(**addresses), taken, MEMBER)
 
     def test_its_network(self) -> None:
         """That with an address in its network, whose prefix it gets, too."""
@@ -172,7 +172,7 @@ class PlaceTests(SynchronousTestCase):
             ("fe80::1%eth0", "ffff:ffff:ffff:ffff::", "fe80::1/64"),
             ("10.0.0.1", None, "10.0.0.1/32"),
         ):
-            self.assertEqual(own_interface(address, netmask), ip_interface(wanted))
+            self.assertEqual(interface_address(address, netmask), ip_interface(wanted))
 
 
 class ConfigurationTests(SynchronousTestCase):
@@ -277,7 +277,7 @@ def ip(*words):
 
 def created(address):
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as netlink:
-        own = check.own_addresses(netlink)
+        own = check.local_addresses(netlink)
     return next(at for (*_, one), at in own.items() if one == check.packed(address))
 
 def is_past(address):
@@ -324,7 +324,7 @@ class ProlongTests(SynchronousTestCase):
         for address in ("203.0.113.10/24", "2001:db8::10/128"):
             shown = self.check(address, "there")
             self.assertIn(f" {address} ", shown)
-            self.assertIn(f"valid_lft {check.LIFE_SECONDS}sec", shown)
+            self.assertIn(f"valid_lft {check.LIFETIME_SECONDS}sec", shown)
             self.assertEqual(shown.count("valid_lft"), 1)
 
     def test_removed_meanwhile(self) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import socket
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
+import psutil
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
 from twisted.internet.task import Clock
@@ -19,7 +21,7 @@ from ood.api.router import Route, Router
 from ood.cluster.membership import invitations, joining
 from ood.cluster.membership.identity import new_key, pin_of
 from ood.cluster.membership.invitations import Token
-from ood.cluster.membership.joining import Admission, Application, join
+from ood.cluster.membership.joining import Admission, JoinRequest, join
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, InvalidError, NotFoundError, OodError, UnavailableError
 from ood.model.cluster import Machine
@@ -28,6 +30,15 @@ from tests.cluster.support import ADDRESS, ChannelCase, Member, until
 from tests.support.ipv6 import has_ipv6
 from tests.support.ports import free_ports
 from tests.support.turns import settled
+
+
+def sockets_of(member: Member) -> list[Any]:
+    """Return both ends of each connection to a member's port."""
+    return [
+        one
+        for one in psutil.net_connections("tcp")
+        if one.raddr and member.machine.port in (one.laddr.port, one.raddr.port)
+    ]
 
 
 class AskTests(ChannelCase):
@@ -111,10 +122,10 @@ class AskTests(ChannelCase):
 
     async def test_connections_kept(self) -> None:
         """Requests one after the other take one connection; several at once are all answered."""
-        one, _ = await self.start("one", "two")
+        one, two = await self.start("one", "two")
         for _ in range(5):
             await one.members.ask("two", "GET", "/api/v1/apps")
-        self.assertEqual(len(one.members._client._connections._hosts), 1)
+        self.assertEqual(len(sockets_of(two)), 2)
         asked = [one.members.ask("two", "GET", "/api/v1/apps") for _ in range(100)]
         self.assertEqual(await gatherResults(asked), [{"apps": []}] * 100)
 
@@ -122,15 +133,13 @@ class AskTests(ChannelCase):
         """Both kernels end a connection whose other end is silent, even with data on the way."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", "/api/v1/apps")
-        (client,) = one.members._client._connections._hosts
-        (server,) = two.port._connections.protocols
-        for tcp in (client.transport, server.transport.transport):
-            for option, value in (
-                (socket.TCP_USER_TIMEOUT, SILENT_SECONDS * 1000),
-                (socket.TCP_KEEPIDLE, SILENT_SECONDS // 2),
-            ):
-                self.assertEqual(tcp.socket.getsockopt(socket.IPPROTO_TCP, option), value)
-            self.assertTrue(tcp.getTcpKeepAlive())
+        client, server = sockets_of(two)
+        for end in (client, server):
+            with socket.fromfd(end.fd, end.family, end.type) as sock:
+                option = partial(sock.getsockopt, socket.IPPROTO_TCP)
+                self.assertEqual(option(socket.TCP_USER_TIMEOUT), SILENT_SECONDS * 1000)
+                self.assertEqual(option(socket.TCP_KEEPIDLE), SILENT_SECONDS // 2)
+                self.assertTrue(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
 
     async def test_away(self) -> None:
         """A machine that does not run, or does not exist, is named."""
@@ -150,7 +159,10 @@ class AskTests(ChannelCase):
 
     async def test_too_slow(self) -> None:
         """Nobody waits longer than they want to, and nothing of the request is left."""
-        one, two = await self.start("one", "two")
+        clock = Clock()
+        one = self.make("one", clock=clock)
+        one.start()
+        (two,) = await self.start("two")
         come: list[object] = []
         gone: list[object] = []
 
@@ -160,8 +172,6 @@ class AskTests(ChannelCase):
             return await Deferred()
 
         two.channel.routes.mount("slow", Router([(Route("GET", "/"), never)]))
-        clock = Clock()
-        self.patch(one.members._client, "_clock", clock)
         asked = one.members.ask("two", "GET", "/cluster/slow", seconds=7)
         await until(lambda: come)
         clock.advance(7)
@@ -174,12 +184,20 @@ class AskTests(ChannelCase):
         await until(lambda: len(gone) == 2)
 
 
+class WatchedFollower(Follower):
+    was_paused = False
+
+    def pauseProducing(self) -> None:
+        self.was_paused = True
+        super().pauseProducing()
+
+
 class ReceiveTests(ChannelCase):
     """What goes on and on."""
 
     async def _send(self, request: WebRequest) -> bytes:
         """Send numbered lines for as long as the other side reads."""
-        self.follower = follower = Follower(request)
+        self.follower = follower = WatchedFollower(request)
         follower.start(["first"])
         await follower.done
         return b""
@@ -215,7 +233,7 @@ class ReceiveTests(ChannelCase):
         received = one.members.receive("two", "/cluster/lines", take)
         await until(lambda: pieces)
         sent = 0
-        while not self.follower._paused:
+        while not self.follower.was_paused:
             self.follower.send("x" * 65536)
             sent += 1
             await settled()
@@ -253,8 +271,7 @@ class ReceiveTests(ChannelCase):
         got = bytearray()
         received = one.members.receive("two", "/cluster/lines", got.extend)
         await until(lambda: got)
-        for connection in [*two.port._connections.protocols]:
-            connection.abortConnection()
+        await two.stop()
         error = await self.fails(UnavailableError, received)
         self.assertIn("the connection to two broke", error.message)
 
@@ -296,7 +313,7 @@ class JoinTests(ChannelCase):
         (one,) = await self.start("one")
         key = new_key()
         admission = await self.join(one, await one.invite(), key=key, host="localhost")
-        self.assertEqual(admission.more, {"welcomed by": "one"})
+        self.assertEqual(admission.data, {"welcomed by": "one"})
         self.assertEqual(one.welcomed, [admission.machine])
         two = Member(
             self.directory, "two", self.shared, admission.authority, admission.machine, key
@@ -357,9 +374,9 @@ class JoinTests(ChannelCase):
             ({"address": ADDRESS}, "missing required field `name`"),
         ):
             order = {"machine": machine, "pin": "0"}
-            self.patch(joining, "Application", lambda _machine, _pin, order=order: order)
+            self.patch(joining, "JoinRequest", lambda _machine, _pin, order=order: order)
             await self.refused(text, one, token)
-        self.patch(joining, "Application", Application)
+        self.patch(joining, "JoinRequest", JoinRequest)
         await self.join(one, token)
 
     async def test_name_taken(self) -> None:

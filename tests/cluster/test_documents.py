@@ -10,7 +10,7 @@ from ood.cluster.features.lifecycle.documents import (
     check_apps_choice,
     founding_document,
     standalone_document,
-    with_own_apps,
+    with_local_apps,
     without_machine,
 )
 from ood.errors import ConflictError, InvalidError, QuestionError
@@ -48,18 +48,20 @@ class OwnAppsTests(SynchronousTestCase):
     def test_brought(self) -> None:
         """They stay where their files are; what would be there twice is refused."""
         shared = document(shop=App(cwd="/srv/shop", port=3001))
-        both = with_own_apps(shared, document(blog=App(cwd="/srv/blog", port=3002)), ONE, root=True)
+        both = with_local_apps(
+            shared, document(blog=App(cwd="/srv/blog", port=3002)), ONE, root=True
+        )
         self.assertEqual(machines(both), {"shop": (), "blog": ("one",)})
-        self.assertRaises(ConflictError, with_own_apps, shared, shared, ONE, root=True)
+        self.assertRaises(ConflictError, with_local_apps, shared, shared, ONE, root=True)
 
     def test_ports(self) -> None:
         """Ports that ood chose on both machines are chosen anew; a user's are not."""
         shared = document(shop=App(port=3001), cart=App(port=3002), old=App(port=80))
         own = document(blog=App(port=3001), wiki=App(port=3003))
-        both = with_own_apps(shared, own, ONE, root=True)
+        both = with_local_apps(shared, own, ONE, root=True)
         self.assertEqual([both.apps[name].port for name in ("blog", "wiki")], [3004, 3003])
         own = document(blog=App(port=80))
-        self.assertRaises(InvalidError, with_own_apps, shared, own, ONE, root=True)
+        self.assertRaises(InvalidError, with_local_apps, shared, own, ONE, root=True)
 
     def test_first(self) -> None:
         """Others run what can be copied to them, or needs no files."""

@@ -185,13 +185,13 @@ class ThreeMembers(EtcdCase):
         values = self.etcds.values("one", "one", "two", "three")
         known: dict[bytes, Any] = {}
         values.mirror.watch(b"/ood/key", known.update)
-        await until(lambda: values.mirror.in_touch)
+        await until(lambda: values.mirror.has_quorum)
         os.kill(self.one.pid, signal.SIGSTOP)
         try:
             for value in (b"1", b"2", b"3"):
                 await values.change({"key": value})
                 await until(lambda: known and values.opened(known[b"/ood/key"]).content == value)  # noqa: B023 - in this round
-            self.assertTrue(values.mirror.in_touch)
+            self.assertTrue(values.mirror.has_quorum)
         finally:
             os.kill(self.one.pid, signal.SIGCONT)
 
@@ -215,10 +215,10 @@ class ThreeMembers(EtcdCase):
     async def test_no_longer_asked(self) -> None:
         """What answers well is left alone as soon as it is no endpoint any more."""
         mirror = self.etcds.values("one", "two", "three").mirror
-        await until(lambda: mirror.in_touch)
+        await until(lambda: mirror.has_quorum)
         await self.one.process.stopService()
         self.etcds.values_of("one").client.endpoints = (self.one.url,)
-        await until(lambda: not mirror.in_touch)
+        await until(lambda: not mirror.has_quorum)
 
     async def test_members(self) -> None:
         """One that is removed has no vote: the others need no more than themselves."""

@@ -66,7 +66,8 @@ class EtcdProcessTests(TestCase):
     async def test_not_collected(self):
         """One that has ended is started again, even if nobody waits for the old process."""
         await self.etcd.process.stopService()
-        idle = "import subprocess; print(subprocess.Popen('true').pid, flush=True); input()"
+        # Not subprocess.Popen, which reaps its process when it is garbage-collected.
+        idle = "import os; print(os.posix_spawnp('true', ['true'], {}), flush=True); input()"
         parent = subprocess.Popen(
             [sys.executable, "-c", idle], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
@@ -101,8 +102,8 @@ class EtcdProcessTests(TestCase):
         (self.directory / "data" / "member").rename(self.directory / "data" / "lost")
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
-        await until(lambda: self.etcd.process.trouble)
-        self.assertIn("has lost its data", self.etcd.process.trouble)
+        await until(lambda: self.etcd.process.problem)
+        self.assertIn("has lost its data", self.etcd.process.problem)
 
     async def test_damaged(self):
         """Whoever looks for why it doesn't run hears etcd's own reason."""
@@ -111,8 +112,8 @@ class EtcdProcessTests(TestCase):
         log.write_bytes(b"x" * 4096)
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
-        await until(lambda: "ended" in self.etcd.process.trouble)
-        self.assertRegex(self.etcd.process.trouble, r"it has ended \(.*wal.*\); see ")
+        await until(lambda: "ended" in self.etcd.process.problem)
+        self.assertRegex(self.etcd.process.problem, r"it has ended \(.*wal.*\); see ")
 
     async def test_rights(self):
         """As root, ood gives it a user of its own, who reads nothing else of the cluster's."""

@@ -22,9 +22,9 @@ ANSWER_SECONDS = 1.0
 OTHERS_SECONDS = 0.2
 """Timeout for each of the other machines."""
 PAUSE_SECONDS = 0.1
-LIFE_SECONDS = 4
+LIFETIME_SECONDS = 4
 """Lifetime of an address: longer than the time until the next check."""
-QUESTION = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n"
+REQUEST = b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n"
 """A request without Host, which the proxy answers itself without disturbing a site."""
 
 
@@ -42,18 +42,18 @@ IFA_F_NODAD = 2
 ANSWER_BYTES = 1 << 16
 """Receive buffer size: more than the kernel sends at a time."""
 
-Own = tuple[int, int, int, bytes]
+LocalAddress = tuple[int, int, int, bytes]
 """An address of this machine: family, prefix length, interface, and the address itself."""
 
 
-def answers(place: str, seconds: float) -> bool:
-    """Whether an HTTP server responds at ``place``."""
-    host, _, port = place.rpartition(":")
+def responds(target: str, seconds: float) -> bool:
+    """Whether an HTTP server responds at ``target``."""
+    host, _, port = target.rpartition(":")
     end = time.monotonic() + seconds
     while (left := end - time.monotonic()) > 0:
         try:
             with socket.create_connection((host.strip("[]"), int(port)), left) as sock:
-                sock.sendall(QUESTION)
+                sock.sendall(REQUEST)
                 sock.settimeout(max(end - time.monotonic(), 0.001))
                 if sock.recv(5) == b"HTTP/":
                     return True
@@ -65,12 +65,12 @@ def answers(place: str, seconds: float) -> bool:
 
 def is_needed(here: str, *others: str) -> bool:
     """Whether this machine should keep its addresses: it responds, or no other machine does."""
-    return answers(here, ANSWER_SECONDS) or not any(
-        answers(other, OTHERS_SECONDS) for other in others
+    return responds(here, ANSWER_SECONDS) or not any(
+        responds(other, OTHERS_SECONDS) for other in others
     )
 
 
-def is_renewed(path: str) -> bool:
+def is_upgrading(path: str) -> bool:
     """Whether another version of ood is taking over now."""
     try:
         with open(path, encoding="ascii") as file:
@@ -79,9 +79,9 @@ def is_renewed(path: str) -> bool:
         return False
 
 
-def packed(place: str) -> bytes:
-    """Return the address part of ``place`` in binary form."""
-    address = place.partition("/")[0]
+def packed(target: str) -> bytes:
+    """Return the address part of ``target`` in binary form."""
+    address = target.partition("/")[0]
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
@@ -99,12 +99,12 @@ def ask_kernel(netlink: socket.socket, kind: int, flags: int, body: bytes) -> li
             answer = answer[length + 3 & ~3 :]
 
 
-def own_addresses(netlink: socket.socket) -> dict[Own, int]:
+def local_addresses(netlink: socket.socket) -> dict[LocalAddress, int]:
     """Return this machine's addresses, each with the time of its creation.
 
     Trying to bind wouldn't work on machines that allow any address.
     """
-    own = {}
+    local = {}
     for message in ask_kernel(netlink, RTM_GETADDR, NLM_F_DUMP, ADDRESS.pack(0, 0, 0, 0, 0)):
         family, prefix, _, _, interface = ADDRESS.unpack_from(message)
         found, at = {}, ADDRESS.size
@@ -113,53 +113,55 @@ def own_addresses(netlink: socket.socket) -> dict[Own, int]:
             found[kind] = message[at + ATTRIBUTE.size : at + length]
             at += length + 3 & ~3
         address = found.get(IFA_LOCAL, found[IFA_ADDRESS])
-        own[family, prefix, interface, address] = LIFETIMES.unpack(found[IFA_CACHEINFO])[2]
-    return own
+        local[family, prefix, interface, address] = LIFETIMES.unpack(found[IFA_CACHEINFO])[2]
+    return local
 
 
-def change(netlink: socket.socket, kind: int, own: Own) -> None:
+def change(netlink: socket.socket, kind: int, local: LocalAddress) -> None:
     """Remove an address, or reset its lifetime."""
-    family, prefix, interface, address = own
+    family, prefix, interface, address = local
     # A preferred IPv6 address would become the source address of outgoing connections.
-    preferred = 0 if family == socket.AF_INET6 else LIFE_SECONDS
+    preferred = 0 if family == socket.AF_INET6 else LIFETIME_SECONDS
     body = ADDRESS.pack(family, prefix, IFA_F_NODAD, 0, interface)
     for attribute, value in (
         (IFA_LOCAL, address),
         (IFA_ADDRESS, address),
-        (IFA_CACHEINFO, LIFETIMES.pack(preferred, LIFE_SECONDS, 0, 0)),
+        (IFA_CACHEINFO, LIFETIMES.pack(preferred, LIFETIME_SECONDS, 0, 0)),
     ):
         body += ATTRIBUTE.pack(ATTRIBUTE.size + len(value), attribute) + value
     ask_kernel(netlink, kind, NLM_F_ACK | NLM_F_REPLACE * (kind == RTM_NEWADDR), body)
 
 
-def prolong(addresses: set[bytes]) -> None:
+def extend_lifetimes(addresses: set[bytes]) -> None:
     """Extend the lifetimes of the ``addresses`` that this machine has.
 
     If keepalived has just removed an address, the kernel recreates it. Another machine holds the
     address by then, so it is removed again.
     """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as netlink:
-        before = {own: at for own, at in own_addresses(netlink).items() if own[-1] in addresses}
-        for own in before:
-            change(netlink, RTM_NEWADDR, own)
-        for own, created in own_addresses(netlink).items():
-            if before.get(own, created) != created:
-                change(netlink, RTM_DELADDR, own)
+        before = {
+            local: at for local, at in local_addresses(netlink).items() if local[-1] in addresses
+        }
+        for local in before:
+            change(netlink, RTM_NEWADDR, local)
+        for local, created in local_addresses(netlink).items():
+            if before.get(local, created) != created:
+                change(netlink, RTM_DELADDR, local)
 
 
 def main(arguments: list[str]) -> int:
     """Return the exit status."""
-    places = [one for one in arguments if "@" in one]
-    hosts = [one for one in arguments if one not in places and one[0] != "/"]
+    floating = [one for one in arguments if "@" in one]
+    hosts = [one for one in arguments if one not in floating and one[0] != "/"]
     files = [one for one in arguments if one[0] == "/"]
 
-    def renewed() -> bool:
-        return any(is_renewed(one) for one in files)
+    def upgrading() -> bool:
+        return any(is_upgrading(one) for one in files)
 
     # Check again at the end: an upgrade may have begun in the meantime.
-    if hosts and not (renewed() or is_needed(*hosts) or renewed()):
+    if hosts and not (upgrading() or is_needed(*hosts) or upgrading()):
         return 1
-    prolong({packed(place) for place in places})
+    extend_lifetimes({packed(target) for target in floating})
     return 0
 
 

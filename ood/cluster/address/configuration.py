@@ -28,8 +28,8 @@ PRIORITY_OWNER = 255
 PRIORITY_STEP_MAX = 50
 HOPS = 255
 """Required TTL, which packets from other networks can't have."""
-Own = IPv4Interface | IPv6Interface
-Interfaces = Mapping[str, Sequence[Own]]
+InterfaceAddress = IPv4Interface | IPv6Interface
+Interfaces = Mapping[str, Sequence[InterfaceAddress]]
 """The addresses of each network interface, with their networks."""
 
 
@@ -44,7 +44,7 @@ class Instance:
 
     floating: FloatingAddress
     router: int
-    place: Binding
+    binding: Binding
     peers: Sequence[str]
     rank: int
 
@@ -62,12 +62,12 @@ def configuration(
     :param secure: whether only root can modify the check program; if not, keepalived's script
         security must stay off.
     """
-    places = " ".join(
-        f"{one.floating.address}/{one.place.length}@{one.place.interface}" for one in instances
+    bindings = " ".join(
+        f"{one.floating.address}/{one.binding.length}@{one.binding.interface}" for one in instances
     )
     return "\n".join(
         [
-            _global_section(machine, " ".join((check, *hosts, places)), secure=secure),
+            _global_section(machine, " ".join((check, *hosts, bindings)), secure=secure),
             *(_instance(one, check) for one in instances),
         ]
     )
@@ -98,25 +98,25 @@ vrrp_script answers {{
 
 
 def _instance(one: Instance, check: str) -> str:
-    place = one.place
-    floating = f"{one.floating.address}/{place.length}"
+    binding = one.binding
+    floating = f"{one.floating.address}/{binding.length}"
     return f"""\
 vrrp_instance {one.floating.address} {{
 {_priority(one)}
-    interface {place.interface}
+    interface {binding.interface}
     virtual_router_id {one.router}
-    unicast_src_ip {place.source}
+    unicast_src_ip {binding.source}
     unicast_ttl {HOPS}
     unicast_peer {{
 {_peers(one)}
     }}
     virtual_ipaddress {{
-        {floating} dev {place.interface}
+        {floating} dev {binding.interface}
     }}
     track_script {{
         answers
     }}
-    notify_master "{check} {floating}@{place.interface}"
+    notify_master "{check} {floating}@{binding.interface}"
 }}
 """
 
@@ -136,9 +136,9 @@ def _priority(one: Instance) -> str:
 
 def _peers(one: Instance) -> str:
     """Return the peers; without any, keepalived would use multicast."""
-    nobody = "::1" if ":" in one.place.source else "127.0.0.1"
+    loopback = "::1" if ":" in one.binding.source else "127.0.0.1"
     return "\n".join(
-        f"        {peer} min_ttl {HOPS} max_ttl {HOPS}" for peer in one.peers or (nobody,)
+        f"        {peer} min_ttl {HOPS} max_ttl {HOPS}" for peer in one.peers or (loopback,)
     )
 
 
@@ -162,7 +162,7 @@ class Binding:
     length: int
 
 
-def place(
+def find_binding(
     floating: FloatingAddress, interfaces: Interfaces, others: Collection[str], member: str
 ) -> Binding:
     """:param others: all floating addresses, which don't count as the machine's own.
@@ -170,7 +170,7 @@ def place(
     :raises NoInterfaceError: no interface fits.
     """
     address = ip_address(floating.address)
-    own = [
+    candidates = [
         (name, one)
         for name, addresses in interfaces.items()
         for one in addresses
@@ -180,11 +180,11 @@ def place(
         length: int | None = address.max_prefixlen
     else:
         length = floating.length
-    for name, one in own:
+    for name, one in candidates:
         if address in one.network:
             return Binding(name, str(one.ip), length or one.network.prefixlen)
-    interface = next(_having(member, interfaces), "")
-    for name, one in own:
+    interface = next(_interfaces_with(member, interfaces), "")
+    for name, one in candidates:
         if name == interface:
             return Binding(name, str(one.ip), length or address.max_prefixlen)
     raise NoInterfaceError(
@@ -193,13 +193,13 @@ def place(
     )
 
 
-def _having(member: str, interfaces: Interfaces) -> Iterator[str]:
+def _interfaces_with(member: str, interfaces: Interfaces) -> Iterator[str]:
     for name, addresses in interfaces.items():
         if any(str(one.ip) == member for one in addresses):
             yield name
 
 
-def own_interface(address: str, netmask: str | None) -> Own:
+def interface_address(address: str, netmask: str | None) -> InterfaceAddress:
     """Return an address of an interface with its network."""
     bare = address.partition("%")[0]
     if netmask and ":" in netmask:

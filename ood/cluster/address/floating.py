@@ -25,12 +25,11 @@ from ood.cluster.address.configuration import (
     Interfaces,
     NoInterfaceError,
     configuration,
-    own_interface,
-    place,
+    find_binding,
+    interface_address,
 )
 from ood.cluster.address.keepalived import Keepalived, find_program, is_safe
-from ood.cluster.background import BackgroundService
-from ood.common.background import deferred
+from ood.common.background import BackgroundService, deferred
 from ood.common.clock import Periodic
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared
@@ -65,12 +64,12 @@ class Peer(msgspec.Struct, frozen=True):
 class MachineAddresses(msgspec.Struct, frozen=True):
     """State of a machine.
 
-    :ivar own: all its IP addresses.
-    :ivar troubles: why it can't take floating addresses.
+    :ivar addresses: all its IP addresses.
+    :ivar problems: why it can't take floating addresses.
     """
 
-    own: list[str]
-    troubles: dict[str, Trouble]
+    addresses: list[str] = msgspec.field(name="own")
+    problems: dict[str, Trouble] = msgspec.field(name="troubles")
 
 
 class FloatingAddresses(BackgroundService):
@@ -109,13 +108,13 @@ class FloatingAddresses(BackgroundService):
         self._stored: dict[str, StoredAddress] = {}
         self._peers: dict[str, Peer] = {}
         self._known = False
-        self._troubles: dict[str, OodError] = {}
+        self._problems: dict[str, OodError] = {}
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         self._keepalived.start()
         self.on_stop(
-            self._shared.watch(ADDRESSES, self._learn),
+            self._shared.watch(ADDRESSES, self._shared_changed),
             self._members.subscribe(self.converge),
         )
         periodic = Periodic(self._clock, CHECK_SECONDS, self.converge)
@@ -135,7 +134,7 @@ class FloatingAddresses(BackgroundService):
         """Release all addresses to other machines now."""
         await self._keepalived.end()
 
-    def _learn(self, values: Mapping[str, bytes | None]) -> None:
+    def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
         for key, value in values.items():
             name = key.rpartition("/")[2]
             known: dict[str, Any] = self._stored if key.startswith(FLOATING) else self._peers
@@ -154,12 +153,12 @@ class FloatingAddresses(BackgroundService):
         machines = self._members.machines
         if self._machine.witness or not self._known or self._machine.name not in machines:
             return  # until the shared data is known, nothing changes
-        places = self._places()
-        share = Peer(self._host, {address: one.source for address, one in places.items()})
-        if share != self._peers.get(self._machine.name, Peer(self._host, {})):
-            self._peers[self._machine.name] = share
-            self._background.run("telling of addresses", self._publish(share))
-        instances = [self._instance(address, one) for address, one in places.items()]
+        bindings = self._bindings()
+        peer = Peer(self._host, {address: one.source for address, one in bindings.items()})
+        if peer != self._peers.get(self._machine.name, Peer(self._host, {})):
+            self._peers[self._machine.name] = peer
+            self._background.run("publishing VRRP addresses", self._publish(peer))
+        instances = [self._instance(address, one) for address, one in bindings.items()]
         program = f"{sys.executable} -I -S {check.__file__}"
         command = f"{program} {self._keepalived.renewal_file}"
         hosts = [f"{LOOPBACK}:{self._port}", *self._other_hosts()] if self._port else []
@@ -171,38 +170,40 @@ class FloatingAddresses(BackgroundService):
     def _other_hosts(self) -> list[str]:
         """Return the HTTP endpoints of the other machines that could take over an address."""
         return [
-            share.host
-            for name, share in sorted(self._peers.items())
-            if name != self._machine.name and name in self._members.machines and share.host
+            peer.host
+            for name, peer in sorted(self._peers.items())
+            if name != self._machine.name and name in self._members.machines and peer.host
         ]
 
-    def _places(self) -> dict[str, Binding]:
+    def _bindings(self) -> dict[str, Binding]:
         """Return the binding of each address that this machine can carry."""
         interfaces, member, found = _interfaces(), self._machine.address, {}
-        self._troubles = {}
+        self._problems = {}
         for address, stored in sorted(self._stored.items()):
             try:
-                found[address] = place(stored.floating, interfaces, self._stored.keys(), member)
+                found[address] = find_binding(
+                    stored.floating, interfaces, self._stored.keys(), member
+                )
             except NoInterfaceError as error:
-                self._troubles[address] = error
+                self._problems[address] = error
         return found
 
-    def _instance(self, address: str, where: Binding) -> Instance:
+    def _instance(self, address: str, binding: Binding) -> Instance:
         """Return this machine's VRRP instance for an address.
 
         Removed machines remain peers: one that returns would otherwise take the address, too,
         because it hears no advertisements.
         """
         router, me = self._stored[address].router, self._machine.name
-        machines = sorted(name for name, share in self._peers.items() if address in share.sources)
+        machines = sorted(name for name, peer in self._peers.items() if address in peer.sources)
         # the order differs by address, so that each machine gets some of them
         turn = router % len(machines)
         order = machines[turn:] + machines[:turn]
         peers = [self._peers[name].sources[address] for name in machines if name != me]
-        return Instance(self._stored[address].floating, router, where, peers, order.index(me))
+        return Instance(self._stored[address].floating, router, binding, peers, order.index(me))
 
-    async def _publish(self, share: Peer) -> None:
-        value = msgspec.msgpack.encode(share) if share.sources else None
+    async def _publish(self, peer: Peer) -> None:
+        value = msgspec.msgpack.encode(peer) if peer.sources else None
         try:
             await self._shared.put({f"{MACHINES}{self._machine.name}": value})
         except UnavailableError:  # reported at the next check
@@ -215,20 +216,20 @@ class FloatingAddresses(BackgroundService):
 
     def here(self) -> MachineAddresses:
         """Return this machine's state."""
-        own = {str(one.ip) for addresses in _interfaces().values() for one in addresses}
-        troubles = {
+        addresses_here = {str(one.ip) for addresses in _interfaces().values() for one in addresses}
+        problems = {
             address: Trouble(code=error.code, reason=error.message, hint=error.hint)
             for address in self._stored
-            if (error := self._troubles.get(address) or self._keepalived.trouble)
+            if (error := self._problems.get(address) or self._keepalived.problem)
         }
-        return MachineAddresses(sorted(own), troubles)
+        return MachineAddresses(sorted(addresses_here), problems)
 
-    def troubles(self) -> Iterator[str]:
+    def problems(self) -> Iterator[str]:
         """Yield the reasons why this machine can't take over addresses."""
-        trouble = self._keepalived.trouble
-        if trouble is not None:
-            yield f"no floating address can come here: {trouble}"
-        for address, error in self._troubles.items():
+        problem = self._keepalived.problem
+        if problem is not None:
+            yield f"no floating address can come here: {problem}"
+        for address, error in self._problems.items():
             yield f"{address} can't come here: {error}"
 
     # -- shared by all machines
@@ -247,7 +248,9 @@ class FloatingAddresses(BackgroundService):
                 for key, one in values.items()
             }
             known = stored.get(floating.address)
-            router = known.router if known else _free({one.router for one in stored.values()})
+            router = (
+                known.router if known else _free_router_id({one.router for one in stored.values()})
+            )
             value = msgspec.msgpack.encode(StoredAddress(floating, router))
             await self._shared.put({f"{FLOATING}{floating.address}": value})
         finally:
@@ -257,7 +260,7 @@ class FloatingAddresses(BackgroundService):
         await self._shared.put({f"{FLOATING}{address}": None})
 
 
-def _free(taken: set[int]) -> int:
+def _free_router_id(taken: set[int]) -> int:
     for number in range(1, ROUTERS_MAX + 1):
         if number not in taken:
             return number
@@ -267,7 +270,7 @@ def _free(taken: set[int]) -> int:
 def _interfaces() -> Interfaces:
     return {
         name: [
-            own_interface(one.address, one.netmask)
+            interface_address(one.address, one.netmask)
             for one in addresses
             if one.family.name in {"AF_INET", "AF_INET6"}
         ]

@@ -78,7 +78,7 @@ class Keepalived:
     The process survives an upgrade of ood; the next version adopts it.
 
     :param directory: the directory for keepalived's files; created if missing.
-    :ivar trouble: why keepalived isn't running when it should be.
+    :ivar problem: why keepalived isn't running when it should be.
     """
 
     log = Logger()
@@ -92,13 +92,13 @@ class Keepalived:
         self._failed = False
         self._changed = Waiters()
         self._background = Background()
-        self.trouble: OodError | None = None
+        self.problem: OodError | None = None
 
     def start(self) -> None:
         """Adopt a running process, and keep its configuration until there is a new one."""
         with suppress(FileNotFoundError):
             self._wanted = (self._directory / CONFIGURATION).read_text("utf-8")
-        self._process = self._adopted()
+        self._process = self._adopt()
         if self.renewal_file.exists():
             self._allow_downtime(BEGIN_SECONDS_MAX)
         self._background.run("running keepalived", self._run())
@@ -133,16 +133,16 @@ class Keepalived:
 
     async def _run(self) -> None:
         while True:
-            before = self.trouble
+            before = self.problem
             try:
                 await self._converge()
-                self.trouble = None
+                self.problem = None
             except OodError as error:
-                self.trouble = error
+                self.problem = error
             except OSError as error:
-                self.trouble = StartupError(f"{error.filename or PROGRAM}: {error.strerror}")
-            if self.trouble is not None and str(before) != str(self.trouble):
-                self.log.error("no address can come here: {why}", why=str(self.trouble))
+                self.problem = StartupError(f"{error.filename or PROGRAM}: {error.strerror}")
+            if self.problem is not None and str(before) != str(self.problem):
+                self.log.error("no address can come here: {why}", why=str(self.problem))
             with suppress(TimeoutError):
                 await self._changed.wait().addTimeout(RETRY_SECONDS, self._clock)
 
@@ -162,7 +162,7 @@ class Keepalived:
             os.kill(process.pid, signal.SIGHUP)
         if process is None:
             failed, self._failed = self._failed, False
-            self._process = self._started()
+            self._process = self._spawn()
             if failed:
                 raise StartupError(f"{PROGRAM} ends as soon as it is started", SEE_LOG)
 
@@ -176,7 +176,7 @@ class Keepalived:
         replace_file(path, content)
         return True
 
-    def _adopted(self) -> RunningProcess | None:
+    def _adopt(self) -> RunningProcess | None:
         """Return the process left running by an earlier version or run of ood, if any."""
         try:
             pid = int((self._directory / PID_FILE).read_text("ascii"))
@@ -186,14 +186,14 @@ class Keepalived:
         except (OSError, ValueError):
             return None
 
-    def _started(self) -> RunningProcess:
+    def _spawn(self) -> RunningProcess:
         for name in (PID_FILE, VRRP_PID_FILE):  # after a reboot another process may have this id
             (self._directory / name).unlink(missing_ok=True)
         files = {"-f": CONFIGURATION, "-p": PID_FILE, "-r": VRRP_PID_FILE}
-        places = [
+        options = [
             word for option, name in files.items() for word in (option, str(self._directory / name))
         ]
-        command = [find_program(), "--vrrp", "--dont-fork", *places]
+        command = [find_program(), "--vrrp", "--dont-fork", *options]
         process = start_program(self._reactor, command, {"PATH": _path()}, Path("/"))
         began = self._clock.seconds()
 

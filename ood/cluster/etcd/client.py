@@ -93,7 +93,7 @@ class Client:
         :raises NoAnswerError: the outcome is unknown, and may still change.
         """
         message = {"compare": compare, "success": success, "failure": failure}
-        return await self._ask("/v3/kv/txn", message, m.TxnReply, again=False)
+        return await self._ask("/v3/kv/txn", message, m.TxnReply, idempotent=False)
 
     async def watch(
         self,
@@ -119,7 +119,7 @@ class Client:
 
     async def grant(self, seconds: int) -> int:
         """Return a new lease that expires after ``seconds`` unless it is kept alive."""
-        reply = await self._ask("/v3/lease/grant", {"TTL": seconds}, m.LeaseReply, again=False)
+        reply = await self._ask("/v3/lease/grant", {"TTL": seconds}, m.LeaseReply, idempotent=False)
         return reply.ID
 
     async def keep_alive(self, lease: int) -> bool:
@@ -129,7 +129,7 @@ class Client:
 
     async def revoke(self, lease: int) -> None:
         """Revoke a lease, which deletes its keys."""
-        await self._ask("/v3/lease/revoke", {"ID": lease}, m.LeaseReply, again=False)
+        await self._ask("/v3/lease/revoke", {"ID": lease}, m.LeaseReply, idempotent=False)
 
     # -- members
 
@@ -162,7 +162,7 @@ class Client:
 
     async def _change_members(self, path: str, message: Any) -> m.MembersReply:
         return await self._ask(
-            path, message, m.MembersReply, seconds=CHANGE_MEMBERS_SECONDS, again=False
+            path, message, m.MembersReply, seconds=CHANGE_MEMBERS_SECONDS, idempotent=False
         )
 
     # -- endpoints
@@ -187,16 +187,16 @@ class Client:
         *,
         seconds: float = ANSWER_SECONDS,
         endpoints: Sequence[str] | None = None,
-        again: bool = True,
+        idempotent: bool = True,
     ) -> T:
-        """Try the endpoints in turn. Resend a possibly applied request only if ``again``."""
+        """Try the endpoints in turn. Resend a possibly applied request only if it is idempotent."""
         reason = "no endpoint of etcd is known"
         for endpoint in endpoints or self._in_order():
             try:
                 return m.read(await self._gateway.ask(endpoint, path, message, seconds), kind)
             except NoAnswerError as error:
                 self.avoid(endpoint)
-                if error.sent and not again:
+                if error.sent and not idempotent:
                     raise
                 reason = error.message
             except RefusedError as error:
@@ -204,6 +204,6 @@ class Client:
                     raise
                 self.avoid(endpoint)
                 reason = f"{endpoint}: {error.reason}"
-                if error.reason not in NOT_DONE and not again:
+                if error.reason not in NOT_DONE and not idempotent:
                     raise NoAnswerError(reason) from None
         raise UnavailableError(reason)

@@ -42,8 +42,8 @@ def _endpoint(text: str) -> str:
         port = url.port or CLIENTS_PORT
     except ValueError:
         raise InvalidError([Fault("etcd", f"{text} isn't a URL", URL_ALLOWED)]) from None
-    more = url.path.strip("/") or url.query or url.username
-    if url.scheme != "https" or not url.hostname or more:
+    extra = url.path.strip("/") or url.query or url.username
+    if url.scheme != "https" or not url.hostname or extra:
         raise InvalidError([Fault("etcd", f"{text} isn't the address of an etcd", URL_ALLOWED)])
     host = f"[{url.hostname}]" if ":" in url.hostname else url.hostname
     return f"https://{host}:{port}"
@@ -85,7 +85,7 @@ class ExternalCredentials:
         self.login = Login(name, password) if colon else None
         untyped: Any = ssl
         load = untyped.PrivateCertificate.loadPEM
-        self._own = load(files[CLIENT_FILE]) if CLIENT_FILE in files else None
+        self._client_certificate = load(files[CLIENT_FILE]) if CLIENT_FILE in files else None
         self._trusted = untyped.platformTrust()
         if AUTHORITY_FILE in files:
             found = read_certificates(files[AUTHORITY_FILE].encode())
@@ -93,4 +93,4 @@ class ExternalCredentials:
 
     def creatorForNetloc(self, hostname: bytes, port: int) -> Any:  # noqa: ARG002 - the interface
         """Return the TLS options for a host."""
-        return ssl.optionsForClientTLS(hostname.decode(), self._trusted, self._own)
+        return ssl.optionsForClientTLS(hostname.decode(), self._trusted, self._client_certificate)

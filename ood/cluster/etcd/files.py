@@ -61,7 +61,7 @@ class EtcdFiles:
         return (self.path / DATA / "member").exists()
 
     @property
-    def trusts_others(self) -> bool:
+    def authorities_changed(self) -> bool:
         """Whether the trusted CAs have changed since etcd was started."""
         return (self.path / AUTHORITY).read_bytes() != (self._source / AUTHORITY).read_bytes()
 
@@ -155,10 +155,10 @@ def _reason(line: bytes) -> str:
     if line.startswith((b"panic: ", b"fatal error: ")):  # from the Go runtime
         return line.decode("utf-8", "replace")
     try:
-        said = msgspec.json.decode(line, type=_Line)  # noqa: TID251 - etcd wrote it
+        entry = msgspec.json.decode(line, type=_Line)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError:
         return ""
-    return str(said) if said.level in {"fatal", "panic"} else ""
+    return str(entry) if entry.level in {"fatal", "panic"} else ""
 
 
 def last_message(directory: Path) -> str:
@@ -179,9 +179,9 @@ def etcd_user() -> pwd.struct_passwd:
         return pwd.getpwnam(ETCD_USER)
     useradd = shutil.which("useradd", path=os.environ.get("PATH", "") + SYSTEM_PATH)
     if useradd is not None:
-        place = ("--no-create-home", "--home-dir", "/nonexistent")
+        home = ("--no-create-home", "--home-dir", "/nonexistent")
         shell = ("--shell", "/usr/sbin/nologin", "--comment", "ood (etcd)")
-        command = [useradd, "--system", "--user-group", *place, *shell, ETCD_USER]
+        command = [useradd, "--system", "--user-group", *home, *shell, ETCD_USER]
         if not os.access("/etc", os.W_OK):
             command = [*OUTSIDE, *command]
         run_program(command)

@@ -112,8 +112,8 @@ class Credentials:
             found = map(crypto.X509.from_cryptography, x509.load_pem_x509_certificates(authority))
             self._loaded = (trust(map(certificate, found)), load(machine))
             self._read_at = changed
-        trusted, own = self._loaded
-        return ssl.optionsForClientTLS(hostname.decode(), trusted, own)
+        trusted, client_certificate = self._loaded
+        return ssl.optionsForClientTLS(hostname.decode(), trusted, client_certificate)
 
 
 class Login(msgspec.Struct, frozen=True):
@@ -251,12 +251,12 @@ class _Refusal(msgspec.Struct):
 
 def _refusal(answer: bytes | msgspec.Raw) -> RefusedError:
     try:
-        said = msgspec.json.decode(answer, type=_Refusal)  # noqa: TID251 - etcd wrote it
+        refusal = msgspec.json.decode(answer, type=_Refusal)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError:
         return RefusedError(bytes(answer)[:200].decode("ascii", "replace"), UNAVAILABLE)
-    if isinstance(said.error, _Refusal):
-        said = said.error
-    return RefusedError(said.message, said.code or said.grpc_code)
+    if isinstance(refusal.error, _Refusal):
+        refusal = refusal.error
+    return RefusedError(refusal.message, refusal.code or refusal.grpc_code)
 
 
 class _Part(msgspec.Struct):

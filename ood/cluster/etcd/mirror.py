@@ -12,10 +12,10 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import Client
 from ood.cluster.etcd.gateway import NoAnswerError, RefusedError
+from ood.common.background import BackgroundService
 from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
 
@@ -47,7 +47,7 @@ class Mirror(BackgroundService):
     """:param prefix: the prefix of the keys to mirror.
     :ivar values: the known keys with their values.
     :ivar cluster: the id of the etcd cluster: revisions of another one are unrelated.
-    :ivar in_touch: whether a majority of the members can be reached now.
+    :ivar has_quorum: whether a majority of the members can be reached now.
     """
 
     log = Logger()
@@ -62,11 +62,11 @@ class Mirror(BackgroundService):
         self._revision = 0
         """Revision of the last known change; 0 if some are missing."""
         self._progress = Waiters()
-        self._heard = 0.0
+        self._last_quorum = 0.0
         """Time of the last contact with a majority, on the monotonic clock."""
         self.values: dict[bytes, m.KeyValue] = {}
         self.cluster = 0
-        self.in_touch = False
+        self.has_quorum = False
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -86,7 +86,7 @@ class Mirror(BackgroundService):
         return lambda: self._watchers.remove(watcher)
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call ``callback`` when :attr:`in_touch` changes; return an unsubscribe function."""
+        """Call ``callback`` when :attr:`has_quorum` changes; return an unsubscribe function."""
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
@@ -101,11 +101,11 @@ class Mirror(BackgroundService):
         while self.running:  # subscribers may stop it
             try:
                 await self._catch_up()
-                self._note_majority()
+                self._record_quorum()
                 await self._watch(self._client.best())
             except UnavailableError as error:
-                if self._clock.seconds() - self._heard >= ELECTION_SECONDS:
-                    self._set_in_touch(False, error.message)
+                if self._clock.seconds() - self._last_quorum >= ELECTION_SECONDS:
+                    self._set_quorum(False, error.message)
             except CancelledError:
                 raise
             except Exception:  # otherwise the machine would be cut off until a restart
@@ -113,9 +113,9 @@ class Mirror(BackgroundService):
                 self._revision = 0
             await deferLater(self._clock, PAUSE_SECONDS)
 
-    def _note_majority(self) -> None:
-        self._heard = self._clock.seconds()
-        self._set_in_touch(True)
+    def _record_quorum(self) -> None:
+        self._last_quorum = self._clock.seconds()
+        self._set_quorum(True)
 
     async def _catch_up(self) -> None:
         """Reload all keys, unless a watch can resume from the last revision.
@@ -169,7 +169,7 @@ class Mirror(BackgroundService):
                 reply = await self._client.newest(self._prefix, endpoint)
             except UnavailableError:
                 return
-            self._note_majority()
+            self._record_quorum()
             newest = max((pair.mod_revision for pair in reply.kvs), default=0)
             await deferLater(self._clock, CHECK_SECONDS)
             if self._revision < newest or reply.header.cluster_id != self.cluster:
@@ -212,11 +212,11 @@ class Mirror(BackgroundService):
         except Exception:
             self.log.failure("a part of ood failed to apply shared data of the cluster")
 
-    def _set_in_touch(self, in_touch: bool, reason: str = "") -> None:
-        if in_touch == self.in_touch:
+    def _set_quorum(self, has_quorum: bool, reason: str = "") -> None:
+        if has_quorum == self.has_quorum:
             return
-        self.in_touch = in_touch
-        if in_touch:
+        self.has_quorum = has_quorum
+        if has_quorum:
             self.log.info("a majority of the cluster's machines responds")
         else:
             self.log.warn(

@@ -51,7 +51,7 @@ FIRST_PAUSE_SECONDS = 0.5
 LONGEST_PAUSE_SECONDS = 30.0
 STEADY_SECONDS = 60.0
 """Uptime after which an exit no longer counts as early."""
-BEGIN_SECONDS = 5.0
+STARTED_SECONDS = 5.0
 """Uptime after which etcd counts as started."""
 MAINTENANCE_SECONDS = 60.0
 """Interval between log rotation checks and certificate updates."""
@@ -168,7 +168,7 @@ class EtcdProcess(Service):
     :param directory: etcd's working directory with its data; created if missing.
     :param options: ``options.members`` is required to create or join a cluster: a machine that has
         lost its data must not create another cluster.
-    :ivar trouble: why etcd isn't running; empty if it is.
+    :ivar problem: why etcd isn't running; empty if it is.
     """
 
     log = Logger()
@@ -190,7 +190,7 @@ class EtcdProcess(Service):
         self._files: EtcdFiles | None = None
         self._background = Background()
         self._reloading = False
-        self.trouble = ""
+        self.problem = ""
 
     def startService(self) -> None:
         """Adopt a running etcd, or start one."""
@@ -204,7 +204,11 @@ class EtcdProcess(Service):
 
     async def reload(self) -> None:
         """Restart etcd if it has to trust other CAs."""
-        if self._files is not None and self._process is not None and self._files.trusts_others:
+        if (
+            self._files is not None
+            and self._process is not None
+            and self._files.authorities_changed
+        ):
             self._reloading = True
             await self._process.end(self._clock)
 
@@ -223,16 +227,16 @@ class EtcdProcess(Service):
             try:
                 await self._run_once()
             except (OSError, OodError) as error:
-                self.trouble = str(error)
+                self.problem = str(error)
             if not self.running:
                 return
             if self._reloading:
-                self._reloading, self.trouble = False, ""
+                self._reloading, self.problem = False, ""
                 continue
             if self._clock.seconds() - began >= STEADY_SECONDS:
                 pause = FIRST_PAUSE_SECONDS
             self.log.error(
-                "etcd does not run: {why}; next attempt in {pause} s", why=self.trouble, pause=pause
+                "etcd does not run: {why}; next attempt in {pause} s", why=self.problem, pause=pause
             )
             await deferLater(self._clock, pause)
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
@@ -243,29 +247,29 @@ class EtcdProcess(Service):
         :raises OodError: it can't be started.
         """
         self._files = files = EtcdFiles(self._certificates, self._directory)
-        self._process = await self._adopted(files) or self._started(files)
-        pause = BEGIN_SECONDS
+        self._process = await self._adopt(files) or self._spawn(files)
+        pause = STARTED_SECONDS
         while self._process.running:
             try:
                 await self._process.ended().addTimeout(pause, self._clock)
             except TimeoutError:
-                self.trouble, pause = "", MAINTENANCE_SECONDS
+                self.problem, pause = "", MAINTENANCE_SECONDS
             files.maintain()
         reason = files.reason()
-        self.trouble = f"it has ended{reason and f' ({reason})'}; see {files.log}"
+        self.problem = f"it has ended{reason and f' ({reason})'}; see {files.log}"
 
-    async def _adopted(self, files: EtcdFiles) -> RunningProcess | None:
+    async def _adopt(self, files: EtcdFiles) -> RunningProcess | None:
         """Return the etcd that an earlier run of ood left, if its configuration still matches."""
         process = running_in(self._reactor, self._directory)
         if process is None:
             return None
         fits = self._options.configuration().items() <= files.configuration().items()
-        if fits and not files.trusts_others:
+        if fits and not files.authorities_changed:
             return process
         await process.end(self._clock)
         return None
 
-    def _started(self, files: EtcdFiles) -> RunningProcess:
+    def _spawn(self, files: EtcdFiles) -> RunningProcess:
         program = find_program()
         first = {} if files.has_data else self._first_configuration()
         files.configure({**self._options.configuration(), **first})

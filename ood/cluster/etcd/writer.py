@@ -1,6 +1,6 @@
 """Changes that take effect exactly once, even if an answer is lost.
 
-Each change also sets the writer's own key to a sequence number, on condition that the key is
+Each change also sets the writer's own key to a random token, on condition that the key is
 unchanged since the previous change. A change that is resent, or arrives long after it was
 abandoned, is therefore a no-op, and the key shows whether a change took effect.
 """
@@ -88,13 +88,13 @@ class Writer:
         otherwise: Collection[dict[str, Any]],
         end: float,
     ) -> Written:
-        number = secrets.token_bytes(16)
+        token = secrets.token_bytes(16)
         uncertain = False
         while True:
             try:
                 reply = await self._client.txn(
                     [*conditions, m.is_at(self._key, self._revision)],
-                    [*operations, m.put(self._key, number)],
+                    [*operations, m.put(self._key, token)],
                     [*otherwise, m.get(self._key)],
                 )
             except (NoAnswerError, UnavailableError) as error:
@@ -107,9 +107,9 @@ class Writer:
                 self._revision = reply.header.revision
                 return Written(self._revision)
             found = reply.found()
-            own = found.pop(self._key, None)
-            known, self._revision = self._revision, own.mod_revision if own else 0
-            if own and own.value == number:  # an earlier attempt whose response was lost
+            marker = found.pop(self._key, None)
+            known, self._revision = self._revision, marker.mod_revision if marker else 0
+            if marker and marker.value == token:  # an earlier attempt whose response was lost
                 return Written(self._revision)
             if known == self._revision:
                 return Written(None, found)

@@ -47,7 +47,7 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     )
     floating.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
     parts.first.insert(0, floating.give_up)
-    cluster.troubles.append(floating.troubles)
+    cluster.problem_sources.append(floating.problems)
 
     async def here(request: WebRequest) -> bytes:
         return answer(request, 200, floating.here())
@@ -130,10 +130,10 @@ class Addresses:
 
 
 def _status(address: str, found: Mapping[str, MachineAddresses]) -> AddressStatus:
-    machines = tuple(name for name, here in sorted(found.items()) if address in here.own)
-    troubles = {
-        name: here.troubles[address]
+    machines = tuple(name for name, here in sorted(found.items()) if address in here.addresses)
+    problems = {
+        name: here.problems[address]
         for name, here in sorted(found.items())
-        if address in here.troubles
+        if address in here.problems
     }
-    return AddressStatus(address=address, machines=machines, troubles=troubles)
+    return AddressStatus(address=address, machines=machines, troubles=problems)

@@ -23,10 +23,10 @@ from ood.api.problems import WebRequest, answer
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.api.types import PREFIX
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.members import is_gone
+from ood.common.background import BackgroundService
 from ood.common.clock import stamp, wall_time
 from ood.control.machines import RemoteRequest
 from ood.errors import ConflictError, OodError, ReleaseError, UnavailableError
@@ -115,11 +115,11 @@ class ClusterApps(BackgroundService):
         work = self._members.ask(machine, method, path, body, seconds=WORK_SECONDS_MAX)
         gone = UnavailableError(f"{machine} can't be reached any more")
 
-        def look() -> None:
+        def check_machine() -> None:
             if self._members.me in self._members.answering and self._is_away(machine):
                 work.cancel()
 
-        end = self._members.subscribe(look)
+        end = self._members.subscribe(check_machine)
         try:
             return await work
         except CancelledError:
@@ -129,7 +129,7 @@ class ClusterApps(BackgroundService):
         finally:
             end()
 
-    async def _on(
+    async def _execute_on(
         self, machine: str, name: str, verb: str, app: App | None = None, **more: Any
     ) -> Any:
         """Execute one of :data:`VERBS` on a machine, which may be this one."""
@@ -139,7 +139,7 @@ class ClusterApps(BackgroundService):
         body["app"] = None if app is None else to_plain(app)
         return await self._ask(machine, "POST", f"/cluster/{TOPIC}/{name}/{verb}", body)
 
-    async def _each(self, app: App, do: Callable[[str], Awaitable[Any]]) -> dict[str, Any]:
+    async def _on_each(self, app: App, do: Callable[[str], Awaitable[Any]]) -> dict[str, Any]:
         """Call ``do`` concurrently for all responsive machines that run an app.
 
         :raises OodError: the first failure, once all have ended.
@@ -191,7 +191,9 @@ class ClusterApps(BackgroundService):
     async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
         if app.release is not None:
             await self._local.releases.offer(name, app, app.release)
-        found = await self._each(app, lambda machine: self._on(machine, name, "prepare", app))
+        found = await self._on_each(
+            app, lambda machine: self._execute_on(machine, name, "prepare", app)
+        )
         obstacles = {one: answer["obstacle"] for one, answer in found.items() if answer}
         for machine, obstacle in obstacles.items():
             if obstacle:
@@ -208,7 +210,9 @@ class ClusterApps(BackgroundService):
         if app is None:
             return
 
-        await self._each(app, lambda one: self._on(one, name, "settle", app, again=again, now=now))
+        await self._on_each(
+            app, lambda one: self._execute_on(one, name, "settle", app, again=again, now=now)
+        )
         if now and not again:
             await self._pin_if_writing(name)
 
@@ -233,10 +237,10 @@ class ClusterApps(BackgroundService):
             return document.with_app(name, structs.replace(found, machines=(me,)))
 
         await self._store.update(change)
-        typed = ",".join(self._machines(app))
+        machines_value = ",".join(self._machines(app))
         self._remarks[name] = (
             f"runs on {me} only, because it writes to {', '.join(written)}; "
-            f"to run it on all: ood config -a {quote(name)} -s machines {typed}"
+            f"to run it on all: ood config -a {quote(name)} -s machines {machines_value}"
         )
 
     def _is_new(self, name: str) -> bool:
@@ -248,7 +252,7 @@ class ClusterApps(BackgroundService):
         """Send a signal to an app's program on every responsive machine that runs it."""
 
         app = self._store.document.apps[name]
-        await self._each(app, lambda one: self._on(one, name, "notify", signal=signal))
+        await self._on_each(app, lambda one: self._execute_on(one, name, "notify", signal=signal))
 
     async def restart(self, name: str, candidate: App | None) -> None:
         """Replace an app's workers machine by machine; after a failure restore all of them."""
@@ -262,7 +266,7 @@ class ClusterApps(BackgroundService):
             for machine in machines:
                 try:
                     await self._unless_gone(
-                        machine, lambda one: self._on(one, name, "run", candidate)
+                        machine, lambda one: self._execute_on(one, name, "run", candidate)
                     )
                 except OodError as error:
                     if candidate is not None:  # else they run the document's release
@@ -278,17 +282,19 @@ class ClusterApps(BackgroundService):
     def _extend_trials(self, name: str, machines: Sequence[str]) -> None:
         for machine in machines:
             if machine != self._members.me:
-                self._background.run(f"telling {machine}", self._extend_trial(machine, name))
+                self._background.run(
+                    f"extending the trial on {machine}", self._extend_trial(machine, name)
+                )
 
     async def _extend_trial(self, machine: str, name: str) -> None:
         with suppress(UnavailableError):  # the trial ends by itself
-            await self._on(machine, name, "hear")
+            await self._execute_on(machine, name, "hear")
 
     async def _roll_back(self, name: str, machines: Sequence[str]) -> None:
         """Revert ``machines`` to the release in the document."""
         for machine in reversed(machines):
             try:
-                await self._on(machine, name, "run")
+                await self._execute_on(machine, name, "run")
             except OodError as error:
                 self.log.warn(
                     "{machine} does not go back to what {name} ran: {error}",
@@ -300,7 +306,8 @@ class ClusterApps(BackgroundService):
     async def clear_cache(self, name: str, path: str) -> None:
         others = self._members.answering - {self._members.me}
         work = [
-            Deferred.fromCoroutine(self._on(one, name, "clear_cache", path=path)) for one in others
+            Deferred.fromCoroutine(self._execute_on(one, name, "clear_cache", path=path))
+            for one in others
         ]
         await DeferredList(work, consumeErrors=True)
 
@@ -308,7 +315,7 @@ class ClusterApps(BackgroundService):
         others = [one for one in self._members.machines if one != self._members.me]
 
         async def purge(machine: str) -> None:
-            await self._unless_gone(machine, lambda one: self._on(one, name, "purge"))
+            await self._unless_gone(machine, lambda one: self._execute_on(one, name, "purge"))
 
         await gatherResults(
             [Deferred.fromCoroutine(purge(one)) for one in others if not self._is_away(one)],
@@ -344,10 +351,12 @@ class ClusterApps(BackgroundService):
         app = self._store.document.apps.get(name)
         if app is None or not self.runs_here(app):
             return ()
-        return tuple(filter(None, (self._local.trouble.get(name), self._local.obstacle(name, app))))
+        return tuple(
+            filter(None, (self._local.problems.get(name), self._local.obstacle(name, app)))
+        )
 
     def missed(self, name: str) -> Sequence[str]:
-        """Return the machines that a command didn't reach, and its other problems."""
+        """Return a remark about the last command, or else name the machines that it missed."""
         remark = self._remarks.pop(name, None)
         if remark is not None:
             return (remark,)

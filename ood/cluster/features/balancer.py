@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.memberfile import read_membership
+from ood.common.background import BackgroundService
 from ood.model.services import Service
 from ood.net.interfaces import AddressWatch, addresses
 
@@ -28,7 +28,7 @@ class LocalServices(BackgroundService):
         super().__init__()
         self._reactor = parts.reactor
         self._balancer = parts.balancer
-        self._own: frozenset[str] = frozenset()
+        self._addresses: frozenset[str] = frozenset()
         self._update()
 
     def startService(self) -> None:
@@ -37,10 +37,10 @@ class LocalServices(BackgroundService):
         self._update()
 
     def _update(self) -> None:
-        own = frozenset(str(ip_address(one)) for one in addresses())
-        if own != self._own:
-            self._own = own
-            self._balancer.serve(lambda service: is_for(service, own))
+        current = frozenset(str(ip_address(one)) for one in addresses())
+        if current != self._addresses:
+            self._addresses = current
+            self._balancer.serve(lambda service: is_for(service, current))
 
 
 def is_for(service: Service, addresses: frozenset[str]) -> bool:

@@ -20,7 +20,13 @@ from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.cluster.membership.identity import Identity
 from ood.cluster.membership.invitations import Invitations
-from ood.cluster.membership.joining import JOIN_PATH, Admission, Application, Reception, Welcome
+from ood.cluster.membership.joining import (
+    JOIN_PATH,
+    Admission,
+    JoinHandler,
+    JoinRequest,
+    PrepareJoin,
+)
 from ood.cluster.membership.members import Members
 from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import ServerTls, pin_of_peer
@@ -60,16 +66,18 @@ class Channel:
         self.invitations = Invitations(shared, identity)
         self.routes = MemberRoutes()
 
-    def services(self, api: Api, welcome: Welcome) -> tuple[IService, ...]:
+    def services(self, api: Api, prepare_join: PrepareJoin) -> tuple[IService, ...]:
         """Return the services to start and stop with the other parts.
 
         :param api: this machine's API, which members may use without a token.
-        :param welcome: prepares the cluster for a machine that joins.
+        :param prepare_join: prepares the cluster for a machine that joins.
         :raises StartupError: the port for members can't be bound.
         """
-        reception = Reception(self._identity, self.roster, self.invitations, welcome)
+        join_handler = JoinHandler(self._identity, self.roster, self.invitations, prepare_join)
         tls = ServerTls(self._identity, self.roster.is_member, self.invitations.is_open)
-        port = _MembersPort(self._reactor, self._clock, self, api=api, reception=reception, tls=tls)
+        port = _MembersPort(
+            self._reactor, self._clock, self, api=api, join_handler=join_handler, tls=tls
+        )
         return self.members, port
 
 
@@ -83,13 +91,13 @@ class _MembersPort(ApiService):
         channel: Channel,
         *,
         api: Api,
-        reception: Reception,
+        join_handler: JoinHandler,
         tls: ServerTls,
     ) -> None:
         self._members = channel.members
         self._roster = channel.roster
         self._invitations = channel.invitations
-        self._reception = reception
+        self._join_handler = join_handler
         self._pins = self._roster.pins
         self._joining: set[Deferred[Admission]] = set()
         self._unsubscribe: list[Callable[[], None]] = []
@@ -126,17 +134,17 @@ class _MembersPort(ApiService):
         return None if is_member else self._join_routes
 
     async def _greet(self, request: WebRequest) -> bytes:
-        return answer(request, 200, self._reception.greet())
+        return answer(request, 200, self._join_handler.greet())
 
     async def _join(self, request: WebRequest) -> bytes:
         try:
-            application = msgspec.convert(json_body(request), Application)
+            join_request = msgspec.convert(json_body(request), JoinRequest)
         except msgspec.ValidationError as error:
             raise InvalidError(
                 [Fault("application", str(error))], "do both machines run the same version of ood?"
             ) from None
         pin = pin_of_peer(request.channel.transport)
-        joining = Deferred.fromCoroutine(self._reception.admit(pin, application))
+        joining = Deferred.fromCoroutine(self._join_handler.admit(pin, join_request))
         self._joining.add(joining)
         try:
             return answer(request, 200, await joining)

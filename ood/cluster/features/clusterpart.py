@@ -19,7 +19,7 @@ from ood.cluster.features.channel import Channel
 from ood.cluster.features.lifecycle.admin import Admin
 from ood.cluster.features.lifecycle.admission import admit
 from ood.cluster.features.lifecycle.damaged import DamagedCluster
-from ood.cluster.features.lifecycle.link import Link, endpoints, own_etcd
+from ood.cluster.features.lifecycle.link import Link, endpoints, managed_etcd
 from ood.cluster.features.lifecycle.rollover import Rollover
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.view import api, problems
@@ -85,7 +85,7 @@ class ClusterPart(Service):
         )
         self._etcd = self._rollover = None
         if membership.runs_etcd:
-            self._etcd = own_etcd(reactor, clock, home, membership)
+            self._etcd = managed_etcd(reactor, clock, home, membership)
             self._rollover = Rollover(
                 clock,
                 link.identity,
@@ -117,16 +117,16 @@ class ClusterPart(Service):
         for service in (self, self._link.values, *services):
             service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         members, routes = self._channel.members, self._channel.routes
-        cluster = Cluster(members, self._link.shared, routes, [self._troubles])
+        cluster = Cluster(members, self._link.shared, routes, [self._problems])
         for feature in FEATURES:
             try:
                 feature.connect(cluster, parts)
             except Exception:  # sites continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
 
-    def _troubles(self) -> Iterator[str]:
-        if self._etcd is not None and self._etcd.trouble:
-            yield f"etcd does not run: {self._etcd.trouble}"
+    def _problems(self) -> Iterator[str]:
+        if self._etcd is not None and self._etcd.problem:
+            yield f"etcd does not run: {self._etcd.problem}"
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]

@@ -25,11 +25,10 @@ from twisted.logger import Logger
 
 from ood.api.problems import WebRequest, answer
 from ood.api.router import Route, Router
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.client import accept_upgrade
 from ood.common.atomic import replace_file
-from ood.common.background import Background
+from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.data.databases import RemoteDatabase
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
@@ -119,7 +118,7 @@ class DatabasePort(Factory):
         reach: Callable[[], Awaitable[Side]],
     ) -> None:
         self._users = users
-        self._reach = reach
+        self._connect_remote = reach
         self.open: set[Side] = set()
         self._background = Background()
         self.port = port
@@ -139,8 +138,8 @@ class DatabasePort(Factory):
     def accept(self, site: SiteSide) -> None:
         """Connect a client to the database, if its user is allowed."""
         transport: Any = site.transport
-        peer, own = transport.getPeer(), transport.getHost()
-        user = connected_user((peer.host, peer.port), (own.host, own.port))
+        peer, local = transport.getPeer(), transport.getHost()
+        user = connected_user((peer.host, peer.port), (local.host, local.port))
         if user in {None, 0, os.geteuid(), *self._users()}:
             self._background.run("reaching a database", self._connect(site))
         else:
@@ -153,7 +152,7 @@ class DatabasePort(Factory):
 
     async def _connect(self, site: SiteSide) -> None:
         try:
-            site.join(await self._reach())
+            site.join(await self._connect_remote())
         except OodError:  # problems are reported elsewhere
             site.abort()
 
@@ -190,7 +189,7 @@ class SharedDatabases(BackgroundService):
         self._known = {_key(name): one for name, one in self._record.databases.items()}
         self._complete = False
         self._ports: dict[Key, DatabasePort] = {}
-        self._faults: dict[Key, str] = {}
+        self._errors: dict[Key, str] = {}
         self._forwarded: set[Side] = set()
 
     def startService(self) -> None:
@@ -198,7 +197,7 @@ class SharedDatabases(BackgroundService):
         super().startService()  # type: ignore[no-untyped-call]
         self._open_ports()
         self.on_stop(
-            self._shared.watch(KEYS, self._learn),
+            self._shared.watch(KEYS, self._shared_changed),
             self._shared.subscribe(self._share_soon),
         )
 
@@ -211,7 +210,7 @@ class SharedDatabases(BackgroundService):
 
     # -- the cluster's state
 
-    def _learn(self, values: Mapping[str, bytes | None]) -> None:
+    def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
         before = self._known
         self._known = {**before} if self._complete else {}
         self._complete = True
@@ -246,12 +245,12 @@ class SharedDatabases(BackgroundService):
     def of(self, app: str) -> Sequence[RemoteDatabase]:
         """Return a site's databases on other machines."""
         return [
-            RemoteDatabase(one.machine, one.login, self._here(key, one.login))
+            RemoteDatabase(one.machine, one.login, self._local_login(key, one.login))
             for key, one in sorted(self._known.items())
             if key[0] == app and one.machine != self._members.me
         ]
 
-    def _here(self, key: Key, login: Login) -> Login:
+    def _local_login(self, key: Key, login: Login) -> Login:
         """Return the login for sites on this machine."""
         if not is_local(login):
             return login
@@ -272,9 +271,9 @@ class SharedDatabases(BackgroundService):
     async def announce(self, app: str, engine: str) -> None:
         me, found = self._members.me, self._known.get((app, engine))
         login = next((one for one in self._databases.stored(app) if one.engine == engine), None)
-        own = None if login is None else SharedDatabase(me, login)
-        if found != own and (own or (found and found.machine == me)):
-            value = None if own is None else msgspec.json.encode(own)
+        local = None if login is None else SharedDatabase(me, login)
+        if found != local and (local or (found and found.machine == me)):
+            value = None if local is None else msgspec.json.encode(local)
             await self._shared.put({f"{KEYS}{app}/{engine}": value})
 
     # -- this machine's sites
@@ -334,7 +333,7 @@ class SharedDatabases(BackgroundService):
             self._reactor,
             port,
             users=lambda: self._users(key[0]),
-            reach=lambda: self._reach(key),
+            reach=lambda: self._connect_remote(key),
         )
 
     def _users(self, app: str) -> Collection[int]:
@@ -343,31 +342,31 @@ class SharedDatabases(BackgroundService):
             return () if site is None else (find(site.user, site.group).uid,)
         return ()
 
-    async def _reach(self, key: Key) -> Side:
+    async def _connect_remote(self, key: Key) -> Side:
         """Connect to a database on another machine."""
         machine, path = self._known[key].machine, f"/cluster/{TOPIC}/{'/'.join(key)}"
         try:
             side: Side = await self._members.upgrade(machine, path)
         except OodError as error:
-            if key not in self._faults:
-                self._faults[key] = error.message
+            if key not in self._errors:
+                self._errors[key] = error.message
                 self._background.run("trying a database", self._diagnose(key, machine, path))
             raise
-        self._faults.pop(key, None)
+        self._errors.pop(key, None)
         return side
 
     async def _diagnose(self, key: Key, machine: str, path: str) -> None:
         """Keep diagnosing an unreachable database until it is reachable again."""
-        while key in self._faults:
+        while key in self._errors:
             try:
                 await self._members.ask(machine, "GET", path)
             except OodError as error:
-                self._faults[key] = error.message
+                self._errors[key] = error.message
                 await deferLater(self._clock, RETRY_SECONDS)
             else:
-                self._faults.pop(key, None)
+                self._errors.pop(key, None)
 
-    def troubles(self) -> Iterator[str]:
+    def problems(self) -> Iterator[str]:
         """Yield the sites' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
             site, machine = self._store.document.apps.get(key[0]), one.machine
@@ -380,19 +379,19 @@ class SharedDatabases(BackgroundService):
             if machine == self._members.me:
                 if not here:
                     yield f"backups lack the {title} database of {key[0]}, which doesn't run here"
-            elif here and (why := self._fault(key, machine)):
+            elif here and (why := self._error(key, machine)):
                 yield f"{key[0]} can't reach its {title} database on {machine}: {why}"
 
     def _runs_on(self, site: Any, machine: str) -> bool:
         found = self._members.machines.get(machine)
         return found is not None and runs_on(site, found)
 
-    def _fault(self, key: Key, machine: str) -> str:
+    def _error(self, key: Key, machine: str) -> str:
         if machine not in self._members.machines:
             return f"{machine} has left the cluster"
         if self._shared.majority and machine not in self._members.answering:
             return f"{machine} doesn't answer"
-        return self._faults.get(key, "")
+        return self._errors.get(key, "")
 
     # -- for the other machines
 
@@ -431,6 +430,6 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     """Share the sites' databases."""
     databases = SharedDatabases(cluster, parts)
     parts.databases.others = databases
-    cluster.troubles.append(databases.troubles)
+    cluster.problem_sources.append(databases.problems)
     cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{engine}"), databases.forward)]))
     databases.setServiceParent(parts.service)  # type: ignore[no-untyped-call]

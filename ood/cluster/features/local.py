@@ -16,9 +16,9 @@ from twisted.internet.defer import DeferredLock, DeferredSemaphore
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.releases import Provisioner, SharedReleases
+from ood.common.background import BackgroundService
 from ood.common.clock import Condition
 from ood.control.machines import Machines
 from ood.errors import NotFoundError, OodError
@@ -56,7 +56,7 @@ class _Trial:
 
 class LocalApps(BackgroundService):
     """:ivar releases: the releases of the cluster.
-    :ivar trouble: why an app doesn't run here as configured, by app name.
+    :ivar problems: why an app doesn't run here as configured, by app name.
     """
 
     log = Logger()
@@ -80,7 +80,7 @@ class LocalApps(BackgroundService):
             changed=self._recheck,
             removed=parts.controller.prune_nodes,
         )
-        self.trouble: dict[str, str] = {}
+        self.problems: dict[str, str] = {}
         self._provisioner = Provisioner(parts, self.releases)
         self._trials: dict[str, _Trial] = {}
         self._changes = Condition(parts.clock)
@@ -123,14 +123,14 @@ class LocalApps(BackgroundService):
             self._active.pop(name, None)
             return structs.replace(app, running=False)
         before = self._active.get(name)
-        if self._has_what_it_needs(name, app, before):
+        if self._is_provisioned(name, app, before):
             self._active[name] = app
             return self._provisioner.with_node(name, app)
         if before is None or self.obstacle(name, app):
             return structs.replace(app, running=False)
         return self._provisioner.with_node(name, structs.replace(before, running=app.running))
 
-    def _has_what_it_needs(self, name: str, app: App, before: App | None) -> bool:
+    def _is_provisioned(self, name: str, app: App, before: App | None) -> bool:
         if app.release is None or app.release == self._ready.get(name):
             return True
         if before is not None:
@@ -191,7 +191,7 @@ class LocalApps(BackgroundService):
                     async with self._transfers:
                         await self.catch_up(name)
                 except OodError as error:
-                    self.trouble[name] = error.message
+                    self.problems[name] = error.message
                     deadline = self._clock.seconds() + RETRY_SECONDS
                     await self._changes.until(lambda: self._generation != generation, deadline)  # noqa: B023
         finally:
@@ -206,23 +206,23 @@ class LocalApps(BackgroundService):
             app = self._store.document.apps.get(name)
             if app is None or not self.lacks(name):
                 return
-            await self._get(name, app)
-            await self._provisioner.bring_data(name, app, self._active.get(name))
+            await self._provision(name, app)
+            await self._provisioner.link_data(name, app, self._active.get(name))
             self._ready[name] = str(app.release)
         self._apps.look_again()
         status = self._apps.find(name).status()
         if status.running and status.pending_restart:
             await self._machines.restart_here(name, None)
-        self.trouble.pop(name, None)
+        self.problems.pop(name, None)
 
-    async def _get(self, name: str, app: App) -> None:
+    async def _provision(self, name: str, app: App) -> None:
         """Provision an app; report a delay if that takes long."""
         if app.release is not None and not self.releases.has(name, app.release):
-            self.trouble[name] = f"its release {app.release} is being copied to this machine"
+            self.problems[name] = f"its release {app.release} is being copied to this machine"
         try:
-            await self._provisioner.get(name, app)
+            await self._provisioner.provision(name, app)
         finally:
-            self.trouble.pop(name, None)
+            self.problems.pop(name, None)
 
     def _lock(self, name: str) -> DeferredLock:
         return self._locks.setdefault(name, DeferredLock())
@@ -264,13 +264,13 @@ class LocalApps(BackgroundService):
         :raises OodError: provisioning failed.
         """
         async with self._lock(name):
-            await self._get(name, app)
+            await self._provision(name, app)
             new: tuple[str, ...] = ()
             if machine != self._members.me:
-                new = await self._provisioner.bring_data(name, app, self._active.get(name))
+                new = await self._provisioner.link_data(name, app, self._active.get(name))
             if app.release is not None:
                 self._ready[name] = app.release
-        self.trouble.pop(name, None)
+        self.problems.pop(name, None)
         return new
 
     async def _settle(self, name: str, expected: App | None, *, again: bool, now: bool) -> None:
@@ -310,7 +310,7 @@ class LocalApps(BackgroundService):
         if candidate is None:
             self._apps.look_again()
             await self._machines.restart_here(name, None)
-            self.trouble.pop(name, None)
+            self.problems.pop(name, None)
             return
         if self.obstacle(name, candidate):
             return  # it is stopped here once the change is committed
@@ -354,6 +354,6 @@ class LocalApps(BackgroundService):
                 try:
                     await self._run(name, None, self._members.me)  # this ends the trial
                 except OodError as error:
-                    self.trouble[name] = error.message
+                    self.problems[name] = error.message
             else:
                 await deferLater(self._clock, TRIAL_CHECK_SECONDS)

@@ -67,10 +67,10 @@ class Cluster:
     """The cluster that this machine is in.
 
     :ivar routes: for requests of other machines, besides the API; features add theirs.
-    :ivar troubles: functions that describe this machine's problems; features add theirs.
+    :ivar problem_sources: functions that describe this machine's problems; features add theirs.
     """
 
     members: IMembers
     shared: IShared
     routes: MemberRoutes
-    troubles: list[Callable[[], Iterable[str]]] = field(default_factory=list)
+    problem_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)

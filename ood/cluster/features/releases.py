@@ -19,8 +19,8 @@ from twisted.protocols.basic import FileSender
 
 from ood.api.problems import WebRequest
 from ood.api.router import Route, Router
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
+from ood.common.background import BackgroundService
 from ood.errors import NotFoundError, ReleaseError, UnavailableError
 from ood.model.document import App
 from ood.model.nodeversions import SYSTEM, NodeChoice
@@ -90,7 +90,7 @@ class SharedReleases(BackgroundService):
         self._copies = ReleaseCopies(parts.reactor, parts.clock, parts.home.apps, deferToThread)
         self._copies.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         self._files = self._copies.files
-        self._chance = random.Random()  # noqa: S311 - spreads the load
+        self._random = random.Random()  # noqa: S311 - spreads the load
         self._known: dict[str, dict[str, SharedRelease]] = {}
         self._nodes_here: dict[tuple[str, str], NodeChoice | None] = {}
         self.ready = False
@@ -113,12 +113,12 @@ class SharedReleases(BackgroundService):
             elif self._known.get(name, {}).pop(release, None) is not None:
                 gone.append((name, release))
         if not self.ready:  # some may have been removed while this machine was away
-            self.ready, gone = True, [*self._strays()]
+            self.ready, gone = True, [*self._pruned_elsewhere()]
         for name, release in gone:
             self._background.run(f"removing release {release}", self._discard(name, release))
         self._on_change()
 
-    def _strays(self) -> Iterable[tuple[str, str]]:
+    def _pruned_elsewhere(self) -> Iterable[tuple[str, str]]:
         """Yield releases on this machine that were pruned on the others."""
         for name, app in self._store.document.apps.items():
             known = self._known.get(name, {})
@@ -225,7 +225,7 @@ class SharedReleases(BackgroundService):
         path = self._files.archive(name, release)
         try:
             self._files.make_passages(name)
-            if not await self._is_whole(path, shared.archive):
+            if not await self._is_complete(path, shared.archive):
                 await self._download(name, shared, path)
         except OSError as error:
             reason = f"can't write {error.filename or path}: {error.strerror}"
@@ -234,7 +234,7 @@ class SharedReleases(BackgroundService):
         await self._copies.unpack(name, app, structs.replace(shared.release, node=node))
         self._nodes_here[name, release] = node
 
-    async def _is_whole(self, path: Path, archive: Packed) -> bool:
+    async def _is_complete(self, path: Path, archive: Packed) -> bool:
         """Whether ``path`` contains the complete archive."""
         if not path.exists() or path.stat().st_size != archive.size:
             return False
@@ -245,7 +245,7 @@ class SharedReleases(BackgroundService):
         """Fetch an archive, resuming from another machine after a failure."""
         unfinished, release = path.with_name(path.name + PARTIAL), shared.release.name
         machines = sorted(self._members.answering - {self._members.me})
-        self._chance.shuffle(machines)
+        self._random.shuffle(machines)
         reasons = []
         for machine in machines:
             try:
@@ -253,7 +253,7 @@ class SharedReleases(BackgroundService):
             except (UnavailableError, NotFoundError) as error:
                 reasons.append(f"{machine}: {error.message}")
                 continue  # the next machine resumes at this offset
-            if await self._is_whole(unfinished, shared.archive):
+            if await self._is_complete(unfinished, shared.archive):
                 unfinished.rename(path)
                 return
             unfinished.unlink()
@@ -327,7 +327,7 @@ class Provisioner:
         node = self._releases.node_of(name, app.release)
         return app if node is None else structs.replace(app, node_choice=node)
 
-    async def get(self, name: str, app: App) -> None:
+    async def provision(self, name: str, app: App) -> None:
         """Provision an app's release, user and Node.
 
         :raises OodError: something isn't available.
@@ -348,7 +348,7 @@ class Provisioner:
             _ = await self._data.make_user(name, app.user)
         _ = find(app.user, app.group)
 
-    async def bring_data(self, name: str, app: App, before: App | None) -> tuple[str, ...]:
+    async def link_data(self, name: str, app: App, before: App | None) -> tuple[str, ...]:
         """Link this machine's data into a release; return newly found paths to share.
 
         :param before: the app as it runs here now, if it does.

@@ -24,8 +24,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
+from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.common.signing import key_pem, unsigned
 from ood.errors import StartupError, UnavailableError
@@ -119,7 +119,7 @@ class Visitors(BackgroundService):
         super().startService()  # type: ignore[no-untyped-call]
         self._parts.edges.on_available(self._update_soon)
         self.on_stop(
-            self._shared.watch(PREFIX, self._learn),
+            self._shared.watch(PREFIX, self._shared_changed),
             self._shared.subscribe(self._update_soon),
             self._members.subscribe(self._members_changed),
             self._parts.store.subscribe(lambda _: self._update_soon()),
@@ -134,7 +134,7 @@ class Visitors(BackgroundService):
 
     # -- known state
 
-    def _learn(self, values: Mapping[str, bytes | None]) -> None:
+    def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
         self._known = True
         for key, value in values.items():
             if key == KEYS:
@@ -156,8 +156,8 @@ class Visitors(BackgroundService):
 
     def _answering(self) -> dict[str, MachineState]:
         """Return the responsive machines; without a quorum, assume that all of them are."""
-        there = self._members.answering if self._shared.majority else self._names
-        return {name: one for name, one in self._states.items() if name in there & self._names}
+        responsive = self._members.answering if self._shared.majority else self._names
+        return {name: one for name, one in self._states.items() if name in responsive & self._names}
 
     def _update_edges(self) -> None:
         """Send the state of the others to the edges."""

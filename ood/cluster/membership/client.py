@@ -195,8 +195,8 @@ def _unreachable(machine: str, error: Exception) -> UnreachableError:
             "was one of them removed from the cluster?",
         )
     if isinstance(error, ConnectError):
-        said = os.strerror(error.osError) if error.osError else "it does not answer"
-        return UnreachableError(f"{machine} can't be reached: {said}", "see: ood doctor")
+        reason = os.strerror(error.osError) if error.osError else "it does not answer"
+        return UnreachableError(f"{machine} can't be reached: {reason}", "see: ood doctor")
     return BrokenError(
         f"the connection to {machine} broke", "ood may just restart there; try again"
     )

@@ -177,11 +177,11 @@ class Identity:
 
         def load(pem: bytes) -> x509.Certificate:
             found = {pin_of(one.public_key()): one for one in x509.load_pem_x509_certificates(pem)}
-            own = found.pop(pin_of(self._signer.public_key()), None)
-            if own is None:
+            current = found.pop(pin_of(self._signer.public_key()), None)
+            if current is None:
                 raise ValueError("it is of another CA")
             self._trusted = list(found.values())
-            return own
+            return current
 
         return _read(self.authority_file, load)
 
@@ -257,10 +257,10 @@ def _sign_authority(key: ec.EllipticCurvePrivateKey, now: datetime) -> x509.Cert
 def _unsigned(
     subject: str, key: ec.EllipticCurvePrivateKey, now: datetime, days: int
 ) -> x509.CertificateBuilder:
-    own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     lifetime = timedelta(days=days)
     builder = unsigned(subject, AUTHORITY_NAME, key, now, lifetime, backdated=BACKDATED)
-    return builder.add_extension(own, critical=False)
+    return builder.add_extension(identifier, critical=False)
 
 
 def _is_due(certificate: x509.Certificate, now: datetime) -> bool:
@@ -293,8 +293,8 @@ def _read(path: Path, load: Callable[[bytes], T]) -> T:
     try:
         return load(path.read_bytes())
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm) as error:
-        said = getattr(error, "strerror", None) or "it is damaged"
+        reason = getattr(error, "strerror", None) or "it is damaged"
         raise StartupError(
-            f"can't use {path}: {said}",
+            f"can't use {path}: {reason}",
             "restore the file; or remove this machine from the cluster and have it join again",
         ) from None

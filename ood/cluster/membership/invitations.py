@@ -124,7 +124,7 @@ class Invitations:
     def is_open(self, pin: str) -> bool:
         """Whether a machine with this key may join."""
         found = self._known.get(pin)
-        return found is not None and self._is_good(found)
+        return found is not None and self._is_valid(found)
 
     async def invite(self) -> Token:
         """Return a new token for one machine; ``str(token)`` is for the user.
@@ -133,23 +133,23 @@ class Invitations:
         """
         authority_pin = pin_of(self._identity.authority.public_key())
         token = Token.make(authority_pin, wall_time() + LIFETIME)
-        ended = {pin: None for pin, one in self._known.items() if not self._is_good(one)}
+        ended = {pin: None for pin, one in self._known.items() if not self._is_valid(one)}
         await self._put({**ended, token.pin: OpenInvitation(stamp(token.ends))})
         return token
 
-    async def used(self, pin: str) -> OpenInvitation | None:
+    async def consume(self, pin: str) -> OpenInvitation | None:
         """Consume an invitation and return it; None if it is invalid.
 
         Only one machine at a time may do so.
         """
         values = await self._shared.read(f"{INVITATIONS}{pin}")
         found = _read(values).get(pin)
-        if found is None or not self._is_good(found):
+        if found is None or not self._is_valid(found):
             return None
         await self._put({pin: None})
         return found
 
-    async def give_back(self, pin: str, invitation: OpenInvitation) -> None:
+    async def restore(self, pin: str, invitation: OpenInvitation) -> None:
         """Restore an invitation after a failed attempt to join."""
         await self._put({pin: invitation})
 
@@ -161,7 +161,7 @@ class Invitations:
             }
         )
 
-    def _is_good(self, invitation: OpenInvitation) -> bool:
+    def _is_valid(self, invitation: OpenInvitation) -> bool:
         return stamp(wall_time()) < invitation.ends
 
     def _changed(self, values: Mapping[str, bytes | None]) -> None:

@@ -53,7 +53,7 @@ class Greeting(msgspec.Struct, frozen=True):
     time: str
 
 
-class Application(msgspec.Struct, frozen=True):
+class JoinRequest(msgspec.Struct, frozen=True):
     """The request of a machine that wants to join.
 
     :ivar pin: the pin of its key.
@@ -77,22 +77,22 @@ class Admission(msgspec.Struct, frozen=True):
 
     :ivar machine: the machine as the cluster knows it now.
     :ivar authority: the cluster's CA.
-    :ivar more: the result of ``welcome``.
+    :ivar data: the result of ``prepare_join``.
     """
 
     machine: Machine
     authority: Authority
-    more: dict[str, Any]
+    data: dict[str, Any] = msgspec.field(name="more")
 
 
-Welcome = Callable[[Machine], Awaitable[Mapping[str, Any]]]
+PrepareJoin = Callable[[Machine], Awaitable[Mapping[str, Any]]]
 """``await welcome(machine)`` prepares the cluster for an admitted machine, and returns more data
 for it. The cluster may be without a majority until the machine takes part: nothing is written after
 it.
 """
 
 
-class Reception:
+class JoinHandler:
     """Admits machines with an invitation, one at a time."""
 
     log = Logger()
@@ -102,45 +102,45 @@ class Reception:
         identity: Identity,
         roster: Roster,
         invitations: Invitations,
-        welcome: Welcome,
+        prepare_join: PrepareJoin,
     ) -> None:
         self._identity = identity
         self._roster = roster
         self._invitations = invitations
-        self._welcome = welcome
+        self._prepare_join = prepare_join
 
     def greet(self) -> Greeting:
         """Return the answer to a valid token."""
         return Greeting(self._roster.me.name, stamp(wall_time()))
 
-    async def admit(self, invitation: str, application: Application) -> Admission:
+    async def admit(self, invitation: str, join_request: JoinRequest) -> Admission:
         """Admit a machine.
 
         :param invitation: the pin of the token's key, which the machine has proved it holds.
         :raises OodError: it can't join; nothing was changed.
         """
         async with self._roster.changing():
-            return await self._admit(invitation, application.machine, application.pin)
+            return await self._admit(invitation, join_request.machine, join_request.pin)
 
     async def _admit(self, invitation: str, machine: Machine, pin: str) -> Admission:
-        before = await self._invitations.used(invitation)
+        before = await self._invitations.consume(invitation)
         if before is None:
             raise ConflictError("the token has just been used by another machine", INVITE)
         try:
             machine = await self._roster.add(machine, pin)
-            more = await self._welcome(machine)
+            data = await self._prepare_join(machine)
         except BaseException:
             await self._undo(machine, pin, invitation, before)
             raise
         self.log.info("{name} ({address}) has joined", name=machine.name, address=machine.address)
-        return Admission(machine, self._identity.shared_authority(), dict(more))
+        return Admission(machine, self._identity.shared_authority(), dict(data))
 
     async def _undo(
         self, machine: Machine, pin: str, invitation: str, before: OpenInvitation
     ) -> None:
         try:
-            await self._roster.take_back(machine, pin)
-            await self._invitations.give_back(invitation, before)
+            await self._roster.undo_add(machine, pin)
+            await self._invitations.restore(invitation, before)
         except UnavailableError as error:
             self.log.warn(
                 "{name} did not join, but may be on the list of machines: {error}; "
@@ -151,7 +151,7 @@ class Reception:
 
 
 @implementer(IOpenSSLClientConnectionCreator)
-class _Guest:
+class _TokenTls:
     """Client TLS for a cluster that is identified only by a token."""
 
     def __init__(self, token: Token, now: datetime) -> None:
@@ -159,12 +159,12 @@ class _Guest:
         self.refused = False
         key = token.key()
         certificate = unsigned(GUEST_NAME, GUEST_NAME, key, now, timedelta(days=1)).sign(key, None)
-        self._context = new_context(certificate, key, self._verdict)
+        self._context = new_context(certificate, key, self._verify)
 
     def clientConnectionForTLS(self, _tls_protocol: object) -> SSL.Connection:
         return client_connection(self._context)
 
-    def _verdict(
+    def _verify(
         self, _connection: Any, certificate: crypto.X509, error: int, depth: int, good: int
     ) -> bool:
         """Accept only certificates signed by the CA whose hash is in the token."""
@@ -197,19 +197,17 @@ async def join(
     :raises OodError: it can't join; nothing was changed.
     """
     parsed = Token.parse(token)
-    guest = _Guest(parsed, now())
+    tls = _TokenTls(parsed, now())
 
     def connector(_: str) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         endpoint: Any = HostnameEndpoint
-        return endpoint(reactor, host, port, timeout=CONNECT_SECONDS), guest
+        return endpoint(reactor, host, port, timeout=CONNECT_SECONDS), tls
 
     client = Client(reactor, clock, connector)
     try:
-        _check_clock(
-            await _greeting(client, host, port, guest, expired=parsed.ends <= now()), now()
-        )
-        application = Application(machine, pin)
-        answer = await client.ask(host, "POST", JOIN_PATH, application, JOIN_SECONDS)
+        _check_clock(await _greeting(client, host, port, tls, expired=parsed.ends <= now()), now())
+        join_request = JoinRequest(machine, pin)
+        answer = await client.ask(host, "POST", JOIN_PATH, join_request, JOIN_SECONDS)
     except BrokenError as error:
         hint = f"see whether {machine.name} has joined: ood cluster on {quote(host)}"
         raise UnavailableError(error.message, hint) from None
@@ -219,7 +217,7 @@ async def join(
 
 
 async def _greeting(
-    client: Client, host: str, port: int, guest: _Guest, *, expired: bool
+    client: Client, host: str, port: int, tls: _TokenTls, *, expired: bool
 ) -> Greeting:
     """Return a member's answer to the token.
 
@@ -228,7 +226,7 @@ async def _greeting(
     try:
         answer = await client.ask(host, "GET", JOIN_PATH, None, GREETING_SECONDS)
     except BrokenError:
-        if guest.refused:
+        if tls.refused:
             what = f"is for another cluster than {host}'s, or was not copied correctly"
         else:
             what = "has expired" if expired else "has already been used, or is no longer valid"

@@ -150,8 +150,8 @@ class Members(TaskService):
 
     def _alive_changed(self, values: Mapping[str, bytes | None]) -> None:
         names = {key.removeprefix(ALIVE): value is not None for key, value in values.items()}
-        come = {name for name, there in names.items() if there}
-        self._alive = (self._alive - names.keys()) | come
+        alive = {name for name, is_alive in names.items() if is_alive}
+        self._alive = (self._alive - names.keys()) | alive
         self._notify()
 
     def _notify(self) -> None:
@@ -164,4 +164,4 @@ class Members(TaskService):
             self._identity.renew()
         except OSError as error:
             self.log.error("this machine's certificate can't be renewed: {error}", error=error)
-        self._roster.update_own()
+        self._roster.update_entry()

@@ -89,7 +89,7 @@ class Roster:
         self._ends = [
             self._shared.watch(MACHINES, self._machines_changed),
             self._shared.watch(REMOVED, self._removed_changed),
-            self._shared.subscribe(self.update_own),
+            self._shared.subscribe(self.update_entry),
         ]
 
     async def stop(self) -> None:
@@ -140,7 +140,7 @@ class Roster:
         await self._put(Entry(joined, pin))
         return joined
 
-    async def take_back(self, machine: Machine, pin: str) -> None:
+    async def undo_add(self, machine: Machine, pin: str) -> None:
         """Undo :meth:`add`, within :meth:`changing`, if it took effect.
 
         :raises UnavailableError: there is no majority.
@@ -166,35 +166,37 @@ class Roster:
             revoked = {f"{REMOVED}{one}": entry.until.encode() for one in serials}
             await self._shared.put({f"{MACHINES}{name}": None, **dict.fromkeys(ended), **revoked})
 
-    def update_own(self) -> None:
+    def update_entry(self) -> None:
         """Update this machine's entry in the list if necessary."""
-        if self._known and self._shared.majority and self._own_entry(self.entries) is not None:
-            self._background.run("announcing this machine to the cluster", self._update_own())
+        if self._known and self._shared.majority and self._new_entry(self.entries) is not None:
+            self._background.run("announcing this machine to the cluster", self._update_entry())
 
-    async def _update_own(self) -> None:
+    async def _update_entry(self) -> None:
         try:
             async with self.changing():
-                entry = self._own_entry(read_entries(await self._shared.read(MACHINES)))
+                entry = self._new_entry(read_entries(await self._shared.read(MACHINES)))
                 if entry is not None:
                     await self._put(entry)
         except UnavailableError:
             self.log.info("the cluster is told of this machine once there is a majority")
 
-    def _own_entry(self, entries: Mapping[str, Entry]) -> Entry | None:
+    def _new_entry(self, entries: Mapping[str, Entry]) -> Entry | None:
         """Return this machine's new entry; None if it is up to date, or was removed."""
-        own = entries.get(self.me.name)
-        if own.pin != self._identity.pin if own else entries:
+        listed = entries.get(self.me.name)
+        if listed.pin != self._identity.pin if listed else entries:
             return None
         certificate = self._identity.certificate
-        serials = dict.fromkeys([*(own.serials if own else ()), f"{certificate.serial_number:x}"])
-        joined = own.machine.joined if own else stamp(self._now())
+        serials = dict.fromkeys(
+            [*(listed.serials if listed else ()), f"{certificate.serial_number:x}"]
+        )
+        joined = listed.machine.joined if listed else stamp(self._now())
         entry = Entry(
             msgspec.structs.replace(self.me, joined=joined),
             self._identity.pin,
             tuple(serials)[-SERIALS_MAX:],
             stamp(certificate.not_valid_after_utc),
         )
-        return None if entry == own else entry
+        return None if entry == listed else entry
 
     async def _put(self, entry: Entry) -> None:
         await self._shared.put({f"{MACHINES}{entry.machine.name}": msgspec.json.encode(entry)})
@@ -214,7 +216,7 @@ class Roster:
                 "this machine was removed from the cluster; "
                 "to remove it from the cluster here, too: ood cluster leave --force"
             )
-        self.update_own()
+        self.update_entry()
 
     def _replace(self, entries: Mapping[str, Entry]) -> None:
         if entries == self.entries:

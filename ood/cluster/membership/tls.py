@@ -25,14 +25,14 @@ DATE_ERRORS = frozenset(
     }
 )
 
-Verdict = Callable[[Any, crypto.X509, int, int, int], bool]
-"""``verdict(connection, certificate, error, depth, good)`` verifies one certificate of a chain."""
+VerifyCallback = Callable[[Any, crypto.X509, int, int, int], bool]
+"""``verify(connection, certificate, error, depth, good)`` verifies one certificate of a chain."""
 
 
 def new_context(
     certificate: x509.Certificate,
     key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
-    verdict: Verdict,
+    verify: VerifyCallback,
 ) -> SSL.Context:
     """Return a context that sends ``certificate`` and requests one."""
     context = SSL.Context(SSL.TLS_METHOD)
@@ -43,14 +43,14 @@ def new_context(
     context.set_options(SSL.OP_NO_TICKET)
     context.use_certificate(certificate)
     context.use_privatekey(key)
-    context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, verdict)
+    context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, verify)
     return context
 
 
 def pin_of_peer(transport: Any) -> str:
     """Return the pin of the peer's key; empty until the handshake has verified it."""
-    shown = transport.getPeerCertificate()
-    return "" if shown is None else pin_of(shown.to_cryptography().public_key())
+    certificate = transport.getPeerCertificate()
+    return "" if certificate is None else pin_of(certificate.to_cryptography().public_key())
 
 
 class _MemberTls:
@@ -58,14 +58,14 @@ class _MemberTls:
 
     def __init__(self, identity: Identity) -> None:
         self._identity = identity
-        self._shown: x509.Certificate | None = None
+        self._certificate: x509.Certificate | None = None
         self._context: SSL.Context | None = None
 
     def getContext(self) -> SSL.Context:
         identity = self._identity
-        if self._context is None or self._shown is not identity.certificate:
-            self._shown = identity.certificate
-            self._context = new_context(identity.certificate, identity.key, self._verdict)
+        if self._context is None or self._certificate is not identity.certificate:
+            self._certificate = identity.certificate
+            self._context = new_context(identity.certificate, identity.key, self._verify)
             authority = crypto.X509.from_cryptography(identity.authority)
             store = self._context.get_cert_store()
             assert store is not None, "a new context has one"
@@ -74,7 +74,7 @@ class _MemberTls:
             self._context.add_extra_chain_cert(identity.authority)
         return self._context
 
-    def _verdict(
+    def _verify(
         self, _connection: Any, certificate: crypto.X509, _error: int, depth: int, _good: int
     ) -> bool:
         return depth > 0 or self._accepts(pin_of(certificate.to_cryptography().public_key()))

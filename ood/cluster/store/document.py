@@ -15,11 +15,10 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.etcd.writer import CHANGE_SECONDS, NoMajorityError
 from ood.cluster.store.values import Value, Values
 from ood.common.atomic import replace_file
-from ood.common.background import InThread, Pending
+from ood.common.background import BackgroundService, InThread, Pending
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.conflicts import check_conflicts
@@ -113,9 +112,9 @@ class DocumentCodec:
             plain = {**msgspec.structs.asdict(parts), "apps": new}
             document = parse_document(plain)
         except (InvalidError, msgspec.MsgspecError) as error:
-            said = error.message if isinstance(error, InvalidError) else error
+            reason = error.message if isinstance(error, InvalidError) else error
             raise StoreError(
-                f"the cluster's configuration can't be used here: {said}",
+                f"the cluster's configuration can't be used here: {reason}",
                 "is this machine's ood older than that of the others? Then update it",
             ) from None
         self._known = {
@@ -160,7 +159,7 @@ class ClusterStore(BackgroundService):
         self._codec.learn(file.document)
         self._in_file, self._edited_before = self._at_start()
         self._shared = Shared(UNKNOWN, self._in_file)
-        """The document in effect."""
+        """The shared part of the document in effect."""
         self._lock = DeferredLock()
         self._pending = Pending()
         self._behind = self._following = False
@@ -221,14 +220,14 @@ class ClusterStore(BackgroundService):
             # Saving the current document needs disk space, but no quorum.
             if self.unsaved and edit is None:
                 await self._apply(self._shared, self.document.settings, None)
-            new, shared = await self._agree(change, edit, self._shared, end)
+            new, shared = await self._commit(change, edit, self._shared, end)
             if shared is self._shared and not self.unsaved:
-                await self._set_own(new, edited, must_last=must_last)
+                await self._set_machine_settings(new, edited, must_last=must_last)
             else:
                 await self._apply(shared, new.settings, edited)
             return self.document
 
-    async def _agree(
+    async def _commit(
         self, change: Change, edited: Document | None, shared: Shared, end: float
     ) -> tuple[Document, Shared]:
         """Return the changed document once etcd has its shared part.
@@ -236,26 +235,26 @@ class ClusterStore(BackgroundService):
         :param edited: an edit of the file, to which the change is applied.
         :param shared: etcd's last known content.
         """
-        own = (edited or self.document).settings
+        settings = (edited or self.document).settings
         for _ in range(ATTEMPTS_MAX):
             before = shared.document
             if edited is not None:
                 before = self._with_edit(before, edited)
-            new = self._file.completed(change(on_machine(before, own)))
+            new = self._file.completed(change(on_machine(before, settings)))
             wanted = shared_part(new)
             if wanted != shared.document or not shared.revision:
                 values = {DOCUMENT: self._codec.encode(wanted)}
                 written = await self._values.change(values, {DOCUMENT: shared.revision}, end)
                 if isinstance(written, int):
                     return new, Shared(written, wanted)
-                shared = self._opened(written[DOCUMENT])
-            elif _own(new) != _own(self.document):
+                shared = self._decoded(written[DOCUMENT])
+            elif _machine_settings(new) != _machine_settings(self.document):
                 return new, shared  # other machines aren't affected
             else:
                 now = await self._read(end)
                 if now.revision == shared.revision:
                     return new, shared
-                shared = self._opened(now)
+                shared = self._decoded(now)
         raise UnavailableError("other machines change the configuration all the time", "try again")
 
     def _with_edit(self, shared: Document, edited: Document) -> Document:
@@ -268,7 +267,7 @@ class ClusterStore(BackgroundService):
             raise StoreError(problem, "fix it, then run: ood config --reload") from None
         return document
 
-    async def _set_own(
+    async def _set_machine_settings(
         self, document: Document, edited: Document | None, *, must_last: bool
     ) -> None:
         """Change settings of this machine only."""
@@ -284,14 +283,14 @@ class ClusterStore(BackgroundService):
     async def _read(self, end: float) -> Value:
         return (await self._values.read(DOCUMENT, end)).get(DOCUMENT, Value())
 
-    def _opened(self, value: Value) -> Shared:
+    def _decoded(self, value: Value) -> Shared:
         """Decode etcd's document; if there is none yet, seed it from this machine's."""
         if not value.revision:
             return Shared(0, shared_part(self.document))
         return Shared(value.revision, self._codec.decode(value.content))
 
     async def _apply(
-        self, shared: Shared, own: Settings, edited: Document | None, *, save: bool = True
+        self, shared: Shared, settings: Settings, edited: Document | None, *, save: bool = True
     ) -> None:
         """Apply the agreed document on this machine.
 
@@ -299,7 +298,7 @@ class ClusterStore(BackgroundService):
         """
         self._shared = shared
         save = save and await self._last.keep(self._in_file, shared.document)
-        await self._file.accept(on_machine(shared.document, own), edited, save=save)
+        await self._file.accept(on_machine(shared.document, settings), edited, save=save)
         if not self._file.unsaved:
             self._in_file, self._edited_before = shared.document, None
 
@@ -333,24 +332,24 @@ class ClusterStore(BackgroundService):
             value = await self._read(now)
             if value.revision == self._shared.revision:
                 return
-            shared, own = self._opened(value), self.document.settings
+            shared, settings = self._decoded(value), self.document.settings
             edited, save = None, True
             try:
                 edited = self._file.edited()
                 edit = edited or self._edited_before
                 if edit is not None or not shared.revision:
                     end = now + CHANGE_SECONDS
-                    new, shared = await self._agree(lambda document: document, edit, shared, end)
-                    own = new.settings
+                    new, shared = await self._commit(lambda document: document, edit, shared, end)
+                    settings = new.settings
             except NoMajorityError:
                 raise
             except OodError as error:
                 self.log.warn("{path} was edited: {error}", path=self._file.path, error=str(error))
                 save = False
-            await self._apply(shared, own, edited, save=save)
+            await self._apply(shared, settings, edited, save=save)
 
 
-def _own(document: Document) -> Settings:
+def _machine_settings(document: Document) -> Settings:
     """Return a document's settings that belong to this machine."""
     return on_machine(Document(), document.settings).settings
 

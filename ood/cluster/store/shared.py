@@ -83,7 +83,7 @@ class Shared(Service):
 
     @property
     def majority(self) -> bool:
-        return self._values.mirror.in_touch
+        return self._values.mirror.has_quorum
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
         return self._values.mirror.subscribe(changed)
@@ -138,9 +138,9 @@ class Shared(Service):
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
     def alone(self, what: str) -> Deferred[Lease]:
-        return self._run(self._alone(LOCKS + what))
+        return self._run(self._acquire(LOCKS + what))
 
-    async def _alone(self, name: str) -> Lease:
+    async def _acquire(self, name: str) -> Lease:
         while True:
             await self._until_free(self._values.key(name))
             lease = await self._set(name, b"", m.is_at(self._values.key(name), 0))
@@ -157,11 +157,11 @@ class Shared(Service):
     async def _until_free(self, key: bytes) -> None:
         free: Deferred[None] = Deferred()
 
-        def look(_: object) -> None:
+        def check(_: object) -> None:
             if key not in self._values.mirror.values and not free.called:
                 free.callback(None)
 
-        stop = self._values.mirror.watch(key, look)
+        stop = self._values.mirror.watch(key, check)
         try:
             await free
         finally:
@@ -172,15 +172,14 @@ class EtcdLease:
     """A lease that is kept alive; a :class:`~ood.interfaces.Lease`.
 
     :param number: the lease's ID in etcd.
-    :param asked: when it was requested, on the monotonic clock: it expires here no later than in
-        etcd.
+    :param requested: on the monotonic clock; the lease expires here no later than in etcd.
     """
 
-    def __init__(self, client: Client, clock: IReactorTime, number: int, asked: float) -> None:
+    def __init__(self, client: Client, clock: IReactorTime, number: int, requested: float) -> None:
         self._client = client
         self._clock = clock
         self._number = number
-        self._ends = asked + LEASE_SECONDS
+        self._ends = requested + LEASE_SECONDS
         self._pause: Deferred[None] | None = None
 
     @property
@@ -232,12 +231,12 @@ async def _set_with_lease(
 
     :param conditions: the conditions under which the key is set.
     """
-    asked = clock.seconds()
+    requested = clock.seconds()
     try:
         number = await client.grant(LEASE_SECONDS)
     except FAILURES:
         return None
-    lease, done = EtcdLease(client, clock, number, asked), False
+    lease, done = EtcdLease(client, clock, number, requested), False
     try:
         done = (await client.txn(conditions, [m.put(key, value, number)])).succeeded
     except FAILURES:

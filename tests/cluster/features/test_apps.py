@@ -254,7 +254,7 @@ class PlaceTests(AppsCase):
         needs = Provisioner(cast(Parts, parts), cast(SharedReleases, releases))
         for user in ("ood-nobody-has-this", "nobody-has-this"):
             app = App(user=user, release="20260102-030405-0001")
-            await self.fails(WorkerError, needs.get("shop", app))
+            await self.fails(WorkerError, needs.provision("shop", app))
             self.assertEqual(data.users, {"shop": "ood-nobody-has-this"})
 
     async def test_damaged_copy(self) -> None:

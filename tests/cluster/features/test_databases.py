@@ -106,7 +106,7 @@ class DatabasesTests(ChannelCase):
         )
         cluster = Cluster(member.members, self.shared, member.channel.routes)
         connect(cluster, cast(Parts, parts))
-        self.troubles[member.machine.name] = lambda: [*cluster.troubles[0]()]
+        self.troubles[member.machine.name] = lambda: [*cluster.problem_sources[0]()]
         return databases
 
     def port(self) -> int:

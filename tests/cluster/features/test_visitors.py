@@ -69,12 +69,12 @@ class VisitorsTests(SynchronousTestCase):
         )
         visitors = Visitors(cluster, cast(Parts, parts), port=0)
         visitors.startService()
-        self.addCleanup(self.stop, visitors)
+        self.addCleanup(self.stop, visitors, self.edges[name])
 
-    def stop(self, visitors: Visitors) -> None:
+    def stop(self, visitors: Visitors, edges: EdgesHere) -> None:
         self.successResultOf(visitors.stopService())
-        if visitors._sock is not None:
-            visitors._sock.close()
+        if edges.sock is not None:
+            edges.sock.close()
 
     def state(self, name: str) -> ClusterState:
         """Return what the edges of a machine know."""

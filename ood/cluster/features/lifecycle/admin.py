@@ -49,7 +49,7 @@ from ood.store.file import encode
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0
 """Timeout for a response from a machine that is being removed."""
-OF_MACHINES = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT)
+MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT)
 """Keys that describe this cluster's machines and are meaningless in another cluster."""
 
 log = Logger()
@@ -100,7 +100,7 @@ class Admin:
     def status(self) -> ClusterStatus:
         answering, here = self._channel.members.answering, self._me.name
         return ClusterStatus(
-            majority=self._link.values.mirror.in_touch,
+            majority=self._link.values.mirror.has_quorum,
             removed=self._removed,
             machines=tuple(
                 MachineStatus(
@@ -131,7 +131,7 @@ class Admin:
             raise ConflictError(f"{name} is this machine", "to take it out: ood cluster leave")
         if await self._responds(name):
             raise ConflictError(f"{name} still responds", "run on it: sudo ood cluster leave")
-        if not self._link.values.mirror.in_touch:
+        if not self._link.values.mirror.has_quorum:
             raise UnavailableError(
                 f"{name} can't be removed while no majority of the machines responds",
                 "if the others are gone for good, start anew here: sudo ood cluster leave --force",
@@ -179,14 +179,14 @@ class Admin:
     async def leave(self, *, force: bool) -> bool:
         machine = self._me
         removed = self._removed
-        in_touch = self._link.values.mirror.in_touch and not removed
-        if not (in_touch or removed or force):
+        has_quorum = self._link.values.mirror.has_quorum and not removed
+        if not (has_quorum or removed or force):
             raise UnavailableError(
                 "no majority of the machines can be reached, which would go on counting this one",
                 "if they are gone for good: ood cluster leave --force",
             )
         document = standalone_document(self._store.document, machine)
-        if in_touch and len(self._machines) > 1:
+        if has_quorum and len(self._machines) > 1:
             self.leaving = True
             self._link.client.endpoints = (
                 self._link.client.endpoints[1:] or self._link.client.endpoints
@@ -216,7 +216,7 @@ class Admin:
             values={
                 name: values.opened(pair).content
                 for name, pair in kept.items()
-                if not name.startswith(OF_MACHINES)
+                if not name.startswith(MACHINE_KEYS)
             },
         )
 

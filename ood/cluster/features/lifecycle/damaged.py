@@ -90,7 +90,7 @@ class DamagedCluster:
         self.admin: IClusterAdmin = self
         self._error = DamagedError(f"nothing can be changed here: {fault.message}", fault.hint)
         self._directory = home.path / CLUSTER_DIRECTORY
-        machine = _own_machine(self._directory)
+        machine = _this_machine(self._directory)
         self._name = machine.name if machine else ""
         if machine:
             keep_shared_files(home.path / CERTS_DIRECTORY, machine.name)
@@ -127,13 +127,13 @@ class DamagedCluster:
         """Leave the cluster; this machine stays on the others' roster until they remove it."""
         if not force:
             return fail(self._error)
-        alone = become_standalone(
+        leaving = become_standalone(
             self._home, self._name, self.store.document, close=self.close, renew=self._renew
         )
-        return Deferred.fromCoroutine(alone)
+        return Deferred.fromCoroutine(leaving)
 
 
-def _own_machine(directory: Path) -> Machine | None:
+def _this_machine(directory: Path) -> Machine | None:
     """Return this machine as the others know it; None if unknown.
 
     :param directory: the cluster's files.

@@ -45,25 +45,25 @@ def without(document: Document, names: Collection[str]) -> Document:
     return msgspec.structs.replace(document, apps=apps)
 
 
-def with_own_apps(shared: Document, own: Document, machine: Machine, *, root: bool) -> Document:
+def with_local_apps(shared: Document, local: Document, machine: Machine, *, root: bool) -> Document:
     """Add the apps of ``machine`` to a cluster's document.
 
     :param root: whether ood runs as root there.
     :raises ConflictError: an app of that name exists already.
     :raises InvalidError: there is another conflict, such as equal ports.
     """
-    for name in own.apps.keys() & shared.apps.keys():
+    for name in local.apps.keys() & shared.apps.keys():
         raise ConflictError(
             f"the cluster has an app {name}, too",
             f"to use the cluster's: --apps {REMOVE}; to keep both, give one another name",
         )
     known = {one.id for one in shared.services}
-    services = tuple(one for one in own.services if one.id not in known)
+    services = tuple(one for one in local.services if one.id not in known)
     new = msgspec.structs.replace(
-        shared, apps={**shared.apps, **own.apps}, services=(*shared.services, *services)
+        shared, apps={**shared.apps, **local.apps}, services=(*shared.services, *services)
     )
     taken = {app.port for app in shared.apps.values()}
-    for name, app in own.apps.items():
+    for name, app in local.apps.items():
         port = app.port
         if port in taken and port >= FIRST_APP_PORT:  # assigned by ood on each machine
             port = free_port(new)

@@ -34,10 +34,10 @@ from ood.cluster.features.lifecycle.documents import (
     KEEP,
     check_apps_choice,
     founding_document,
-    with_own_apps,
+    with_local_apps,
     without,
 )
-from ood.cluster.features.lifecycle.link import Link, change_document, own_etcd
+from ood.cluster.features.lifecycle.link import Link, change_document, managed_etcd
 from ood.cluster.features.lifecycle.machine import (
     address_towards,
     machine_address,
@@ -142,10 +142,10 @@ class Founder:
                 f"it is of ood {backup.version}; this machine runs {ood.__version__}",
             ) from None
         machine = _machine(place)
-        own = without(self._store.document, document.apps)
-        check_apps_choice(own, place.apps)
+        local = without(self._store.document, document.apps)
+        check_apps_choice(local, place.apps)
         if place.apps == KEEP:
-            document = with_own_apps(document, own, machine, root=os.geteuid() == 0)
+            document = with_local_apps(document, local, machine, root=os.geteuid() == 0)
         values = {
             f"{SHARED}{name}": content
             for name, content in backup.values.items()
@@ -196,8 +196,8 @@ class Founder:
 
     @deferred
     async def join(self, order: NewMember) -> bool:
-        own = self._store.document
-        check_apps_choice(own, order.apps, witness=order.witness)
+        local = self._store.document
+        check_apps_choice(local, order.apps, witness=order.witness)
         host, port = parse_member(order.host)
         address = order.address or await deferToThread(address_towards, host, port)
         machine = _machine(msgspec.structs.replace(order, address=address))
@@ -214,7 +214,7 @@ class Founder:
             machine=machine,
             pin=pin,
         )
-        data = msgspec.convert(admission.more, JoinData)
+        data = msgspec.convert(admission.data, JoinData)
         here = (url(machine.address, ETCD_CLIENTS_PORT),) if data.peers else ()
         membership = Membership(
             machine=admission.machine,
@@ -234,7 +234,8 @@ class Founder:
                 if order.apps == KEEP:
                     root = os.geteuid() == 0
                     await change_document(
-                        link.values, lambda shared: with_own_apps(shared, own, machine, root=root)
+                        link.values,
+                        lambda shared: with_local_apps(shared, local, machine, root=root),
                     )
                 return await self._become_member(membership, data.machines)
             except BaseException:
@@ -243,9 +244,9 @@ class Founder:
 
     async def _promote(self, link: Link, machine: Machine) -> None:
         """Promote this machine's etcd to a voting member once it has caught up."""
-        place = url(machine.address, ETCD_PEERS_PORT)
+        peer_url = url(machine.address, ETCD_PEERS_PORT)
         for member in await link.client.members():
-            if place in member.peerURLs and member.isLearner:
+            if peer_url in member.peerURLs and member.isLearner:
                 await link.client.promote(member.ID)
 
     async def _withdraw(self, link: Link, machine: Machine, pin: str, token: Token) -> None:
@@ -254,8 +255,8 @@ class Founder:
         invitations = Invitations(link.shared, link.identity)
         try:
             await remove_vote(link, machine)
-            await invitations.give_back(token.pin, OpenInvitation(stamp(token.ends)))
-            await roster.take_back(machine, pin)
+            await invitations.restore(token.pin, OpenInvitation(stamp(token.ends)))
+            await roster.undo_add(machine, pin)
         except OodError as error:
             self.log.warn(
                 "{name} did not join, but the others may count it: {error}; "
@@ -267,7 +268,7 @@ class Founder:
     # -- steps, each of which is undone after a failure
 
     async def _check(self, *, runs_etcd: bool) -> None:
-        """Check that this machine has the required programs.
+        """Check that this machine has the required programs and free ports.
 
         :raises OodError: something is missing.
         """
@@ -323,8 +324,8 @@ class Founder:
         if not membership.runs_etcd:
             yield None
             return
-        own = {membership.machine.name: url(membership.machine.address, ETCD_PEERS_PORT)}
-        etcd = own_etcd(self._reactor, self._clock, self._home, membership, peers or own)
+        alone = {membership.machine.name: url(membership.machine.address, ETCD_PEERS_PORT)}
+        etcd = managed_etcd(self._reactor, self._clock, self._home, membership, peers or alone)
         etcd.startService()
         try:
             yield etcd
@@ -354,11 +355,11 @@ class Founder:
                 await work()
                 return
             except (UnavailableError, NoAnswerError, RefusedError) as error:
-                trouble = etcd.trouble if etcd else ""
-                if trouble or self._clock.seconds() > end:
-                    said = trouble and (last_message(self._directory / ETCD_DIRECTORY) or trouble)
+                problem = etcd.problem if etcd else ""
+                if problem or self._clock.seconds() > end:
+                    reason = problem and (last_message(self._directory / ETCD_DIRECTORY) or problem)
                     raise UnavailableError(
-                        f"etcd can't be used: {said or error.message}",
+                        f"etcd can't be used: {reason or error.message}",
                         "the machines need TCP ports 2017 to 2019 of one another: check firewalls",
                     ) from None
             await deferLater(self._clock, POLL_SECONDS)
@@ -381,9 +382,9 @@ class Founder:
         return True
 
 
-def _machine(place: MachineOptions) -> Machine:
+def _machine(order: MachineOptions) -> Machine:
     """Return the description of this machine for the roster."""
     return Machine(
-        name=machine_name(place.name, socket.gethostname()),
-        address=machine_address(place.address, own_addresses()),
+        name=machine_name(order.name, socket.gethostname()),
+        address=machine_address(order.address, own_addresses()),
     )

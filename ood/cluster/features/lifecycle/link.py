@@ -38,8 +38,8 @@ class Link:
         machine = membership.machine
         self.identity = Identity(self.directory, machine.name, machine.address)
         if membership.runs_etcd:
-            own = Credentials(self.identity.authority_file, self.identity.machine_file)
-            self.client = Client(reactor, clock, membership.etcd, own)
+            credentials = Credentials(self.identity.authority_file, self.identity.machine_file)
+            self.client = Client(reactor, clock, membership.etcd, credentials)
         else:
             external = ExternalCredentials(self.directory)
             self.client = Client(reactor, clock, membership.etcd, external, external.login)
@@ -61,7 +61,7 @@ async def change_document(values: Values, change: Callable[[Document], Document]
         written = await values.change({DOCUMENT: encode(new)}, {DOCUMENT: shared.revision})
 
 
-def own_etcd(
+def managed_etcd(
     reactor: Any,
     clock: IReactorTime,
     home: Home,
@@ -74,10 +74,10 @@ def own_etcd(
     return EtcdProcess(reactor, clock, directory, directory / ETCD_DIRECTORY, options)
 
 
-def endpoints(own: Machine, machines: Mapping[str, Machine]) -> tuple[str, ...]:
-    """Return etcd's URLs for the machine ``own``: its own first, then the others.
+def endpoints(me: Machine, machines: Mapping[str, Machine]) -> tuple[str, ...]:
+    """Return etcd's URLs for the machine ``me``: its own first, then the others.
 
-    :param machines: the cluster's machines; if ``own`` was removed, only its URL is returned.
+    :param machines: the cluster's machines; if ``me`` was removed, only its URL is returned.
     """
-    others = [one for one in machines.values() if own.name in machines and one.name != own.name]
-    return tuple(url(one.address, ETCD_CLIENTS_PORT) for one in (own, *others))
+    others = [one for one in machines.values() if me.name in machines and one.name != me.name]
+    return tuple(url(one.address, ETCD_CLIENTS_PORT) for one in (me, *others))

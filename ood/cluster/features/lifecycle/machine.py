@@ -29,16 +29,16 @@ def machine_name(wanted: str | None, host_name: str) -> str:
         raise InvalidError([Fault("name", str(error), MACHINE_NAME_ALLOWED)]) from None
 
 
-def machine_address(wanted: str | None, own: Mapping[str, Sequence[str]]) -> str:
+def machine_address(wanted: str | None, interfaces: Mapping[str, Sequence[str]]) -> str:
     """Return the ``wanted`` address, defaulting to the machine's only address.
 
-    :param own: its addresses, by interface.
+    :param interfaces: its addresses, by interface.
     :raises InvalidError: the machine doesn't have the wanted address.
     :raises QuestionError: none was specified, and the machine has several.
     """
-    found = {str(one): interface for interface, one in _reachable(own)}
+    found = {str(one): interface for interface, one in _reachable(interfaces)}
     if wanted is not None:
-        return _own(wanted, own, found)
+        return _check_address(wanted, interfaces, found)
     first = [one for one in found if ":" not in one] or list(found)
     if not first:
         raise InvalidError(
@@ -52,12 +52,14 @@ def machine_address(wanted: str | None, own: Mapping[str, Sequence[str]]) -> str
     return first[0]
 
 
-def _own(wanted: str, own: Mapping[str, Sequence[str]], found: Iterable[str]) -> str:
+def _check_address(
+    wanted: str, interfaces: Mapping[str, Sequence[str]], found: Iterable[str]
+) -> str:
     try:
         address = str(ip_address(wanted))
     except ValueError:
         address = ""
-    if not address or all(address not in addresses for addresses in own.values()):
+    if not address or all(address not in addresses for addresses in interfaces.values()):
         allowed = ", ".join(found) or "an address of this machine"
         raise InvalidError([Fault("address", f"{wanted} is no address of this machine", allowed)])
     if ip_address(address).is_loopback:
@@ -67,9 +69,9 @@ def _own(wanted: str, own: Mapping[str, Sequence[str]], found: Iterable[str]) ->
     return address
 
 
-def _reachable(own: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, Address]]:
+def _reachable(interfaces: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, Address]]:
     """Yield the addresses that others may reach, with their interfaces."""
-    for interface, addresses in own.items():
+    for interface, addresses in interfaces.items():
         for address in map(ip_address, addresses):
             hidden = address.is_loopback or address.is_link_local
             if not hidden and not interface.startswith(VIRTUAL_INTERFACES):
@@ -106,9 +108,9 @@ def address_towards(host: str, port: int) -> str:
     :raises UnavailableError: the name is unknown, or there is no route.
     """
     try:
-        kind, _, _, _, place = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
+        kind, _, _, _, destination = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
         with socket.socket(kind, socket.SOCK_DGRAM) as probe:
-            probe.connect(place)  # sends nothing
+            probe.connect(destination)  # sends nothing
             return str(probe.getsockname()[0])
     except OSError as error:
         reason = f"{host} can't be reached: {error.strerror}"

@@ -20,11 +20,11 @@ from ood.api.members import MemberRoutes
 from ood.api.problems import WebRequest, answer
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
-from ood.cluster.background import BackgroundService
 from ood.cluster.etcd.client import Client
 from ood.cluster.etcd.process import EtcdProcess
 from ood.cluster.membership.identity import Authority, Identity, new_authority, pin_of
 from ood.cluster.membership.roster import REMOVED, Roster
+from ood.common.background import BackgroundService
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared
@@ -93,7 +93,7 @@ class Rollover(BackgroundService):
         self._etcd = etcd
         self._endpoint = endpoint
         self._periodic = Periodic(clock, CHECK_SECONDS, self.check)
-        self._present_pin = ""
+        self._current_pin = ""
 
     def mount(self, routes: MemberRoutes) -> None:
         """Add the routes that other machines call."""
@@ -107,7 +107,7 @@ class Rollover(BackgroundService):
         self.on_stop(self._periodic.stop)
 
     def _replaced(self, values: Mapping[str, bytes | None]) -> None:
-        self._present_pin = (values.get(PRESENT) or b"").decode()
+        self._current_pin = (values.get(PRESENT) or b"").decode()
 
     def check(self) -> None:
         """Replace the CA, or fetch the others' CA, if that is due."""
@@ -117,13 +117,13 @@ class Rollover(BackgroundService):
             self._background.run("requesting the cluster's CA", self._catch_up())
         elif self._roster.removed:
             self._background.run("replacing the cluster's CA", self._replace_later())
-        elif self._is_late():
-            self._background.run("requesting the cluster's CA", self._catch_up_alone())
+        elif self._is_behind():
+            self._background.run("requesting the cluster's CA", self._catch_up_locked())
 
-    def _is_late(self) -> bool:
+    def _is_behind(self) -> bool:
         """Whether this machine has missed a step of a rollover."""
-        own = self._identity.shared_authority()
-        return bool(self._present_pin) and (bool(own.trusted) or _pin(own) != self._present_pin)
+        local = self._identity.shared_authority()
+        return bool(self._current_pin) and (bool(local.trusted) or _pin(local) != self._current_pin)
 
     # -- all machines
 
@@ -146,7 +146,7 @@ class Rollover(BackgroundService):
                 return
             self._check_joining(wall_time())
             await self._until_quiet()
-            machines = self._present()
+            machines = self._responsive()
             known = [(await self._ask(machine)).authority for machine in machines]
             others = [one for found in known for one in (found.certificate, *found.trusted)]
             new = new_authority(wall_time())
@@ -173,15 +173,15 @@ class Rollover(BackgroundService):
             if not entry.serials and entry.machine.joined > stamp(now - JOINING):
                 raise UnavailableError(f"{name} is still joining")
 
-    def _present(self) -> list[str]:
+    def _responsive(self) -> list[str]:
         """Return the machines that respond.
 
         :raises UnavailableError: too few respond for etcd to keep its quorum.
         """
-        present = sorted(self._members.answering)
-        if 2 * len(present) <= len(self._members.machines):
+        responsive = sorted(self._members.answering)
+        if 2 * len(responsive) <= len(self._members.machines):
             raise UnavailableError("too few machines respond")
-        return present
+        return responsive
 
     async def _ask(self, machine: str) -> KnownAuthority:
         """:raises OodError: the machine is offline, or too old to support a rollover."""
@@ -207,15 +207,15 @@ class Rollover(BackgroundService):
     def _known(self) -> KnownAuthority:
         return KnownAuthority(self._identity.shared_authority(), self._shared.majority)
 
-    async def _catch_up_alone(self) -> None:
+    async def _catch_up_locked(self) -> None:
         """Catch up while no other machine replaces the CA."""
         async with self._roster.changing():
-            if self._is_late():
+            if self._is_behind():
                 await self._catch_up()
 
     async def _catch_up(self) -> None:
         """Adopt the other machines' CA, because their etcd rejects earlier ones."""
-        own = self._identity.shared_authority()
+        local = self._identity.shared_authority()
         for machine in self._members.machines:
             if machine == self._members.me:
                 continue
@@ -223,12 +223,12 @@ class Rollover(BackgroundService):
                 found = await self._ask(machine)
             except OodError:  # it is away, or runs an older version
                 continue
-            is_present = self._shared.majority and _pin(found.authority) == self._present_pin
-            is_other = (own.key, len(own.trusted)) != (
+            is_current = self._shared.majority and _pin(found.authority) == self._current_pin
+            is_other = (local.key, len(local.trusted)) != (
                 found.authority.key,
                 len(found.authority.trusted),
             )
-            if is_other and (is_present or (found.majority and not self._shared.majority)):
+            if is_other and (is_current or (found.majority and not self._shared.majority)):
                 await self._adopt(found.authority)
                 return
 
@@ -238,7 +238,7 @@ class Rollover(BackgroundService):
         :raises UnavailableError: etcd doesn't reach a majority in time.
         """
         self._identity.adopt(authority)
-        self._roster.update_own()
+        self._roster.update_entry()
         self._etcd.maintain()
         await self._etcd.reload()
         end = self._clock.seconds() + READY_SECONDS

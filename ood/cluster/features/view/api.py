@@ -137,12 +137,12 @@ class ClusterRouter(LeafResource):
         api: IResource,
         applies: Callable[[], bool] = lambda: True,
     ) -> None:
-        self._own = Router(routes)
+        self._router = Router(routes)
         self._api = api
         self._applies = applies
 
     def render(self, request: WebRequest) -> Any:
-        found = self._own if self._applies() and self._own.knows(request) else self._api
+        found = self._router if self._applies() and self._router.knows(request) else self._api
         return found.render(request)
 
 
@@ -152,8 +152,8 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     others = OtherMachines(cluster.members, cluster.shared, clock)
 
     def runs(name: str, machine: str) -> bool:
-        app, there = parts.store.document.apps.get(name), cluster.members.machines.get(machine)
-        return app is not None and there is not None and runs_on(app, there)
+        app, member = parts.store.document.apps.get(name), cluster.members.machines.get(machine)
+        return app is not None and member is not None and runs_on(app, member)
 
     events = ClusterEvents(parts.events, others, clock)
     events.bus.subscribe(parts.edges.caches.follow)  # visitors of all machines see a new release

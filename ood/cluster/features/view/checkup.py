@@ -71,7 +71,7 @@ class Checkup:
             msgspec.structs.replace(
                 one,
                 answering=one.answering and (one.here or one.name in answered),
-                troubles=self._others.troubles(one.name),
+                troubles=self._others.problems(one.name),
             )
             for one in status.machines
         )
@@ -83,6 +83,6 @@ class Checkup:
         found = (await self._others.ask(MACHINES_PATH, [name])).get(name)
         if found is None:
             return {}
-        there = datetime.fromisoformat(found["time"].replace("Z", "+00:00"))
+        theirs = datetime.fromisoformat(found["time"].replace("Z", "+00:00"))
         between = before + (self._now() - before) / 2
-        return {**found, "clockAheadMs": (there - between) // timedelta(milliseconds=1)}
+        return {**found, "clockAheadMs": (theirs - between) // timedelta(milliseconds=1)}

@@ -7,8 +7,8 @@ from functools import partial
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.view.machines import OtherMachines, StreamFollower
+from ood.common.background import BackgroundService
 from ood.events import KINDS, Event, EventBus
 
 LAST_EVENTS = 200

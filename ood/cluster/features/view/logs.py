@@ -23,13 +23,13 @@ from ood.errors import OodError
 from ood.interfaces import IController
 from ood.model.status import LogLine
 
-AGAIN_LINES = 1000
+REREAD_LINES = 1000
 """Number of lines to re-read after reconnecting, to catch any that were missed."""
 
 TAIL_LINES_MIN = 20
 """Minimum tail length for a follower, so that lines with equal timestamps can be told apart."""
 
-Told = Callable[[Plain], None]
+OnLine = Callable[[Plain], None]
 
 
 class _Seen:
@@ -42,23 +42,25 @@ class _Seen:
         known = lines or []
         begun = stamp(wall_time()) if lines is None else ""
         self._time = known[-1]["time"] if known else begun
-        self._then = Counter(_identity(line) for line in known if line["time"] == self._time)
+        self._shown_at_time = Counter(
+            _identity(line) for line in known if line["time"] == self._time
+        )
         self._left = Counter[tuple[Any, ...]]()
-        self._again = False
+        self._rereading = False
 
     def begins(self) -> None:
         """Called when the log is read again."""
-        self._left = Counter(self._then)
-        self._again = bool(self._time)
+        self._left = Counter(self._shown_at_time)
+        self._rereading = bool(self._time)
 
     def is_new(self, line: Plain) -> bool:
         """Whether a line hasn't been shown yet; marks it as shown."""
-        if self._again and self._was_shown(line):
+        if self._rereading and self._was_shown(line):
             return False
         if line["time"] != self._time:
             self._time = line["time"]
-            self._then.clear()
-        self._then[_identity(line)] += 1
+            self._shown_at_time.clear()
+        self._shown_at_time[_identity(line)] += 1
         return True
 
     def _was_shown(self, line: Plain) -> bool:
@@ -66,9 +68,9 @@ class _Seen:
         if self._left[identity] > 0:
             self._left[identity] -= 1
             # Anything after the last shown line is new, even if the machine's clock was set back.
-            self._again = self._left.total() > 0
+            self._rereading = self._left.total() > 0
             return True
-        self._again = line["time"] <= self._time
+        self._rereading = line["time"] <= self._time
         return bool(line["time"] < self._time)
 
 
@@ -90,8 +92,8 @@ class ClusterLogs:
 
     async def _tails(self, app: str, lines: int, stream: str | None) -> dict[str, list[Plain]]:
         here = self._controller.tail(app, lines, stream)
-        told = await self._others.ask(_path(app, lines, stream))
-        tails = {name: answer["lines"] for name, answer in told.items()}
+        answers = await self._others.ask(_path(app, lines, stream))
+        tails = {name: answer["lines"] for name, answer in answers.items()}
         return {self._others.me: [msgspec.to_builtins(line) for line in await here], **tails}
 
     async def follow(
@@ -100,9 +102,9 @@ class ClusterLogs:
         lines: int,
         stream: str | None,
         first: Callable[[list[Plain]], None],
-        told: Told,
+        on_line: OnLine,
     ) -> Callable[[], None]:
-        """Call ``first`` with the last lines, then ``told`` with each new one.
+        """Call ``first`` with the last lines, then ``on_line`` with each new one.
 
         Returns a function that stops following.
         """
@@ -110,8 +112,8 @@ class ClusterLogs:
         take: Callable[[LogLine], None] = early.append
         me = self._others.me
 
-        def tell(line: LogLine) -> None:
-            told({**msgspec.to_builtins(line), "machine": me})
+        def emit(line: LogLine) -> None:
+            on_line({**msgspec.to_builtins(line), "machine": me})
 
         def arrived(line: LogLine) -> None:
             if stream is None or line.stream == stream:
@@ -124,12 +126,12 @@ class ClusterLogs:
             end_here()
             raise
         first(last_lines(tails, lines))
-        take = tell
+        take = emit
         for line in early:
-            tell(line)
+            emit(line)
         background = Background()
         for name in self._others.names():
-            following = self._follower(app, stream, name, tails.get(name), told)
+            following = self._follower(app, stream, name, tails.get(name), on_line)
             background.run(f"the log of {app} on {name}", following.run())
 
         def end() -> None:
@@ -139,16 +141,16 @@ class ClusterLogs:
         return end
 
     def _follower(
-        self, app: str, stream: str | None, name: str, tail: list[Plain] | None, told: Told
+        self, app: str, stream: str | None, name: str, tail: list[Plain] | None, on_line: OnLine
     ) -> StreamFollower:
         seen = _Seen(tail)
 
         def line(text: bytes) -> None:
             plain = msgspec.json.decode(text)  # noqa: TID251 - another ood's answer
             if seen.is_new(plain):
-                told({**plain, "machine": name})
+                on_line({**plain, "machine": name})
 
-        path = f"{_path(app, AGAIN_LINES, stream)}&follow=true"
+        path = f"{_path(app, REREAD_LINES, stream)}&follow=true"
         return StreamFollower(
             self._others,
             self._clock,
@@ -156,7 +158,7 @@ class ClusterLogs:
             path,
             line,
             begins=seen.begins,
-            gone=partial(told, _missing(name)),
+            gone=partial(on_line, _missing(name)),
         )
 
 

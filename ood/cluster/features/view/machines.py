@@ -12,7 +12,7 @@ from twisted.internet.task import deferLater
 
 from ood.api.types import PREFIX
 from ood.cluster.features.view.merging import Plain
-from ood.cluster.features.view.problems import TROUBLES
+from ood.cluster.features.view.problems import PROBLEMS
 from ood.common.lines import Lines, TooLongError
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared, Metric
@@ -43,13 +43,13 @@ class OtherMachines:
         self._shared = shared
         self._clock = clock
         self._silent: dict[str, float] = {}
-        self._troubles: dict[str, tuple[str, ...]] = {}
-        shared.watch(TROUBLES, self._learn)
+        self._problems: dict[str, tuple[str, ...]] = {}
+        shared.watch(PROBLEMS, self._shared_changed)
 
-    def _learn(self, values: Mapping[str, bytes | None]) -> None:
+    def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
         for key, value in values.items():
-            name = key.removeprefix(TROUBLES)
-            self._troubles[name] = msgspec.json.decode(value or b"[]", type=tuple[str, ...])  # noqa: TID251 - a member's
+            name = key.removeprefix(PROBLEMS)
+            self._problems[name] = msgspec.json.decode(value or b"[]", type=tuple[str, ...])  # noqa: TID251 - a member's
 
     @property
     def me(self) -> str:
@@ -77,9 +77,9 @@ class OtherMachines:
         """Return the other machines that should run apps but don't respond."""
         return [name for name in self.names() if not self.answers(name)]
 
-    def troubles(self, name: str) -> tuple[str, ...]:
+    def problems(self, name: str) -> tuple[str, ...]:
         """Return a machine's problems, except those of its apps."""
-        return self._troubles.get(name, ())
+        return self._problems.get(name, ())
 
     def summary(self) -> Plain:
         """Return the cluster's state for the API's list of apps."""
@@ -91,7 +91,7 @@ class OtherMachines:
                 "version": one.version,
                 "answers": self.answers(one.name),
                 "here": one.name == self.me,
-                "troubles": self.troubles(one.name),
+                "troubles": self.problems(one.name),
             }
             for one in sorted(self._members.machines.values(), key=lambda one: one.name)
         ]
@@ -133,7 +133,7 @@ class OtherMachines:
 
     async def _ask(self, name: str, path: str, seconds: float) -> Any:
         try:
-            answer = await self._members.ask(name, "GET", _whole(path), seconds=seconds)
+            answer = await self._members.ask(name, "GET", _member_path(path), seconds=seconds)
         except UnavailableError:
             self._silent[name] = self._clock.seconds() + BACKOFF_SECONDS
             return None
@@ -144,7 +144,7 @@ class OtherMachines:
 
     def receive(self, name: str, path: str, received: Callable[[bytes], None]) -> Deferred[None]:
         """Receive a stream from a machine's API path until it ends, or this is cancelled."""
-        return self._members.receive(name, _whole(path), received)
+        return self._members.receive(name, _member_path(path), received)
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Call ``changed`` when machines join, leave or stop responding. Returns a function that
@@ -153,7 +153,7 @@ class OtherMachines:
         return self._members.subscribe(changed)
 
 
-def _whole(path: str) -> str:
+def _member_path(path: str) -> str:
     return f"/cluster/{TOPIC}{PREFIX}{path}"
 
 

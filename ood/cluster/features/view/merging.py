@@ -12,7 +12,7 @@ Plain: TypeAlias = dict[str, Any]
 
 STATES = (*WORST_FIRST, "online", "scheduled", "idle", "asleep")
 """States by precedence: an app has the first one that it is in on any machine."""
-_PLACES = {state: place for place, state in enumerate(STATES)}
+_RANKS = {state: rank for rank, state in enumerate(STATES)}
 UNKNOWN = "unknown"
 """State of an app on a machine that doesn't answer."""
 SUMS = ("wanted", "requestsPerSecond", "errorsPerSecond")
@@ -42,10 +42,10 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         **({"state": _worst(part["state"] for part in parts)} if parts else {}),
         **{key: sum(part[key] for part in parts) for key in SUMS},
         **{key: _highest(part[key] for part in parts) for key in HIGHEST},
-        **{key: _each_once(part[key] for part in parts) for key in LISTS},
+        **{key: _unique(part[key] for part in parts) for key in LISTS},
         "running": any(part["running"] for part in parts),
         "pendingRestart": any(part["pendingRestart"] for part in parts),
-        "trouble": _troubles(reports),
+        "trouble": _problems(reports),
         "upstreams": _upstreams([part["upstreams"] for part in parts]),
         "workers": [
             {**worker, "machine": name}
@@ -68,23 +68,23 @@ def _on_machine(name: str, part: Plain) -> Plain:
 
 
 def _worst(states: Iterable[str]) -> str:
-    return min(states, key=lambda state: _PLACES.get(state, len(STATES)))
+    return min(states, key=lambda state: _RANKS.get(state, len(STATES)))
 
 
 def _highest(values: Iterable[float | None]) -> float | None:
     return max((value for value in values if value is not None), default=None)
 
 
-def _each_once(lists: Iterable[Sequence[Any]]) -> list[Any]:
+def _unique(lists: Iterable[Sequence[Any]]) -> list[Any]:
     found: list[Any] = []
     for one in lists:
         found += [value for value in one if value not in found]
     return found
 
 
-def _troubles(reports: Mapping[str, Plain]) -> list[str]:
+def _problems(reports: Mapping[str, Plain]) -> list[str]:
     """Return the problems, naming the affected machines unless all are affected."""
-    texts = _each_once(part["trouble"] for part in reports.values())
+    texts = _unique(part["trouble"] for part in reports.values())
     return [
         _named(text, [name for name in reports if text in reports[name]["trouble"]], reports)
         for text in texts
@@ -122,10 +122,10 @@ def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
     deaths = [{**one, "machine": name} for name, part in reports.items() for one in part["deaths"]]
     deaths.sort(key=lambda death: str(death["time"]), reverse=True)
     patterns = {name: part["pattern"] for name, part in reports.items() if part["pattern"]}
-    said = dict.fromkeys(patterns.values())
+    distinct = dict.fromkeys(patterns.values())
     texts = [
         _named(text, [name for name in patterns if patterns[name] == text], reports)
-        for text in said
+        for text in distinct
     ]
     resizings = [
         {**one, "machine": name}

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 import msgspec
 
-from ood.cluster.background import BackgroundService
 from ood.cluster.features.parts import Cluster, Parts
+from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
 
-TROUBLES = "troubles/"
+PROBLEMS = "troubles/"
 CHECK_SECONDS = 5.0
 """Interval between checks. Only problems found by two consecutive checks are reported, because
 programs are restarted within that time.
@@ -44,21 +44,21 @@ class ProblemReporter(BackgroundService):
 
     def _check(self) -> None:
         before = self._seen
-        self._seen = frozenset(one for source in self._cluster.troubles for one in source())
+        self._seen = frozenset(one for source in self._cluster.problem_sources for one in source())
         lasting = before & self._seen
         if lasting != self._reported:
             self._report(lasting)
 
-    def _report(self, troubles: frozenset[str]) -> None:
+    def _report(self, problems: frozenset[str]) -> None:
         me = self._cluster.members.me
-        for text in sorted(troubles - self._reported):
+        for text in sorted(problems - self._reported):
             self._events.publish("errored", f"{me}: {text}")
-        if not troubles:
+        if not problems:
             self._events.publish("recovered", f"{me}: all programs of the cluster run again")
-        self._reported = troubles
+        self._reported = problems
         self._withdraw()
         self._withdraw = (
-            self._cluster.shared.announce(f"{TROUBLES}{me}", msgspec.json.encode(sorted(troubles)))
-            if troubles
+            self._cluster.shared.announce(f"{PROBLEMS}{me}", msgspec.json.encode(sorted(problems)))
+            if problems
             else lambda: None
         )
