@@ -63,7 +63,7 @@ class _AppWithoutProgram:
             user="",
             urls=self._urls,
             requests_per_second=recent.requests_per_second,
-            **recent.shown(),
+            **recent.status_fields(),
             **more,
         )
 

@@ -69,7 +69,7 @@ def worker_status(
             if joined
             else recent.requests_per_second
         ),
-        **recent.shown(),
+        **recent.status_fields(),
         loop_lag_ms=max((endpoint.stats.lag for endpoint in joined), default=None),
         unacknowledged=sum(len(endpoint.handoffs.pending) for endpoint in sockets),
         dropped=sum(endpoint.dropped for endpoint in sockets),
@@ -155,7 +155,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         basic_status(app, _app_state(app, launcher, wanted), app.wanted),
         pending_restart=any(slot.worker is not None and slot.worker.stale for slot in slots),
         requests_per_second=recent.requests_per_second,
-        **recent.shown(),
+        **recent.status_fields(),
         loop_lag_ms=max(lags, default=None),
         proxied_because=settings.proxied_because(),
         workers=(*wanted, *rest),

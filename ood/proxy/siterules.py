@@ -316,7 +316,7 @@ def decide(
     stop = _access_refusal(parts, peer, context) or here.redirect(request, peer, path)
     if stop is not None:
         return stop
-    readings = tuple(reading for one in paths for reading in one.wide)
+    readings = tuple(reading for variant in paths for reading in variant.wide)
     user, refused = _authenticate(parts, request, readings, context)
     if refused is not None:
         return refused
@@ -335,13 +335,14 @@ def decide(
             return refusal
         user = user or target_user
         longest = min(
-            (one for one in (longest, target_rules.app.body_limit) if one is not None), default=None
+            (size for size in (longest, target_rules.app.body_limit) if size is not None),
+            default=None,
         )
         latest = min(latest, target_rules.response_seconds)
         buffered |= target_rules.app.request_buffering
     if user:
         request = request.changed(fields=without_credentials(request.fields))
-    protected = any(one.app.basic_auth for one in parts) or (
+    protected = any(rules.app.basic_auth for rules in parts) or (
         app in sites and sites[app].app.basic_auth
     )
     preflight: tuple[ResponseChange, ...] = ()

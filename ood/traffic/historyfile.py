@@ -95,8 +95,8 @@ class HistoryFile:
             database.execute(SUM_UP, {"last": last, "end": now // QUARTER * QUARTER})
             database.execute(FORGET_OLD, (MINUTE, now - MINUTES_KEPT_SECONDS))
             database.execute(FORGET_OLD, (QUARTER, now - QUARTERS_KEPT_SECONDS))
-            known = {app for (app,) in database.execute("SELECT DISTINCT app FROM past")}
-            database.executemany(FORGET_APP, ((app,) for app in known.difference(apps)))
+            recorded = {app for (app,) in database.execute("SELECT DISTINCT app FROM past")}
+            database.executemany(FORGET_APP, ((app,) for app in recorded.difference(apps)))
 
     def read(self, app: str, begin: int, step: int) -> Sequence[Point]:
         """Return the history of ``app`` since ``begin``, with a point for each ``step`` seconds."""

@@ -58,8 +58,8 @@ class RecentStats(msgspec.Struct, frozen=True, kw_only=True):
     p95_ms: float | None = None
     p99_ms: float | None = None
 
-    def shown(self) -> dict[str, Any]:
-        """Return the fields for an app's or worker's status."""
+    def status_fields(self) -> dict[str, Any]:
+        """Return keyword arguments for an app's or worker's status."""
         return {
             "errors_per_second": self.errors_per_second,
             "latency_p50_ms": self.p50_ms,

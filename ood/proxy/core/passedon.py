@@ -37,7 +37,7 @@ class _Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     site: str = ""
     below: bytes = b""
     grpc: bool = False
-    told: bool = False
+    told: bool = False  # Peer.from_proxy; the name is on the wire
     host: str = ""
     prefix: str = ""
     local: bool = False
