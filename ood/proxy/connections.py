@@ -303,8 +303,8 @@ class ConnectionRegistry:
         for member in [member for member in self._members if member.deadline <= now]:
             if member in self._members:
                 self._expire(member)
-        if self._members and self._timer is None:  # a member may have called wake()
-            self._timer = self._clock.callLater(TICK_SECONDS, self._tick)
+        if self._members:
+            self.wake()  # a new member may have started the timer already
 
     def _expire(self, member: ManagedConnection) -> None:
         try:
