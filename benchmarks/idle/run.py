@@ -32,7 +32,7 @@ COMMANDS = 10
 MEBIBYTE = 1 << 20
 SITE = ROOT / "examples" / "site"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-IN_MEMORY, PAGE_NUMBER = 1 << 63, (1 << 55) - 1
+IN_MEMORY, OF_FILE, PAGE_NUMBER = 1 << 63, 1 << 61, (1 << 55) - 1
 """Bits of an entry of /proc/PID/pagemap."""
 
 
@@ -50,8 +50,8 @@ def own_processes(pid: int) -> list[psutil.Process]:
     return [service, *forked]
 
 
-def pages(pid: int) -> set[int]:
-    """Return the numbers of the physical pages that a process uses."""
+def pages(pid: int, bits: int = IN_MEMORY) -> set[int]:
+    """Return the numbers of a process's physical pages that have all of ``bits`` set."""
     found = set()
     maps = Path(f"/proc/{pid}/maps").read_text()
     with open(f"/proc/{pid}/pagemap", "rb") as pagemap:
@@ -63,21 +63,23 @@ def pages(pid: int) -> set[int]:
             found |= {
                 entry & PAGE_NUMBER
                 for (entry,) in struct.iter_unpack("=Q", entries)
-                if entry & IN_MEMORY
+                if entry & bits == bits
             }
     return found
 
 
 def memory(processes: Sequence[psutil.Process]) -> dict[str, float]:
-    """Return how many MiB each process has for itself, and how many several of them share.
+    """Return the MiB that are private to each process, shared by several, and mapped from files.
 
-    What they share counts once, whatever other programs share it, too.
+    Each page counts once, even if other programs use it, too.
     """
     titles = ["service", *(one.cmdline()[0] for one in processes[1:])]
-    used = dict(zip(titles, (pages(one.pid) for one in processes), strict=True))
+    files = set().union(*(pages(one.pid, IN_MEMORY | OF_FILE) for one in processes))
+    used = dict(zip(titles, (pages(one.pid) - files for one in processes), strict=True))
     users = Counter(page for one in used.values() for page in one)
     counts = {title: sum(users[page] == 1 for page in one) for title, one in used.items()}
     counts["shared"] = sum(count > 1 for count in users.values())
+    counts["files"] = len(files)
     return {title: round(count * PAGE_BYTES / MEBIBYTE, 1) for title, count in counts.items()}
 
 
