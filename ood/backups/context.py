@@ -37,16 +37,16 @@ class Progress:
     :ivar step: the current step.
     """
 
-    def __init__(self, clock: IReactorTime, told: OnStep) -> None:
+    def __init__(self, clock: IReactorTime, report: OnStep) -> None:
         self._clock = clock
-        self._told = told
+        self._report = report
         self._began = clock.seconds()
         self.step = ""
 
     def __call__(self, step: str, line: str = "") -> None:
         self.step = step
         elapsed = round((self._clock.seconds() - self._began) * 1000)
-        self._told(Step(step=step, elapsed_ms=elapsed, line=line))
+        self._report(Step(step=step, elapsed_ms=elapsed, line=line))
 
 
 @dataclass(frozen=True)

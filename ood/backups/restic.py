@@ -229,7 +229,7 @@ class Restic:
             ResolvedCommand(argv, cwd, account),
             environment,
             seconds=seconds,
-            said=on_line,
+            on_line=on_line,
             stdout=stdout,
         )
         if result.fault:

@@ -153,17 +153,17 @@ class Backups(TaskService):
         )
         return self.status()
 
-    def make(self, told: OnStep) -> Deferred[BackupStatus]:
+    def make(self, report: OnStep) -> Deferred[BackupStatus]:
         self._context.record.change(wanted=True)
-        return self.tracked(lambda: self._done(backup.make, told))
+        return self.tracked(lambda: self._done(backup.make, report))
 
-    def check(self, told: OnStep) -> Deferred[BackupStatus]:
-        return self.tracked(lambda: self._done(backup.check, told))
+    def check(self, report: OnStep) -> Deferred[BackupStatus]:
+        return self.tracked(lambda: self._done(backup.check, report))
 
     async def _done(
-        self, work: Callable[[BackupContext, Progress], Awaitable[None]], told: OnStep
+        self, work: Callable[[BackupContext, Progress], Awaitable[None]], report: OnStep
     ) -> BackupStatus:
-        await self._exclusively(work, told)
+        await self._exclusively(work, report)
         return self.status()
 
     def saved(self, place: str, key: str) -> Deferred[list[BackupSet]]:
@@ -174,15 +174,15 @@ class Backups(TaskService):
             restic = await self._context.repositories.open(place or self._context.place, key)
             return plan.sets_of(await restic.snapshots())
 
-    def restore(self, order: RestoreOrder, told: OnStep) -> Deferred[Restored]:
-        return self.tracked(lambda: self._exclusively(partial(restore.restore, order), told))
+    def restore(self, order: RestoreOrder, report: OnStep) -> Deferred[Restored]:
+        return self.tracked(lambda: self._exclusively(partial(restore.restore, order), report))
 
     async def _exclusively(
-        self, work: Callable[[BackupContext, Progress], Awaitable[T]], told: OnStep
+        self, work: Callable[[BackupContext, Progress], Awaitable[T]], report: OnStep
     ) -> T:
         """Run an operation once no other is in progress."""
         await self._lock.acquire()
-        self._progress = Progress(self._clock, told)
+        self._progress = Progress(self._clock, report)
         try:
             return await work(self._context, self._progress)
         finally:

@@ -185,12 +185,12 @@ class InboundSession:
 
     def _greeted(self, hello: Hello, reply: Reply) -> None:
         node = self._inbound.node
-        own = node.hello(hello)
+        local = node.hello(hello)
         check_hello(hello, node.cluster, getattr(self._connection, "names", None))
-        check_origin(hello, own)
+        check_origin(hello, local)
         self._identity = identity_of(hello)
         self._member = bool(hello.incarnation)
-        reply(None, encode(own))
+        reply(None, encode(local))
         if self._member:
             self._inbound.greeted(hello.id, self)
             self._connection.on_close(lambda: self._inbound.ended(hello.id, self))

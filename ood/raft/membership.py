@@ -151,8 +151,8 @@ class Members:
         node = self._node
         connection = await connect(node.links.transport, peer)
         # Without an origin, a node with another log isn't refused here but in _join, with advice.
-        own = msgspec.structs.replace(node.hello(), origin="")
-        hello = await greet(connection, own, node.clock)
+        local = msgspec.structs.replace(node.hello(), origin="")
+        hello = await greet(connection, local, node.clock)
         await connection.close()
         return hello
 

@@ -808,7 +808,7 @@ class RunnerTests(TestCase):
     def sh(self, script: str, **options: Any) -> Coroutine[Any, Any, Any]:
         command = ResolvedCommand(("sh", "-c", script), "/", find(None, None))
         env = {"PATH": os.environ["PATH"]}
-        return self.runner.run(command, env, seconds=20, said=self.said.append, **options)
+        return self.runner.run(command, env, seconds=20, on_line=self.said.append, **options)
 
     @run
     async def test_lines(self) -> None:
@@ -845,7 +845,7 @@ class RunnerTests(TestCase):
         self.addCleanup(shutil.rmtree, hidden)
         (hidden / "open").mkdir()
         command = ResolvedCommand(("/bin/pwd",), str(hidden / "open"), find(OTHER_USER, None))
-        outcome = await self.runner.run(command, {}, seconds=20, said=self.said.append)
+        outcome = await self.runner.run(command, {}, seconds=20, on_line=self.said.append)
         self.assertNotEqual(outcome.fault, "")
         self.assertNotIn(command.cwd, self.said)
 

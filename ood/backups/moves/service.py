@@ -57,10 +57,10 @@ class Moves(TaskService):
         stopped = super().stopService()
         return self._background.stop().addCallback(lambda _: stopped)
 
-    def begin(self, app: str, order: MoveOrder, told: OnStep) -> Deferred[MoveState]:
-        return self.tracked(lambda: self._run(app, order, told))
+    def begin(self, app: str, order: MoveOrder, report: OnStep) -> Deferred[MoveState]:
+        return self.tracked(lambda: self._run(app, order, report))
 
-    async def _run(self, name: str, order: MoveOrder, told: OnStep) -> MoveState:
+    async def _run(self, name: str, order: MoveOrder, report: OnStep) -> MoveState:
         if self._in_cluster():
             raise ConflictError(
                 "one of the machines is in a cluster, whose sites ood moves by itself",
@@ -69,7 +69,7 @@ class Moves(TaskService):
         if name in self._moves or name in self._interrupted:
             raise ConflictError(f"{name} is being moved already")
         kind = Arrival if order.arriving else Departure
-        side = self._moves[name] = kind(name, self._context, Progress(self._context.clock, told))
+        side = self._moves[name] = kind(name, self._context, Progress(self._context.clock, report))
         try:
             return await side.run()
         finally:

@@ -13,7 +13,7 @@ from ood.notify.core.coalesce import Notification
 CHAT_CHARACTERS_MAX = 1900
 """Longest text; Discord refuses more than 2000 characters."""
 
-TROUBLE = ("failed", "refused", "ending", "expired")
+PROBLEM_OUTCOMES = ("failed", "refused", "ending", "expired")
 """Certificate outcomes that need attention; the others resolve themselves."""
 
 
@@ -22,7 +22,7 @@ def wants(target: NotifyTarget, event: Event) -> bool:
         return False
     if ALL in target.events or event.kind in target.events:
         return True
-    routine = event.kind == "certificate" and event.data.get("outcome") not in TROUBLE
+    routine = event.kind == "certificate" and event.data.get("outcome") not in PROBLEM_OUTCOMES
     return not target.events and event.kind in DEFAULT_EVENTS and not routine
 
 

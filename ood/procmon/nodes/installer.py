@@ -103,7 +103,7 @@ class NodeInstaller:
         lines: list[str] = []
         command = ResolvedCommand((node, "--version"), "/", runner_of(node))
         _ = await self._runner.run(
-            command, SYSTEM_ENVIRONMENT, seconds=VERSION_SECONDS_MAX, said=lines.append
+            command, SYSTEM_ENVIRONMENT, seconds=VERSION_SECONDS_MAX, on_line=lines.append
         )
         return lines[-1] if lines else ""
 

@@ -83,7 +83,7 @@ class PipIndex:
             ResolvedCommand(argv, "/", find(None, None)),
             self._environment(scratch),
             seconds=seconds,
-            said=lines.append,
+            on_line=lines.append,
         )
         if outcome.fault:
             errors = [line for line in outcome.lines if line.startswith("ERROR: ")] or [

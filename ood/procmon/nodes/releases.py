@@ -99,7 +99,7 @@ class NodeReleases:
             separate(_PROGRAM, account),
             downloader_environment(self._inherited),
             seconds=seconds,
-            said=lines.append,
+            on_line=lines.append,
             stdin=json.dumps(request).encode(),
         )
         if done.fault:

@@ -429,7 +429,9 @@ async def _check_options(runner: Runner, node: str, app: App) -> None:
     command = ResolvedCommand(
         (node, "-e", _REFUSED_OPTIONS_SCRIPT, "--", *app.node_args), "/", runner_of(node)
     )
-    _ = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=ANSWER_SECONDS_MAX, said=lines.append)
+    _ = await runner.run(
+        command, SYSTEM_ENVIRONMENT, seconds=ANSWER_SECONDS_MAX, on_line=lines.append
+    )
     refused = json.loads(lines[-1]) if lines and lines[-1].startswith("[") else []  # noqa: TID251 - Node's answer
     if refused:
         problem = f"{', '.join(refused)}: Node accepts this only on its own command line"

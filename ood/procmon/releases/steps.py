@@ -156,7 +156,7 @@ class Steps:
             ),
             {**base, **(env or {})},
             seconds=seconds or context.build_seconds,
-            said=on_line,
+            on_line=on_line,
             stdin=stdin,
             memory_bytes=int(total_bytes() * MEMORY_SHARE_MAX),
         )

@@ -46,7 +46,7 @@ NICENESS = 10
 OUT_OF_MEMORY_SCORE = 500
 """If memory runs out, the kernel ends a command before it ends a site."""
 
-Said = Callable[[str], None]
+OnLine = Callable[[str], None]
 
 
 @dataclass(frozen=True)
@@ -61,11 +61,11 @@ class CommandResult:
     lines: tuple[str, ...]
 
 
-class _Written:
+class _LineSplitter:
     """Splits a command's output into lines."""
 
-    def __init__(self, said: Said) -> None:
-        self._said = said
+    def __init__(self, on_line: OnLine) -> None:
+        self._on_line = on_line
         self._lines = {stream: Lines(LINE_BYTES_MAX) for stream in ("out", "err")}
         self.last: deque[str] = deque(maxlen=LINES_KEPT)
 
@@ -82,7 +82,7 @@ class _Written:
         text = line.decode("utf-8", "replace").rstrip().rpartition("\r")[2]
         if text:
             self.last.append(text)
-            self._said(text)
+            self._on_line(text)
 
 
 class Runner:
@@ -98,7 +98,7 @@ class Runner:
         env: Mapping[str, str],
         *,
         seconds: float,
-        said: Said = lambda _: None,
+        on_line: OnLine = lambda _: None,
         stdin: int | bytes | None = None,
         stdout: int | None = None,
         memory_bytes: int | None = None,
@@ -107,11 +107,11 @@ class Runner:
 
         :param seconds: its timeout.
         :param stdin: its input, or a descriptor for it.
-        :param stdout: descriptor for its output, which isn't passed to ``said`` then.
+        :param stdout: descriptor for its output, which isn't passed to ``on_line`` then.
         :param memory_bytes: memory limit of all its processes together.
         :raises WorkerError: it can't be started.
         """
-        changes, written = Condition(self._clock), _Written(said)
+        changes, written = Condition(self._clock), _LineSplitter(on_line)
         process = RootProcess()
         process.output, process.changed = written.take, changes.notify
         with ExitStack() as stack:
@@ -154,8 +154,8 @@ class Runner:
             done = await self.run(command, env, seconds=seconds, stdin=stdin)
         except OodError as error:
             return error.message
-        said = f": {done.lines[-1]}" if done.lines else ""
-        return f"{argv[0]} {done.fault}{said}" if done.fault else ""
+        detail = f": {done.lines[-1]}" if done.lines else ""
+        return f"{argv[0]} {done.fault}{detail}" if done.fault else ""
 
     async def _end(self, family: ProcessTree, process: RootProcess, changes: Condition) -> None:
         """End remaining processes, including detached children."""

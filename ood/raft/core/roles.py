@@ -66,7 +66,7 @@ def track_members(core: Core) -> None:
     for name in sorted(members - core.progress.keys()):
         core.progress[name] = Progress(core.log.last_index + 1)
         core.progress[name].active = True  # give it a whole period to respond
-    own = core.progress.get(core.id)
-    if own:
-        own.match, own.round = core.log.stable, core.round
+    local = core.progress.get(core.id)
+    if local:
+        local.match, local.round = core.log.stable, core.round
     core.dirty = True

@@ -49,21 +49,21 @@ def check_hello(
         )
 
 
-def check_origin(hello: Hello, own: Hello) -> None:
+def check_origin(hello: Hello, ours: Hello) -> None:
     """Check that a peer has the same log.
 
     :raises HandshakeError: it is another log, although the cluster's name is the same.
     """
-    if not same_log(hello.origin, own.origin):
+    if not same_log(hello.origin, ours.origin):
         raise HandshakeError(
-            f"{hello.id} and {own.id} have different logs: their clusters were founded separately",
+            f"{hello.id} and {ours.id} have different logs: their clusters were founded separately",
             "start all first members with the same peers, the wrong one with an empty directory",
         )
 
 
 async def greet(
     connection: IConnection,
-    own: Hello,
+    ours: Hello,
     clock: IReactorTime,
     expected: str | None = None,
 ) -> Hello:
@@ -72,11 +72,11 @@ async def greet(
     :raises HandshakeError: it is the wrong one; the connection is closed.
     """
     try:
-        asked: Deferred[bytes] = connection.invoke(HELLO, encode(own))
+        asked: Deferred[bytes] = connection.invoke(HELLO, encode(ours))
         answer = await asked.addTimeout(HELLO_SECONDS, clock, onTimeoutCancel=_no_answer)
         hello = decode_hello(answer)
-        check_hello(hello, own.cluster, getattr(connection, "names", None), expected)
-        check_origin(hello, own)
+        check_hello(hello, ours.cluster, getattr(connection, "names", None), expected)
+        check_origin(hello, ours)
     except Exception:
         _ = connection.close()
         raise
