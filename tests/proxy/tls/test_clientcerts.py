@@ -5,6 +5,8 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
+from twisted.internet.defer import execute
+
 from ood.model.document import App, Document
 from ood.testing.certificates import make_certificate
 from tests.proxy.tls.support import HttpsTestCase, request, trusting
@@ -15,6 +17,7 @@ CLIENT, STRANGER = make_certificate("client"), make_certificate("client")
 class ClientCertificateTests(HttpsTestCase):
     def setUp(self) -> None:
         super().setUp()
+        self.proxy.files.in_thread = execute  # or a handshake may overtake reading the CA
         self.directory = Path(self.mktemp()).absolute()
         self.directory.mkdir()
         (self.directory / "ca.pem").write_bytes(CLIENT.chain_pem)
