@@ -1,1 +1,1 @@
-"""What integration tests share: a running service, its clients, apps from npm."""
+"""Shared fixtures for integration tests: a running service, its clients, and apps from npm."""

@@ -1,6 +1,6 @@
-"""Machines of a cluster in one process that run apps without processes.
+"""In-process cluster machines whose apps are fakes without processes.
 
-Documents, releases, and what machines say to each other are real.
+Documents, releases and the messages between machines are real.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ from tests.support.cluster import SharedValues
 
 @implementer(IApp)
 class Program:
-    """An app whose workers come up at once.
+    """A fake app whose workers start instantly.
 
-    :ivar broken: whether new ones don't.
-    :ivar held: what a restart waits for; None: nothing.
-    :ivar waiting: whether one does.
-    :ivar runs: what its workers run; None: there are none.
-    :ivar history: every release that they ran, with repetitions.
-    :ivar signals: what they got.
+    :ivar broken: whether new workers fail to start.
+    :ivar held: a Deferred that restarts wait for, if any.
+    :ivar waiting: whether a restart is waiting for ``held``.
+    :ivar runs: the configuration that the workers run; None if there are no workers.
+    :ivar history: every release that the workers ran, with repetitions.
+    :ivar signals: names of the signals received.
     """
 
     def __init__(self, name: str) -> None:
@@ -128,9 +128,9 @@ class Programs:
 
 
 class AppMachine:
-    """One machine.
+    """One machine of the cluster.
 
-    :ivar store: has the document of all.
+    :ivar store: the document store, shared by all machines.
     """
 
     def __init__(self, member: Member, store: FileStore, shared: SharedValues) -> None:
@@ -195,7 +195,7 @@ class AppMachine:
 
 
 class AppsCase(ChannelCase):
-    """Three machines."""
+    """Base class for tests of apps on several machines."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -205,7 +205,7 @@ class AppsCase(ChannelCase):
         self.store = FileStore(self.directory, maybeDeferred)
 
     async def begin(self, *names: str) -> list[AppMachine]:
-        """Return machines that run, and answer each other."""
+        """Start machines and wait until they all answer each other."""
         members = [self.make(name) for name in names]
         machines = [AppMachine(member, self.store, self.shared) for member in members]
         for member in members:
@@ -223,7 +223,7 @@ class AppsCase(ChannelCase):
         return again
 
     async def shop(self, machine: AppMachine, **values: Any) -> str:
-        """Have an app that runs; return its release."""
+        """Create and start the app ``shop``; return its release."""
         order = Order(source=str(self.site))
         wanted = {"script": "server.js", "user": getuser(), **values}
         await machine.controller.init_from("shop", order, wanted, lambda _: None)

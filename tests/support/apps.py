@@ -28,22 +28,22 @@ _missing: list[str] = []
 def installed(name: str) -> Path:
     """Return a directory with the app ``name``, ready to run.
 
-    It lies outside the source tree, where other users can read it, and is kept for the
-    next run: its name has the hash of the app's files.
+    The directory is outside the source tree, so that other users can read it. Its name includes a
+    hash of the app's files, and later runs reuse it.
 
-    :raises SkipTest: npm is not there or reaches no registry.
+    :raises SkipTest: npm is missing or can't reach a registry.
     """
     source = SOURCES / name
     directory = _cache() / f"{name}-{_hash(source)}"
     with directory.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another process that tests may want the same app
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be installing it
         if not (directory / INSTALLED).exists():
             _install(source, directory)
     return directory
 
 
 def _cache() -> Path:
-    """Return this user's own directory for apps; never one that somebody else made."""
+    """Return this user's cache directory for apps; refuse one that another user created."""
     path = Path(tempfile.gettempdir()) / f"ood-test-apps-{os.geteuid()}"
     path.mkdir(mode=0o755, exist_ok=True)
     status = path.lstat()
@@ -92,7 +92,7 @@ def _npm_ci(npm: str, directory: Path) -> subprocess.CompletedProcess[str]:
 
 
 def _unreachable() -> NoReturn:
-    """Skip this test, and those that would wait for the same."""
+    """Skip this test and any later ones that would wait for the registry."""
     _missing.append("the npm registry can't be reached")
     raise SkipTest(_missing[0])
 

@@ -1,4 +1,4 @@
-"""Chromium, steered by Playwright, and what a page may not do in it."""
+"""Chromium driven by Playwright, with checks for script errors, CSP and accessibility."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 NAMES = ("chromium", "chromium-browser", "google-chrome")
 WAIT_MS = 60_000
-"""Long enough for a worker that starts on a busy machine."""
+"""Long enough for a worker to start on a busy machine."""
 START_MS = 120_000
 WATCH = """
 window.refused = [];
@@ -35,7 +35,7 @@ async () => {
 
 
 class Browser:
-    """One Chromium; each :meth:`context` is somebody who never was here.
+    """One Chromium instance; each :meth:`page` has a fresh browser context.
 
     :raises SkipTest: Chromium or Playwright is missing.
     """
@@ -57,7 +57,7 @@ class Browser:
         self.faults: list[str] = []
 
     def _launch(self, path: str) -> Chromium:
-        """Start it: with its sandbox if it can be, which root and many containers don't have."""
+        """Launch Chromium, sandboxed if possible: root and many containers can't be."""
         from playwright.sync_api import Error
 
         launch = partial(self._driver.chromium.launch, executable_path=path, timeout=START_MS)
@@ -67,12 +67,11 @@ class Browser:
         return launch(args=["--no-sandbox"])
 
     def close(self) -> None:
-        """End it."""
         self._chromium.close()
         self._driver.stop()
 
     def page(self, **options: Any) -> Page:
-        """Return a page of a context of its own, whose faults are collected."""
+        """Open a page in a new context and collect its script errors in ``faults``."""
         context = self._chromium.new_context(**options)
         context.set_default_timeout(WAIT_MS)
         context.add_init_script(WATCH)
@@ -81,15 +80,15 @@ class Browser:
         return page
 
     def refused(self, page: Page) -> list[str]:
-        """Return what the page's policy has refused since it was loaded."""
+        """Return the Content Security Policy violations since the page was loaded."""
         found: list[str] = page.evaluate("window.refused")
         return found
 
 
 def inaccessible(page: Page) -> list[str]:
-    """Return what axe-core finds wrong.
+    """Return the accessibility violations that axe-core finds.
 
-    :raises SkipTest: it can't be had.
+    :raises SkipTest: axe-core can't be installed.
     """
     if not page.evaluate("typeof axe === 'object'"):
         page.evaluate((installed("axe") / "node_modules/axe-core/axe.min.js").read_text())

@@ -1,4 +1,4 @@
-"""Apps' stored responses, without edges."""
+"""A fake of the apps' response caches that needs no edges."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ood.model.status import CacheStatus
 
 @implementer(ICaches)
 class MemoryCaches:
-    """:ivar cleared: apps and paths, as they were asked for."""
+    """:ivar cleared: the app and path of each call to ``clear``."""
 
     def __init__(self) -> None:
         self.cleared: list[tuple[str, str]] = []

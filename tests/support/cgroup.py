@@ -1,4 +1,4 @@
-"""A control group whose processes may use so much memory and no more."""
+"""A control group with a memory limit."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ OWN = Path("/proc/self/cgroup")
 
 
 def _ways() -> tuple[tuple[Path, str, str], ...]:
-    """Return where such groups are, in the old and the new hierarchy, and their limits' files.
+    """Return the parent directory and limit file names for cgroup v1 and v2.
 
-    In the new one the group lies below that of the tests: kills in others are not counted there.
+    In v2 the group must be below the tests' own: OOM kills in other groups are not counted there.
     """
     found = re.search(r"^0::/(.*)$", OWN.read_text(), re.MULTILINE) if OWN.exists() else None
     return (
@@ -26,9 +26,9 @@ def _ways() -> tuple[tuple[Path, str, str], ...]:
 
 
 class MemoryLimit:
-    """A group for one test.
+    """A memory cgroup for one test.
 
-    :raises SkipTest: none can be made here.
+    :raises SkipTest: no cgroup can be created here.
     """
 
     def __init__(self, count: int) -> None:
@@ -48,14 +48,14 @@ class MemoryLimit:
         except OSError:
             self.remove()
             return False
-        with suppress(OSError):  # a kernel that does not count what is swapped out
+        with suppress(OSError):  # a kernel without swap accounting
             (self._path / swap).write_text("0" if swap == "memory.swap.max" else str(count))
         return True
 
     def add(self, pid: int) -> None:
-        """Put a process into it.
+        """Move a process into the group.
 
-        :raises SkipTest: this can't be done here.
+        :raises SkipTest: processes can't be moved here.
         """
         try:
             (self._path / "cgroup.procs").write_text(str(pid))
@@ -63,6 +63,6 @@ class MemoryLimit:
             raise SkipTest(f"no process can be put into a control group here: {error}") from error
 
     def remove(self) -> None:
-        """Remove it: nobody is in it any more."""
+        """Remove the group, which must be empty."""
         with suppress(OSError):
             self._path.rmdir()

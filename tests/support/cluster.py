@@ -1,4 +1,4 @@
-"""A cluster in memory, for tests of what uses one; the real one is tested with etcd."""
+"""An in-memory cluster for testing code that uses one; the real cluster is tested with etcd."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ class _Lease:
 
 @implementer(IShared)
 class SharedValues:
-    """What all machines of a test share; give the same one to each.
+    """Cluster-wide values; pass the same instance to every machine of a test.
 
-    :ivar majority: set it; without it nothing can be changed.
+    :ivar majority: set it to False to simulate a lost quorum, in which reads and writes fail.
     """
 
     def __init__(self) -> None:
@@ -117,9 +117,9 @@ class SharedValues:
 
 @implementer(IMembers)
 class Members:
-    """The machines of a test as one of them sees them.
+    """One machine's view of the cluster's members.
 
-    :param apis: what answers for each of the others: ``answer(method, path, body)``.
+    :param apis: a handler for each other machine, called as ``answer(method, path, body)``.
     """
 
     def __init__(self, me: str, apis: Mapping[str, Callable[[str, str, Any], Any]]) -> None:
@@ -137,7 +137,7 @@ class Members:
         return lambda: self._subscribers.remove(changed)
 
     def away(self, *names: str) -> None:
-        """Have these machines, and no others, not answer from now on."""
+        """Make exactly these machines unreachable."""
         self.answering = frozenset(self.machines) - {*names}
         for changed in [*self._subscribers]:
             changed()

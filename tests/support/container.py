@@ -1,4 +1,4 @@
-"""A machine of its own with a real systemd: this one's files, to which nothing is written."""
+"""A container with a real systemd, booted from an overlay of the host's files."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 GIVEN = "/given"
-"""Where a test's files are there."""
+"""Mount point of the test's files in the container."""
 BOOT_SECONDS = 900
-"""How long everything may take there."""
+"""Timeout for the container's whole run."""
 START = """\
 place=$1 groups=$2; shift 2
 for group in $groups; do echo $$ >"$group/cgroup.procs"; done
 mount -t overlay -o "lowerdir=/,upperdir=$place/upper,workdir=$place/work" overlay "$place/root"
 exec "$@"
 """
-"""Begins in a mount namespace, and goes on in control groups, that nobody else has."""
+"""Script that runs in a private mount namespace and moves to private control groups."""
 MASKED = (
     "binfmt",
     "firstboot",
@@ -33,7 +33,7 @@ MASKED = (
     "udev-trigger",
     "udevd",
 )
-"""Services of systemd's that are for hardware, or for the kernel that it shares."""
+"""systemd services that touch the hardware or the shared kernel."""
 DRIVER = """\
 [Unit]
 After=basic.target
@@ -54,7 +54,7 @@ Wants=driver.service
 
 
 def lacks() -> str:
-    """Return what is missing here for :func:`run`; nothing if it can be used."""
+    """Return why :func:`run` can't be used here, or "" if it can."""
     if not os.environ.get("OOD_TEST_SYSTEMD"):
         return "OOD_TEST_SYSTEMD is not set"
     if os.geteuid() != 0 or shutil.which("systemd-nspawn") is None:
@@ -63,10 +63,10 @@ def lacks() -> str:
 
 
 def run(module: str, units: dict[str, str], given: Path | None = None) -> str:
-    """Boot, run a Python module there, and return what it printed.
+    """Boot the container, run a Python module in it, and return the module's output.
 
-    :param units: unit files by their names.
-    :param given: a directory that is :data:`GIVEN` there.
+    :param units: unit files by name.
+    :param given: a directory to mount at :data:`GIVEN`.
     """
     place = Path(tempfile.mkdtemp(prefix="ood-systemd-", dir="/tmp"))
     for name in ("upper/etc/systemd/system", "work", "root", "out"):

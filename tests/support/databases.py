@@ -1,4 +1,4 @@
-"""Real servers of databases, run by ood's own code as unprivileged users, below a directory."""
+"""Real database servers, run by ood's own code as unprivileged users in a temporary directory."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from ood.data.engines.redis import RedisEngine
 from ood.model.logins import Login
 
 NO_POSTGRES = "" if any(PROGRAMS.glob("*/bin/postgres")) else "PostgreSQL (apt install postgresql)"
-"""What is missing here; empty if it isn't."""
+"""The package to install; empty if it is installed."""
 NO_REDIS = "" if shutil.which("redis-server") else "Redis (apt install redis-server)"
 NO_MARIADB = "" if shutil.which("mariadbd") else "MariaDB (apt install mariadb-server-core)"
 
 MEMORY = Path("/dev/shm")
-"""Servers wait for the disk more than they work."""
+"""Keep data in memory: the servers spend more time waiting for the disk than working."""
 clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 
 S = TypeVar("S", ManagedPostgres, ManagedMariadb)
@@ -41,12 +41,12 @@ def server_directory(case: TestCase) -> Path:
 
 
 def server_user() -> str | None:
-    """Return who runs servers: they refuse root."""
+    """Return the user to run servers as; they refuse to run as root."""
     return "nobody" if os.geteuid() == 0 else None
 
 
 def managed(case: TestCase, kind: type[S]) -> S:
-    """Return a new server, which is started when it is needed."""
+    """Return a new server that starts on demand."""
     server = kind(reactor, clock, server_directory(case) / "server", server_user())
     case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
     return server
@@ -57,7 +57,7 @@ def postgres(case: TestCase) -> PostgresEngine:
 
 
 def as_debian(server: ManagedPostgres | ManagedMariadb) -> PostgresEngine | MariadbEngine:
-    """Return an engine that uses a test's server as if it were that of Debian's package."""
+    """Return an engine that treats a test's server as the system server from Debian's package."""
     administrator = {"user": server.user, "role": server.role}
     if isinstance(server, ManagedPostgres):
         system = type("Server", (SystemPostgres,), {"sockets": server.sockets, **administrator})
@@ -67,7 +67,7 @@ def as_debian(server: ManagedPostgres | ManagedMariadb) -> PostgresEngine | Mari
 
 
 def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
-    """Return the same for Redis, with a server for each database."""
+    """Return a Redis engine, which runs one server per database."""
     engine = RedisEngine(
         reactor, clock, directory or server_directory(case) / "redis", server_user()
     )
@@ -76,19 +76,19 @@ def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
 
 
 async def redis_cli(engine: RedisEngine, login: Login, text: str) -> list[str]:
-    """Return the lines that a site gets for ``text``."""
+    """Run ``text`` in redis-cli with a site's login; return the output lines."""
     return await Clients(reactor).query(engine.shell(login), text, unprivileged())
 
 
 async def psql(login: Login, text: str) -> str:
-    """Return what the site with a login gets for ``text``."""
+    """Run ``text`` in psql with a site's login; return the output."""
     shell = PostgresEngine.shell(cast(PostgresEngine, None), login)
     arguments = (*shell.arguments, "-XqAt", "--set=ON_ERROR_STOP=1")
     return await Clients(reactor).run(structs.replace(shell, arguments=arguments), text=text)
 
 
 async def mysql(engine: MariadbEngine, login: Login, text: str) -> str:
-    """Return the same for MariaDB."""
+    """Run ``text`` in the MariaDB client with a site's login; return the output."""
     shell = engine.shell(login)
     asked = structs.replace(shell, arguments=(*shell.arguments, *QUERY))
     return "\n".join(await Clients(reactor).query(asked, text, unprivileged()))

@@ -1,4 +1,4 @@
-"""How many descriptors this process has: some are closed in a thread, a moment later."""
+"""Count this process's descriptors, allowing for those that a background thread closes later."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from ood.net import closing
 
 
 def all_closed() -> None:
-    """Return when all descriptors are closed that are to be."""
+    """Wait until all pending closes are done."""
     closing._closer._waiting.join()
 
 
 def open_descriptors() -> int:
-    """Return how many descriptors this process has, once :func:`all_closed`."""
+    """Return the number of open descriptors after :func:`all_closed`."""
     all_closed()
     return len(os.listdir("/proc/self/fd"))

@@ -1,4 +1,4 @@
-"""What an edge sees: a process with its rights, and with nobody else's."""
+"""Run code in a child process with only the privileges of an edge."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ood.proxy.privileges import edge_user, give_up_privileges
 
 
 def forked(work: Callable[[], None]) -> int:
-    """Run ``work`` in a process of its own; return its number, to be waited for."""
+    """Run ``work`` in a child process; return its pid, which the caller must wait for."""
     pid = os.fork()
     if pid == 0:
         try:
@@ -22,7 +22,7 @@ def forked(work: Callable[[], None]) -> int:
 
 
 def as_edge(ask: Callable[..., Any], *arguments: Any) -> Any:
-    """Return what ``ask(*arguments)`` returns without privileges, or the ``OSError`` it raises."""
+    """Call ``ask(*arguments)`` without privileges; return its result or its ``OSError``."""
     reader, writer = os.pipe()
 
     def work() -> None:

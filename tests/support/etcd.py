@@ -1,4 +1,4 @@
-"""Real etcds for tests, run by ood's own service, on free ports of this machine."""
+"""Real etcd members for tests, run by ood's own service on free local ports."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ MISSING = next(
     ),
     "",
 )
-"""Why there can be none here; empty if there can."""
+"""Reason to skip tests that need etcd; empty if it is installed."""
 SECRET = bytes(32)
 clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 
 
 class Etcd:
-    """One member; ``directory`` is that of its machine's cluster files."""
+    """One etcd member; ``directory`` holds its machine's cluster files."""
 
     def __init__(self, directory: Path, name: str, authority: Authority | None) -> None:
         self.directory = directory
@@ -46,7 +46,7 @@ class Etcd:
         self.process = self.new_process()
 
     def new_process(self, **members: str) -> EtcdProcess:
-        """Return what runs it, as another start of the service would."""
+        """Return a new process for this member, as a restarted service would create."""
         options = Options(
             self.name, ADDRESS, self.options.clients_port, self.options.peers_port, members
         )
@@ -54,7 +54,7 @@ class Etcd:
 
     @property
     def pid(self) -> int:
-        """The number of the process that runs now, or ran last."""
+        """The pid of the current or most recent process."""
         return int((self.directory / "etcd" / PID_FILE).read_text().split()[0])
 
     def credentials(self) -> Credentials:
@@ -108,7 +108,7 @@ class Etcds:
         return client
 
     def values(self, machine: str, *names: str) -> Values:
-        """Return what machine ``machine`` shares, running."""
+        """Start and return the shared values of ``machine``."""
         values = Values(self.client(*names), clock, Vault(SECRET), "/ood/", machine)
         values.startService()
         self._values[machine] = values
@@ -131,7 +131,7 @@ class Etcds:
 
 
 async def patiently(ask: Any, seconds: float = 60.0) -> Any:
-    """Return what ``ask()`` does as soon as it does not fail."""
+    """Retry ``ask()`` until it succeeds; return its result."""
     end = clock.seconds() + seconds
     while True:
         try:
@@ -143,7 +143,7 @@ async def patiently(ask: Any, seconds: float = 60.0) -> Any:
 
 
 async def until(condition: Any, seconds: float = 60.0) -> None:
-    """Return as soon as ``condition()`` holds."""
+    """Wait until ``condition()`` is true."""
     end = clock.seconds() + seconds
     while not condition():
         if clock.seconds() > end:

@@ -1,9 +1,8 @@
-"""``twistd`` and ``ood`` as processes of their own that need not import everything anew.
+"""A fork server that runs ``twistd`` and ``ood`` without repeating their imports.
 
-Importing takes most of the time of a command, and of a service's start.  So one process for each
-test run imports it all once, and forks for each command: the child gets its own arguments,
-environment, directory and streams, and runs what the real command runs. It can be in namespaces of
-its own.
+Imports take most of the time of a command or a service start. So one process per test run imports
+everything once and forks for each command. The child gets its own arguments, environment, directory
+and streams, and runs the real entry point, optionally in other namespaces.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ from typing import IO, Any
 from setproctitle import getproctitle
 
 PYTHON = os.environ.get("OOD_TEST_PYTHON") or sys.executable
-"""Has the ood that integration tests run: as it is packaged, if ``scripts/test`` has made that."""
+"""Interpreter with the ood under test: the packaged one, if ``scripts/test`` has built it."""
 PROGRAMS: Mapping[str, tuple[str, str]] = {
     "ood": ("ood.cli.main", "main"),
     "twistd": ("twisted.scripts.twistd", "run"),
 }
-"""Where each program begins."""
+"""Entry point of each program."""
 IMPORTED = (
     "ood.cli.client",
     "ood.composition",
@@ -43,20 +42,20 @@ IMPORTED = (
     "twisted.scripts._twistd_unix",
     "twisted.web.client",
 )
-"""What they import as they run; never the reactor, which belongs to a process."""
+"""Modules that the programs import at run time. Never the reactor, which can't survive a fork."""
 AT_START = ("LANG", "LC_ALL", "LC_CTYPE", "TZ", "PYTHONPATH", "PYTHONHASHSEED", "PYTHONUTF8")
-"""Variables that Python reads as it starts."""
+"""Environment variables that Python reads at startup."""
 JOB_BYTES_MAX = 1 << 20
 LOOK_SECONDS = 1
-"""How often it is looked whether the tests are still there."""
+"""Interval between checks that the test process is still alive."""
 NUMBER = struct.Struct("i")
 KINDS = ("net", "uts", "pid", "mnt")
-"""Namespaces that a command can be in."""
+"""Kinds of namespace that a command can enter."""
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class Process:
-    """A running command, with what :class:`subprocess.Popen` has for it."""
+    """A running command, with a subset of the :class:`subprocess.Popen` interface."""
 
     def __init__(self, arguments: Sequence[str], pid: int, ended: int) -> None:
         self.args = arguments
@@ -65,12 +64,12 @@ class Process:
         self._ended = ended
 
     def wait(self, timeout: float | None = None) -> int:
-        """Return its exit status, as soon as it has one.
+        """Wait for the process to exit and return its status.
 
-        :raises subprocess.TimeoutExpired: it has none in time.
+        :raises subprocess.TimeoutExpired: the process is still running after ``timeout``.
         """
         if self.returncode is None:
-            poller = select.poll()  # select() takes no descriptor above 1023
+            poller = select.poll()  # select() can't handle descriptors above 1023
             poller.register(self._ended, select.POLLIN)
             if not poller.poll(None if timeout is None else timeout * 1000):
                 raise subprocess.TimeoutExpired(self.args, timeout or 0)
@@ -80,35 +79,34 @@ class Process:
         return self.returncode
 
     def poll(self) -> int | None:
-        """Return its exit status if it has one."""
+        """Return the exit status, or None if the process is still running."""
         try:
             return self.wait(0)
         except subprocess.TimeoutExpired:
             return None
 
     def send_signal(self, number: int) -> None:
-        """Send a signal, if it still runs."""
+        """Send a signal, unless the process has exited."""
         if self.poll() is None:
             os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """End it at once."""
         self.send_signal(signal.SIGKILL)
 
 
 def fits(environment: Mapping[str, str]) -> bool:
-    """Tell whether a process with these variables would have begun as one here does."""
+    """Return whether ``environment`` matches this process's in all ``AT_START`` variables."""
     return all(environment.get(name) == os.environ.get(name) for name in AT_START)
 
 
 def set_namespace(namespace: IO[str]) -> None:
-    """Have this thread be in a namespace; that of processes is for its children alone."""
+    """Move this thread into a namespace; a PID namespace applies only to its children."""
     if _LIBC.setns(namespace.fileno(), 0):
         raise OSError(ctypes.get_errno(), "setns")
 
 
 class _Forks:
-    """The process that has everything imported; it ends when this one does."""
+    """Client of the fork server, which exits when this process does."""
 
     def __init__(self, python: str) -> None:
         self._lock = threading.Lock()
@@ -136,7 +134,7 @@ def _forks(python: str) -> _Forks:
 
 
 _first = threading.Lock()
-"""Held while somebody asks for it: several threads may be the first."""
+"""Guards the creation of the fork server, for which several threads may race."""
 
 
 def start(
@@ -148,10 +146,10 @@ def start(
     *,
     beside: int = 0,
 ) -> Process:
-    """Start ``ood`` or ``twistd`` in a session of its own, with these descriptors for its output.
+    """Start ``ood`` or ``twistd`` in a new session, with output to ``out`` and ``err``.
 
-    :param arguments: the program's name and what follows it.
-    :param beside: a process whose namespaces it gets; 0: it stays in those of the tests.
+    :param arguments: the program's name and its arguments.
+    :param beside: pid of a process whose namespaces to enter; 0 stays in those of the tests.
     """
     job = {
         "arguments": list(arguments),
@@ -172,10 +170,10 @@ def run(
     *,
     beside: int = 0,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command to its end, as :func:`subprocess.run` does.
+    """Run a command to completion, like :func:`subprocess.run`.
 
-    :param beside: as that of :func:`start`.
-    :raises subprocess.TimeoutExpired: it takes longer; then it is killed.
+    :param beside: see :func:`start`.
+    :raises subprocess.TimeoutExpired: the command timed out and was killed.
     """
     where = directory or Path.cwd()
     with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
@@ -190,8 +188,8 @@ def run(
 
 
 def _serve(jobs: socket.socket) -> dict[str, Any] | None:
-    """Fork for each job; return it in the new process, and None when there are no more."""
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those who wait
+    """Fork for each job. Return the job in the child; return None in the server at EOF."""
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap the intermediate processes automatically
     while True:
         data, descriptors, _, _ = socket.recv_fds(jobs, JOB_BYTES_MAX, 3)
         if not data:
@@ -210,14 +208,14 @@ def _serve(jobs: socket.socket) -> dict[str, Any] | None:
 
 
 def _enter(pid: int) -> None:
-    """Have this process's children be in the namespaces of another one."""
+    """Make this process's future children run in the namespaces of ``pid``."""
     with ExitStack() as files:
         for one in [files.enter_context(open(f"/proc/{pid}/ns/{kind}")) for kind in KINDS]:
             set_namespace(one)
 
 
 def _fork(jobs: socket.socket, tell: int, beside: int) -> bool:
-    """Fork once more; return in the child alone, and tell from here how it ends."""
+    """Fork again. Only the child returns; the parent reports the child's exit status."""
     if beside:
         _enter(beside)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -234,7 +232,7 @@ def _fork(jobs: socket.socket, tell: int, beside: int) -> bool:
     reader.register(tell, 0)
     while os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
         signal.sigtimedwait({signal.SIGCHLD}, LOOK_SECONDS)
-        if reader.poll(0):  # the tests are gone
+        if reader.poll(0):  # the test process has exited
             os.kill(pid, signal.SIGTERM)
     _, status = os.waitpid(pid, 0)
     with suppress(OSError):
@@ -243,11 +241,11 @@ def _fork(jobs: socket.socket, tell: int, beside: int) -> bool:
 
 
 def main() -> None:
-    """Import everything, then be whatever is wanted."""
+    """Import everything, then serve jobs; each forked child runs its job's program."""
     for name in (*IMPORTED, *(module for module, _ in PROGRAMS.values())):
         import_module(name)
     assert "twisted.internet.reactor" not in sys.modules
-    getproctitle()  # it finds its place only beside the environment that the process began with
+    getproctitle()  # it can only locate argv next to the original environment
     gc.collect()
     gc.freeze()
     with socket.socket(fileno=int(sys.argv[1])) as jobs:
@@ -259,7 +257,7 @@ def main() -> None:
     os.chdir(job["directory"])
     sys.argv = job["arguments"]
     program = Path(sys.executable).parent / sys.argv[0]
-    sys.orig_argv = [sys.executable, str(program), *sys.argv[1:]]  # by it ood is renewed
+    sys.orig_argv = [sys.executable, str(program), *sys.argv[1:]]  # used for re-exec
     module, function = PROGRAMS[sys.argv[0]]
     getattr(import_module(module), function)()
 

@@ -1,4 +1,4 @@
-"""The files of a cluster that the first test of a run forms, for all that need one like it."""
+"""Form a cluster once per test run and copy its files for later tests."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from tests.support import once
 
 
 def copy_formed(homes: Mapping[str, Path], form: Callable[[], None]) -> None:
-    """Fill the ``homes`` of machines with those of a cluster, as if they had been switched off.
+    """Fill the machines' ``homes`` with the files of a formed cluster that has been shut down.
 
-    :param form: fills them if no test of this run, in whichever process, has done so; returns when
-        nothing runs there any more.
+    :param form: forms the cluster in ``homes`` and stops it. Called only if no process of this test
+        run has done so yet.
     """
     formed = once.directory("-".join(["formed", *homes]))
     with once.alone(formed):
@@ -29,5 +29,5 @@ def copy_formed(homes: Mapping[str, Path], form: Callable[[], None]) -> None:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Copy a directory; etcd's log takes much room, of which it uses little."""
+    """Copy a directory sparsely: etcd's log is large but mostly empty."""
     subprocess.run(["cp", "-aT", "--sparse=always", str(source), str(target)], check=True)

@@ -1,4 +1,4 @@
-"""A TCP relay that stops an exchange in its middle, where a test wants it."""
+"""A TCP relay that can pause an exchange at a point that the test chooses."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ PIECE_BYTES = 1 << 16
 
 
 class Gate:
-    """Passes on what clients and a server say, as many of the server's pieces as it is told.
+    """Relays between clients and a server, forwarding a limited number of the server's chunks.
 
     :param target: the server's port.
-    :ivar port: where clients connect to.
+    :ivar port: the port that clients connect to.
     """
 
     def __init__(self, target: int) -> None:
@@ -30,25 +30,25 @@ class Gate:
 
     @property
     def held(self) -> bool:
-        """Whether the server said something that is not let through."""
+        """Whether data from the server is being held back."""
         with self._changed:
             return bool(self._held)
 
     def let(self, pieces: int | None) -> None:
-        """End what is open; from now on let so many pieces of the server through, None for all."""
+        """Close open connections, then allow this many chunks from the server; None allows all."""
         with self._changed:
             self._left = pieces
             self._end(self._open)
 
     def stop(self) -> None:
-        """End everything."""
+        """Close the listener and all connections."""
         with self._changed:
             self._end({self._listener, *self._open})
 
     def _end(self, sockets: set[socket.socket]) -> None:
         for one in sockets:
             with suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)  # this ends a read in a thread; close does not
+                one.shutdown(socket.SHUT_RDWR)  # unlike close(), this wakes a blocked reader
             one.close()
         self._open, self._held = set(), set()
         self._changed.notify_all()
@@ -91,7 +91,7 @@ class Gate:
         self._close(client, server)
 
     def _may_pass(self, client: socket.socket) -> bool:
-        """Wait until a piece may pass; false if its connection is ended instead."""
+        """Wait until a chunk may pass; return False if the connection closes first."""
         with self._changed:
             while self._left == 0 and client in self._open:
                 self._held.add(client)

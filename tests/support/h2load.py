@@ -1,4 +1,4 @@
-"""An HTTP/2 client for loads: requests beside each other on one connection."""
+"""An HTTP/2 client for load tests, with concurrent requests on one connection."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from h2.exceptions import ProtocolError
 
 READ_BYTES = 65_536
 PIECE_BYTES = 16_384
-"""The largest frame that everybody takes."""
+"""The largest frame that every peer must accept."""
 
 
 class _Answer:
-    """An answer that is coming in.
+    """A response being received.
 
-    :ivar over: is done with its body once that is whole.
+    :ivar over: resolves when the body is complete.
     """
 
     def __init__(self) -> None:
@@ -27,15 +27,15 @@ class _Answer:
         self.over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def fail(self, why: str) -> None:
-        """Have who waits for it know that it does not come."""
+        """Fail the response with a ``ConnectionError``, unless it is complete."""
         if not self.over.done():
             self.over.set_exception(ConnectionError(why))
 
 
 class Http2Link:
-    """One connection, made.
+    """An established HTTP/2 connection.
 
-    :ivar gone: why nothing can be asked on it any more; empty while it can.
+    :ivar gone: why the connection takes no more requests; empty while it does.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class Http2Link:
         self._writer.write(self._h2.data_to_send())
 
     async def ask(self, path: str, body: bytes = b"") -> None:
-        """Ask, with POST if there is a body; the answer has to be the right one."""
+        """Send a GET, or a POST if there is a body, and verify the response."""
         answer, stream = _Answer(), self._h2.get_next_available_stream_id()
         self._answers[stream] = answer
         pseudo = {"method": "POST" if body else "GET", "scheme": "https"}
@@ -103,7 +103,6 @@ class Http2Link:
             answer.fail(self.gone)
 
     async def close(self) -> None:
-        """Close the connection."""
         self._task.cancel()
         with suppress(asyncio.CancelledError):
             await self._task

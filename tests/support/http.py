@@ -1,4 +1,4 @@
-"""A plain HTTP/1.1 client that connects to one place and asks for another."""
+"""A plain HTTP/1.1 client whose Host header is independent of the address it connects to."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ ANSWER_SECONDS = 60
 
 @dataclass(frozen=True)
 class Answer:
-    """A response, read to its end.
+    """A complete response.
 
-    :ivar fields: the headers as they came, each time they came.
+    :ivar fields: the headers as received, including repeated ones.
     """
 
     status: int
@@ -26,22 +26,21 @@ class Answer:
     fields: Sequence[tuple[str, str]] = ()
 
     def json(self) -> Any:
-        """Return the body as the JSON value it is."""
         return json.loads(self.body)
 
 
 class Client:
-    """One connection, kept alive; requests name any Host.
+    """A keep-alive connection whose requests can name any Host.
 
-    :param port: where to connect to.
-    :param host: the Host header unless a request says otherwise.
-    :param address: where that port is; by default this machine's addresses in turns.
+    :param port: the port to connect to.
+    :param host: the default Host header.
+    :param address: the address to connect to; by default the loopback addresses alternate.
     """
 
     def __init__(self, port: int, host: str, address: str = "") -> None:
         address = address or loopback(port)
         self._connection = http.client.HTTPConnection(address, port, timeout=ANSWER_SECONDS)
-        self._connection.auto_open = 0  # a connection that was closed is a failure here
+        self._connection.auto_open = 0  # fail instead of reconnecting silently
         self._connection.connect()
         self._host = host
 
@@ -60,7 +59,7 @@ class Client:
         headers: Mapping[str, str] | None = None,
         body: bytes | None = None,
     ) -> Answer:
-        """Send a request and return its answer."""
+        """Send a request and return its response."""
         fields = {"Host": host or self._host, **(headers or {})}
         self._connection.request(method, path, body=body, headers=fields)
         response = self._connection.getresponse()
@@ -69,6 +68,6 @@ class Client:
 
 
 def get(port: int, host: str, path: str = "/", *, address: str = "", **headers: str) -> Answer:
-    """Ask once, on a connection of its own."""
+    """Send one GET on a new connection."""
     with Client(port, host, address) as client:
         return client.ask(path, headers={name.replace("_", "-"): v for name, v in headers.items()})

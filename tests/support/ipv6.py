@@ -1,4 +1,4 @@
-"""Clients of this machine come by IPv4 and by IPv6, in turns, where it has both."""
+"""Make test clients alternate between IPv4 and IPv6 on machines that have both."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ IPV4, IPV6 = "127.0.0.1", "::1"
 
 
 def has_ipv6() -> bool:
-    """Tell whether one can listen on IPv6's loopback address: many containers have none."""
+    """Return whether the IPv6 loopback address can be bound; many containers lack it."""
     with suppress(OSError), socket.create_server((IPV6, 0), family=socket.AF_INET6):
         return True
     return False
 
 
 public_ports: set[int] = set()
-"""Those on which a server listens at all addresses."""
+"""Ports on which a server listens on all addresses."""
 _turns = cycle((IPV4, IPV6) if has_ipv6() else (IPV4,))
 _used: deque[str] = deque(maxlen=1)
 
 
 def loopback(port: int) -> str:
-    """Return the address for the next client of a port; a test that fails names the last one."""
+    """Return the address for the next client of ``port``; test failures report the last one."""
     _used.append(next(_turns) if port in public_ports else IPV4)
     return _used[-1]
 
 
 def bind_loopback() -> list[socket.socket]:
-    """Return sockets that listen on the same port of all of this machine's own addresses."""
+    """Return sockets that listen on the same port on every loopback address."""
     first = bind(IPV4, 0, what="test")
     port = first.getsockname()[1]
     public_ports.add(port)
@@ -42,7 +42,7 @@ def bind_loopback() -> list[socket.socket]:
 
 
 class ClientFailure(FailTest):
-    """A failed assertion, which names the address."""
+    """An assertion failure that names the address the last client connected to."""
 
     def __str__(self) -> str:
         text = super().__str__()

@@ -1,4 +1,4 @@
-"""Clients in mixed styles that count every failure and every connection that was closed."""
+"""Load from clients of mixed styles, counting every failure and every closed connection."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.h2load import Http2Link
 from tests.support.ipv6 import loopback
 
 ANSWER_SECONDS = 60.0
-"""How long an answer may take: a request that hangs is a failure, not a test that hangs."""
+"""Response timeout, so that a hanging request fails the test instead of hanging it."""
 LAST_ANSWERS_SECONDS = 90.0
 PAUSE_SECONDS = 0.1
 LONG_PAUSE_SECONDS = 2.5
@@ -40,9 +40,9 @@ const server = http.createServer((request, response) => {
 server.keepAliveTimeout = 120_000;
 server.listen(process.env.PORT);
 """
-"""An app that echoes each request's address and the length of its body.
+"""An app that echoes each request's URL and body length.
 
-It keeps idle connections for long: on a slow machine a client may pause for the 5 s of Node's own.
+Its keep-alive timeout is long: on a slow machine a client may pause for Node's default of 5 s.
 """
 
 
@@ -60,7 +60,7 @@ class _Connection:
         return f"{method} {path} HTTP/1.1\r\nHost: {self.host}\r\n{more}\r\n".encode()
 
     async def send(self, *pieces: bytes) -> None:
-        """Send pieces, each in a packet of its own."""
+        """Send each piece in a separate packet."""
         for piece in pieces:
             self.writer.write(piece)
             await self.writer.drain()
@@ -68,7 +68,7 @@ class _Connection:
                 await asyncio.sleep(0.03)
 
     async def answer(self, path: str, sent: int = 0) -> None:
-        """Read an answer; it has to be the right one."""
+        """Read a response and verify it."""
         status = await self.reader.readuntil(b"\r\n")
         length: int | None = None
         while (line := await self.reader.readuntil(b"\r\n")) != b"\r\n":
@@ -135,7 +135,7 @@ async def _long_pause(link: _Connection, path: str) -> int:
 
 
 async def _http2_round(link: Http2Link, path: str) -> int:
-    """Ask in every style at once."""
+    """Send requests of every style concurrently."""
     await asyncio.gather(
         link.ask(path),
         link.ask(f"{path}/body", b"x" * 30_000),
@@ -159,18 +159,18 @@ STYLES: tuple[Style, ...] = (
 
 
 class Load:
-    """Clients in a thread of their own, from ``start`` to ``stop``.
+    """Clients that run in a separate thread between ``start`` and ``stop``.
 
-    :param keep_alive: clients with one connection each, of every style.
-    :param short: clients with a connection for each request.
-    :param tls: how they speak TLS; None for plain HTTP.
-    :param host: whom they ask.
-    :param http2: clients with one HTTP/2 connection each, and requests beside each other on it.
-    :param http2_tls: how these speak TLS.
-    :ivar seen: SHA-256 of the certificates that new connections of HTTP/1.1 were shown.
-    :ivar requests: answers that were right.
-    :ivar failures: what went wrong: wrong answers, and requests that got none.
-    :ivar closes: keep-alive connections that were closed while nothing was asked.
+    :param keep_alive: number of clients that keep one connection each, cycling through the styles.
+    :param short: number of clients that open a connection per request.
+    :param tls: TLS context; None for plain HTTP.
+    :param host: the host to request.
+    :param http2: number of clients that send concurrent requests on one HTTP/2 connection each.
+    :param http2_tls: TLS context of the HTTP/2 clients.
+    :ivar seen: SHA-256 of the certificates presented on new HTTP/1.1 connections.
+    :ivar requests: number of correct responses.
+    :ivar failures: descriptions of wrong and missing responses.
+    :ivar closes: number of keep-alive connections that were closed while idle.
     """
 
     def __init__(
@@ -197,11 +197,10 @@ class Load:
         self.closes = 0
 
     def start(self) -> None:
-        """Begin to ask."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Let every client have its last answer, and end."""
+        """Stop the clients once they have their last responses."""
         self._ending.set()
         self._thread.join(LAST_ANSWERS_SECONDS)
         if self._thread.is_alive():
@@ -287,7 +286,7 @@ class Load:
         return await self._right(style(link, path), what)
 
     async def _right(self, answering: Awaitable[int], what: str) -> bool:
-        """Wait for answers; note what is wrong with them."""
+        """Wait for responses and count them, or record the failure."""
         try:
             answers = await asyncio.wait_for(answering, ANSWER_SECONDS)
         except (OSError, EOFError, ValueError, AssertionError, asyncio.TimeoutError) as error:

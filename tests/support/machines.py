@@ -1,8 +1,8 @@
-"""Several machines on one network, each with an ood of its own, to be killed and cut as one likes.
+"""Simulated machines on one network, each running ood, that tests can kill and partition.
 
-A machine is namespaces: its network, host name, ``/run`` and processes are its own, its other files
-are everybody's. Nothing of it is to be seen outside, so that any number of tests run at a time with
-the same names and addresses, and all of it is gone with the process that tests, however that ends.
+A machine is a set of namespaces: it has its own network, host name, ``/run`` and processes, and
+shares all other files. Nothing is visible from outside, so any number of tests can use the same
+names and addresses at once. Everything disappears with the test process, however that exits.
 
 ::
 
@@ -40,14 +40,14 @@ from tests.support.ood import COMMAND_SECONDS, RunningOod, as_root, wait_until
 
 NET = "10.20.0"
 CLIENT = "client"
-"""The machine outside, which has no ood."""
+"""A machine outside the cluster, without ood."""
 CLIENT_NUMBER = 250
 NAME_BYTES_MAX = 15
-"""As long as the name of a network interface may be."""
+"""Maximum length of a network interface's name."""
 PR_SET_PDEATHSIG = 1
 ENTRIES = ("--net", "--uts", "--mount", "--pid")
 STAY = "trap '' CHLD; echo ready; exec sleep infinity"
-"""What holds namespaces; whoever ignores SIGCHLD leaves no zombies."""
+"""Script that keeps namespaces alive; it ignores SIGCHLD so that no zombies remain."""
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -56,9 +56,9 @@ def _end_with_parent() -> None:
 
 
 def why_not(*programs: str) -> str:
-    """Return why there can be no machines here, "" if there can.
+    """Return why machines can't be created here, or "" if they can.
 
-    :param programs: what the test needs besides, such as ``etcd``.
+    :param programs: other programs that the test needs, such as ``etcd``.
     """
     if os.geteuid() != 0:
         return "machines in network namespaces need root"
@@ -77,7 +77,7 @@ def why_not(*programs: str) -> str:
 class _Namespaces:
     """Namespaces, and the process that holds them.
 
-    :param prefix: the command that runs ``unshare`` where they are to begin.
+    :param prefix: command that runs ``unshare`` inside the parent namespaces.
     """
 
     def __init__(self, kinds: Sequence[str], setup: str = "", prefix: Sequence[str] = ()) -> None:
@@ -98,18 +98,18 @@ class _Namespaces:
         self.pid = children[0].pid if children else self._process.pid
 
     def end(self) -> None:
-        """Kill everything in them; return when it is gone."""
+        """Kill every process in the namespaces and wait for the exit."""
         with suppress(ProcessLookupError):
             os.kill(self.pid, signal.SIGKILL)
         self._process.wait()
 
 
 class Machine(RunningOod):
-    """One of them; all that a test does with an ood, it does with a machine's.
+    """One machine, usable wherever a test uses a :class:`RunningOod`.
 
-    ``start`` and ``stop`` are the service's, ``boot`` and ``kill`` the whole machine's.
+    ``start`` and ``stop`` act on the service, ``boot`` and ``kill`` on the whole machine.
 
-    :ivar name: its host name, by which the others find it.
+    :ivar name: its host name, which the other machines can resolve.
     :ivar address: its IP address.
     """
 
@@ -126,21 +126,21 @@ class Machine(RunningOod):
 
     @property
     def on(self) -> bool:
-        """Whether processes can run on it."""
+        """Whether the machine is booted."""
         return self._running is not None
 
     @property
     def running(self) -> bool:
-        """Whether its ood was started."""
+        """Whether ood has been started on the machine."""
         return self._process is not None
 
     @property
     def network_pid(self) -> int:
-        """A process that has its network, switched on or not."""
+        """Pid of a process in the machine's network namespace, booted or not."""
         return self._hardware.pid
 
     def boot(self) -> None:
-        """Switch it on; what it had in ``/run``, and addresses that it was given, are gone."""
+        """Power the machine on, with an empty ``/run`` and only its own address."""
         if self.on:
             return
         setup = f"""mount -t tmpfs run /run
@@ -151,7 +151,7 @@ class Machine(RunningOod):
         self._running = _Namespaces(kinds, setup, enter)
 
     def kill(self) -> None:
-        """End everything on it by SIGKILL; its network stays, as its kernel would."""
+        """SIGKILL every process on the machine; its network stays up, as if the kernel lived on."""
         process, self._process = self._process, None
         self._seen.clear()
         if self._running is not None:
@@ -161,7 +161,7 @@ class Machine(RunningOod):
             process.wait()
 
     def kill_service(self) -> None:
-        """End the service alone by SIGKILL; whatever it started is on its own."""
+        """SIGKILL only the service, leaving its children running."""
         super().kill()
 
     def _inside(self) -> int:
@@ -169,19 +169,19 @@ class Machine(RunningOod):
         return self._running.pid
 
     def inside(self, *command: str) -> list[str]:
-        """Return the command line that runs ``command`` on it."""
+        """Return a command line that runs ``command`` on the machine."""
         enter = ["nsenter", f"--target={self._inside()}", *ENTRIES]
         return [*enter, "--", "env", f"--chdir={self.directory}", *command]
 
     def popen(self, *command: str, **options: Any) -> subprocess.Popen[Any]:
-        """Start ``command`` on it; the options are those of :class:`subprocess.Popen`.
+        """Start ``command`` on the machine; ``options`` go to :class:`subprocess.Popen`.
 
-        A signal to this process reaches ``nsenter`` alone; :meth:`kill` ends what it started.
+        Signals to the returned process reach only ``nsenter``; :meth:`kill` ends the command.
         """
         return subprocess.Popen(self.inside(*command), env=self.environment, **options)
 
     def shell(self, *command: str, seconds: float = COMMAND_SECONDS) -> str:
-        """Run ``command`` on it; return its output; fail the test if it fails."""
+        """Run ``command`` on the machine and return its output; fail the test if it fails."""
         done = subprocess.run(
             self.inside(*command),
             check=False,
@@ -197,17 +197,17 @@ class Machine(RunningOod):
     def run(
         self, *arguments: str, seconds: float = COMMAND_SECONDS
     ) -> subprocess.CompletedProcess[str]:
-        """Run ``ood`` with ``arguments`` on it, whatever its exit status."""
+        """Run ``ood`` on the machine without checking its exit status."""
         command = ["ood", *as_root(arguments)]
         return forks.run(command, self.environment, seconds, self.directory, beside=self._inside())
 
     def join(self, member: Machine, *options: str) -> None:
-        """Have it join the cluster of another one, as an invitation of that one says."""
+        """Join the cluster of ``member``, using an invitation from it."""
         invitation = member.json("cluster", "invite")
         self.ood("cluster", "join", invitation["host"], "--token", invitation["token"], *options)
 
     def api(self, path: str, method: str = "GET") -> Any:
-        """Ask its ood once that is ready, as a command does, but without the time to start one."""
+        """Call the API once it is ready; faster than running a command."""
         token = (self.home / "api-token").read_text().strip()
         answers: list[Answer] = []
 
@@ -224,13 +224,13 @@ class Machine(RunningOod):
         return answer.json() if answer.body else None
 
     def sees(self, *names: str) -> bool:
-        """Tell whether these machines, and no others, are in its cluster and answer."""
+        """Return whether the cluster has exactly these machines, and all of them answer."""
         machines = self.api("/cluster")["machines"]
         return {one["name"]: one["answering"] for one in machines} == dict.fromkeys(names, True)
 
     @contextmanager
     def network(self) -> Iterator[None]:
-        """Have the sockets that this thread opens meanwhile be on this machine's network."""
+        """Put the calling thread in this machine's network namespace for the block."""
         with (
             open("/proc/thread-self/ns/net") as own,
             open(f"/proc/{self.network_pid}/ns/net") as its,
@@ -243,31 +243,31 @@ class Machine(RunningOod):
 
     def start(self) -> None:
         """Start the service and wait until its API answers."""
-        (self.home / "run" / "api.json").unlink(missing_ok=True)  # of one that was killed
+        (self.home / "run" / "api.json").unlink(missing_ok=True)  # left by a killed service
         super().start()
 
     def _started(self, log: int) -> forks.Process:
-        """Start it as it is installed, with its usual ports."""
+        """Start the service as installed, on its default ports."""
         command = ["twistd", "-n", "--pidfile=", "ood"]
         return forks.start(
             command, self.environment, self.directory, log, log, beside=self._inside()
         )
 
     def close(self) -> None:
-        """Switch it off, and remove its files and its network."""
+        """Power the machine off and remove its files and network."""
         self.kill()
         self._hardware.end()
         super().close()
 
 
 class Machines(Mapping[str, Machine]):
-    """All of them, by name, and the network between them.
+    """The machines by name, and the network between them.
 
-    They have the addresses 10.20.0.1, 10.20.0.2 and so on; the others up to 10.20.0.199 are free
-    for tests.  All are switched on, and no ood is started.
+    Their addresses are 10.20.0.1, 10.20.0.2 and so on; the rest up to 10.20.0.199 are free for
+    tests. All machines are booted, but ood is not started.
 
-    :param environment: further variables for the commands and the service of each.
-    :ivar client: one more machine, outside: visitors come from there.
+    :param environment: extra variables for each machine's commands and service.
+    :ivar client: an extra machine outside the cluster, for clients to connect from.
     """
 
     def __init__(self, *names: str, environment: Mapping[str, str] | None = None) -> None:
@@ -306,9 +306,9 @@ class Machines(Mapping[str, Machine]):
     # -- the cluster
 
     def start(self) -> None:
-        """Start ood on all of them, members of one cluster; return when all take part.
+        """Start ood on all machines as one cluster, and wait until every member answers.
 
-        Only the first test of a run has to :meth:`form` it.
+        Only the first test of a run has to :meth:`form` the cluster.
         """
         copy_formed({name: machine.home for name, machine in self.items()}, self._form_and_stop)
         self._start_all()
@@ -328,7 +328,7 @@ class Machines(Mapping[str, Machine]):
             wait_until(partial(machine.sees, *self), f"{machine.name} sees all machines")
 
     def form(self) -> None:
-        """Have them become one cluster, as an administrator does; return when all take part."""
+        """Form a cluster with an administrator's commands, and wait until every member answers."""
         first, *others = self.values()
         self._start_all()
         first.ood("cluster", "create")
@@ -339,7 +339,7 @@ class Machines(Mapping[str, Machine]):
     # -- the network
 
     def unplug(self, name: str) -> None:
-        """Pull a machine's cable: it notices."""
+        """Pull a machine's cable; the machine sees its link go down."""
         self._at_switch("ip", "link", "set", name, "down")
 
     def plug(self, name: str) -> None:
@@ -347,14 +347,14 @@ class Machines(Mapping[str, Machine]):
         self._at_switch("ip", "link", "set", name, "up")
 
     def lose(self, source: str, target: str) -> None:
-        """Lose everything that one machine sends to another; not the other way."""
+        """Drop all packets from ``source`` to ``target``, in that direction only."""
         self._lost.add((source, target))
         self._filter()
 
     def part(self, *groups: Iterable[str]) -> None:
-        """Lose everything between machines of different groups, and nothing else.
+        """Partition the network: drop exactly the packets between different groups.
 
-        A machine that is in no group reaches all of them, as the client does.
+        A machine that is in no group, such as the client, can reach all the others.
         """
         sides = [set(group) for group in groups]
         self._lost = {
@@ -368,12 +368,12 @@ class Machines(Mapping[str, Machine]):
         self._filter()
 
     def heal(self) -> None:
-        """Carry everything again; cables that were pulled stay so."""
+        """Stop dropping packets. Unplugged machines stay unplugged."""
         self._lost.clear()
         self._filter()
 
     def _filter(self) -> None:
-        """Have the switch drop what is to be lost, and nothing else."""
+        """Replace the switch's drop rules with those for ``_lost``."""
         drops = [f'iifname "{one}" oifname "{other}" drop' for one, other in self._lost]
         hook = "type filter hook forward priority 0"
         chain = "; ".join([hook, *drops, ""])
@@ -385,7 +385,6 @@ class Machines(Mapping[str, Machine]):
         _run(*_at(self._switch.pid), *command)
 
     def close(self) -> None:
-        """Remove all of them."""
         for machine in self._made.values():
             machine.close()
         self._switch.end()
@@ -397,7 +396,7 @@ def _address(number: int) -> str:
 
 
 def _hosts_file(addresses: Mapping[str, str]) -> Path:
-    """Return the file by which the machines know each other's names."""
+    """Write an ``/etc/hosts`` for the machines and return its path."""
     descriptor, path = tempfile.mkstemp(prefix="ood-hosts-")
     with open(descriptor, "w") as file:
         file.write("127.0.0.1 localhost\n")

@@ -1,4 +1,4 @@
-"""A home with as many apps as are wanted, of all types; none of them takes a process."""
+"""Build a home with any number of apps of all types, none of which runs a process."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Any
 
 FIRST_PORT = 61_000
-"""Above those that the kernel gives to outgoing connections, and those of other tests."""
+"""Above the ephemeral port range and the ports of other tests."""
 
 
 def write_home(home: Path, site: Path, count: int) -> None:
-    """Make ``home`` one with the apps ``app0`` and so on.
+    """Create ``home`` with the apps ``app0``, ``app1`` and so on.
 
-    :param site: a directory for what they need; ``app0`` is its files.
+    :param site: directory to create for the apps' files; ``app0`` serves it.
     """
     site.mkdir()
     (site / "index.html").write_text("hello")
@@ -26,7 +26,7 @@ def write_home(home: Path, site: Path, count: int) -> None:
 
 def _app(site: Path, number: int) -> dict[str, Any]:
     common = {"port": FIRST_PORT + number, "domains": [f"www{number}.example"]}
-    # A service as root would make a user for each, and nothing would remove them.
+    # A service running as root would create a user per app, and nothing would remove them.
     user = {"user": "nobody"} if os.geteuid() == 0 else {}
     kinds: tuple[dict[str, Any], ...] = (
         {"type": "static", "cwd": str(site), "running": True},

@@ -17,7 +17,7 @@ from ood.traffic.traffic import Traffic
 
 
 class NoStore:
-    """Keeps nothing: workers end with their service."""
+    """Stores nothing, so workers exit with their service."""
 
     def keep(self, *_: object) -> None: ...
 

@@ -1,4 +1,4 @@
-"""Wheels of Node.js like those of PyPI, made of what is on this machine."""
+"""Build Node.js wheels like those on PyPI from local files."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CLOSED = "http://127.0.0.1:1"
 
 
 def only_wheels(index: Path) -> dict[str, str]:
-    """Return the environment in which versions of Node come from a directory of wheels alone."""
+    """Return an environment in which a directory of wheels is the only source of Node."""
     elsewhere = {"NVM_NODEJS_ORG_MIRROR": CLOSED, "npm_config_registry": CLOSED}
     return {**elsewhere, "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(index)}
 
@@ -43,7 +43,7 @@ def write_wheel(directory: Path, version: str, files: Mapping[str, bytes | Path]
 
 
 def tiny_wheel(directory: Path, version: str) -> Path:
-    """Write a wheel whose Node can only say its version."""
+    """Write a wheel whose ``node`` only prints its version."""
     node = f"#!/bin/sh\necho v{version}\n".encode()
     npm = b"#!/usr/bin/env node\n"
     return write_wheel(
@@ -52,9 +52,9 @@ def tiny_wheel(directory: Path, version: str) -> Path:
 
 
 def real_wheel(directory: Path, version: str, node: Path) -> Path:
-    """Write a wheel of a Node that was installed with its npm.
+    """Write a wheel from an installed Node and its npm.
 
-    :param node: its program, in ``bin`` beside ``lib``.
+    :param node: the executable, in a ``bin`` directory next to ``lib``.
     """
     prefix = node.resolve().parent.parent
     npm = [path for path in (prefix / "lib/node_modules/npm").rglob("*") if path.is_file()]

@@ -1,4 +1,4 @@
-"""What the first test of a run makes, for all of its tests, in whichever process they run."""
+"""Fixtures built once per test run and shared by all of its processes."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 MARKER = "_trial_marker"
-"""Trial's own, in the directory of a run; each worker of ``trial -j`` has one below that."""
+"""Trial's marker file in a run's directory; each ``trial -j`` worker has a subdirectory there."""
 
 
 def directory(name: str) -> Path:
-    """Return a directory for what is made; it goes with the run's."""
+    """Return a directory for a shared fixture, inside the run's directory."""
     here = Path.cwd()
     run = here if (here / MARKER).exists() else here.parent
     made = run / name
@@ -23,9 +23,9 @@ def directory(name: str) -> Path:
 
 @contextmanager
 def alone(place: Path, *, wait: bool = True) -> Iterator[None]:
-    """Keep the run's other processes away from what is in a directory.
+    """Lock a directory against the run's other processes.
 
-    :raises BlockingIOError: one of them is there, and this one shall not wait.
+    :raises BlockingIOError: another process holds the lock and ``wait`` is false.
     """
     with (place / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
@@ -33,9 +33,9 @@ def alone(place: Path, *, wait: bool = True) -> Iterator[None]:
 
 
 def text(name: str, make: Callable[[], str], *, wait: bool = True) -> str:
-    """Return what ``make`` returned to the first who asked for it.
+    """Return the result of ``make``, which is called only once per run.
 
-    :raises BlockingIOError: another process makes it, and this one shall not wait.
+    :raises BlockingIOError: another process is calling ``make`` and ``wait`` is false.
     """
     place = directory(name)
     with alone(place, wait=wait):

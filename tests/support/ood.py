@@ -23,17 +23,17 @@ from tests.support.ipv6 import public_ports
 from tests.support.ports import free_ports
 
 PATIENCE_SECONDS = 60
-"""How long something may take on a machine that is slow and busy with other things."""
+"""Default timeout, long enough for a slow and busy machine."""
 READY_SECONDS = 90
-"""Two busy cores start the service in some 2 s."""
+"""The service starts in about 2 s on two busy cores."""
 COMMAND_SECONDS = 180
-"""Longer than any limit of the service itself, so that its own error is seen."""
+"""Longer than any of the service's own timeouts, so that tests see the service's error."""
 STOP_SECONDS = 90
-"""Longer than the default ``killTimeout``, within which everything has to be gone."""
+"""Longer than the default ``killTimeout``, by which every process must have exited."""
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.02, 0.2
 PROGRAMS = Path(forks.PYTHON).parent
 OOD = (forks.PYTHON, str(PROGRAMS / "ood"))
-"""Begins the command line of an ``ood`` command."""
+"""Prefix of an ``ood`` command line."""
 PR_SET_PDEATHSIG = 1
 _LIBC = ctypes.CDLL(None)
 
@@ -44,7 +44,7 @@ def _end_with_parent() -> None:
 
 
 def wait_until(condition: Callable[[], Any], what: str, seconds: float = PATIENCE_SECONDS) -> None:
-    """Return once ``condition`` is true; fail the test if that takes too long."""
+    """Wait until ``condition`` is true; fail the test on timeout."""
     pause, end = threading.Event(), time.monotonic() + seconds
     while True:
         began = time.monotonic()
@@ -53,17 +53,17 @@ def wait_until(condition: Callable[[], Any], what: str, seconds: float = PATIENC
         now = time.monotonic()
         if now > end:
             raise AssertionError(f"not within {seconds} s: {what}")
-        # As long as it took to look, so that a wait by commands leaves time to what it waits for.
+        # Pause as long as the check took, so that polling by commands doesn't starve the service.
         pause.wait(min(max(now - began, PAUSE_SECONDS), PAUSE_SECONDS_MAX))
 
 
 def as_root(arguments: tuple[str, ...]) -> tuple[str, ...]:
-    """Have apps in root's directories run as root: a user for each would be left behind."""
+    """Run apps in root's directories as root: per-app users would outlive the test."""
     return (*arguments, "--yes") if os.geteuid() == 0 and "init" in arguments[:2] else arguments
 
 
 def _title(process: psutil.Process) -> str:
-    """Return what a process is called; empty if it has just ended."""
+    """Return a process's name, or "" if it has just exited."""
     try:
         return process.name()
     except psutil.NoSuchProcess:
@@ -71,19 +71,19 @@ def _title(process: psutil.Process) -> str:
 
 
 class RunningOod:
-    """``twistd -n ood`` with a home and ports of its own.
+    """``twistd -n ood`` with its own home and ports.
 
     Use it as a context manager, or call :meth:`start` and :meth:`stop`.
 
-    :param node: the ``node`` that apps shall run on; its directory is put first in PATH.
-    :param environment: further variables for the service.
-    :ivar descriptors: what the service's process gets beside its standard streams.
+    :param node: the ``node`` to run apps on; its directory is put first in PATH.
+    :param environment: extra variables for the service.
+    :ivar descriptors: descriptors that the service inherits besides its standard streams.
     """
 
     def __init__(
         self, node: str | None = None, environment: Mapping[str, str] | None = None
     ) -> None:
-        # A short path: unix sockets below it have 107 bytes for theirs.
+        # Keep the path short: those of unix sockets below it are limited to 107 bytes.
         self.directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.directory.chmod(0o755)
         self.home = self.directory / "home"
@@ -157,17 +157,17 @@ class RunningOod:
 
     def _announced_or_ended(self) -> bool:
         assert self._process is not None
-        announced = os.path.lexists(self.home / "run" / "api.json")  # on a full disk it is a link
+        announced = os.path.lexists(self.home / "run" / "api.json")  # a symlink on a full disk
         return announced or self._process.poll() is not None
 
     def log(self) -> str:
-        """Return what the service wrote."""
+        """Return the service's output."""
         return (self.directory / "service.log").read_text(errors="replace")
 
     def run(
         self, *arguments: str, seconds: float = COMMAND_SECONDS
     ) -> subprocess.CompletedProcess[str]:
-        """Run ``ood`` with ``arguments``, whatever its exit status."""
+        """Run ``ood`` without checking its exit status."""
         arguments = as_root(arguments)
         if forks.fits(self.environment):
             done = forks.run(["ood", *arguments], self.environment, seconds)
@@ -200,13 +200,13 @@ class RunningOod:
     def json(self, *arguments: str) -> Any:
         """Run ``ood --json`` with ``arguments``; return the value it printed.
 
-        Status 3 is none of a failure: it tells that not all is as wanted.
+        Exit status 3 is not a failure: it means that something is not in its desired state.
         """
         return json.loads(self._output(("--json", *arguments), {0, 3}))
 
     def add(self, name: str, directory: Path, *options: str) -> int:
         """Add and start the app in ``directory``; return its own port."""
-        # Not the port that ood assigns: several services run on a machine that tests.
+        # Don't let ood assign the port: several services run on a test machine at once.
         (port,) = free_ports(1)
         self.ood("init", name, "--cwd", str(directory), "--port", str(port), *options)
         self.ood("start", name)
@@ -220,21 +220,21 @@ class RunningOod:
         return self.add(name, directory, *options)
 
     def processes(self) -> set[psutil.Process]:
-        """Return everything below the service that runs now."""
+        """Return all running descendants of the service."""
         try:
             return set(psutil.Process(self.pid).children(recursive=True))
         except psutil.NoSuchProcess:
             return set()
 
     def edges(self) -> set[psutil.Process]:
-        """Return what takes visitors' connections."""
+        """Return the edge processes."""
         return {one for one in self.processes() if re.match(r"ood edge \d", _title(one))}
 
     def _look_around(self) -> None:
         self._seen |= self.processes()
 
     def stop(self) -> None:
-        """End the service; fail the test if it takes too long or leaves anything behind."""
+        """Stop the service; fail the test if that times out or leaves processes behind."""
         if self._process is None:
             return
         self._look_around()
@@ -253,7 +253,7 @@ class RunningOod:
         assert not left, f"left behind: {left}\n{self.log()[-4000:]}"
 
     def kill(self) -> None:
-        """End the service as the kernel would, by SIGKILL; whatever it started is on its own."""
+        """SIGKILL the service, leaving its children running."""
         assert self._process is not None
         self._look_around()
         process, self._process = self._process, None
@@ -261,7 +261,7 @@ class RunningOod:
         process.wait()
 
     def _end_leftovers(self) -> list[str]:
-        """Kill what the service started and did not end; return what that was."""
+        """Kill any processes that the service left behind; return their descriptions."""
         running = [one for one in self._seen if one.is_running() and one.status() != "zombie"]
         names = [f"{one.pid} {' '.join(one.cmdline())[:100]}" for one in running]
         for one in running:

@@ -1,4 +1,4 @@
-"""A real CA: Debian's pebble, with the name server and the servers that its validations meet."""
+"""A real ACME CA (Debian's pebble), with a DNS server and responders for its challenges."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.support.ood import wait_until
 from tests.support.ports import free_ports
 
 MISSING = "" if shutil.which("pebble") else "needs Debian's pebble"
-"""Why tests with a real CA are skipped."""
+"""Reason to skip tests that need a real CA; empty if pebble is installed."""
 ACME_PREFIX = "/.well-known/acme-challenge/"
 
 
@@ -40,9 +40,10 @@ if action == "add":
 with open(__file__ + ".log", "a") as log:
     log.write(action + " " + name + chr(10))
 """
-"""A DNS hook that tells the name server, and notes what it did.
+"""A DNS hook that adds TXT records to the DNS server and logs its calls.
 
-The server can only forget all values of a name: while one is proved, another one may be done.
+It removes none: the server can only clear all values of a name, and one validation may finish while
+another is still under way.
 """
 
 
@@ -52,11 +53,12 @@ def listens(port: int) -> bool:
 
 
 class Pebble:
-    """pebble and its name server, which says 127.0.0.1 for every name.
+    """pebble and its DNS server, which resolves every name to 127.0.0.1.
 
-    :param nonce_reject: how many of 100 good nonces are refused.
-    :param binding: key id and MAC key that accounts must be bound to.
-    :ivar http_port: where http-01 asks, and tls_port tls-alpn-01.
+    :param nonce_reject: percentage of valid nonces to reject.
+    :param binding: key id and MAC key for the external account binding to require.
+    :ivar http_port: port for http-01 validation.
+    :ivar tls_port: port for tls-alpn-01 validation.
     """
 
     def __init__(
@@ -94,18 +96,18 @@ class Pebble:
 
     @property
     def url(self) -> str:
-        """The CA's directory."""
+        """The CA's directory URL."""
         return f"https://127.0.0.1:{self.port}/dir"
 
     def root(self, number: int = 0) -> str:
-        """Return the root of a chain that it signs by, as PEM."""
+        """Return the root certificate of one of the CA's chains, as PEM."""
         where = f"https://localhost:{self._manage}/roots/{number}"
         trust = ssl.create_default_context(cafile=str(self.ca_file))
         with urllib.request.urlopen(where, context=trust, timeout=30) as answer:
             return str(answer.read().decode())
 
     def start(self) -> None:
-        """Start both; return when they answer."""
+        """Start the CA and the DNS server, and wait until they listen."""
         self._run(
             "pebble-challtestsrv",
             *("-defaultIPv6", "", "-defaultIPv4", "127.0.0.1"),
@@ -121,7 +123,7 @@ class Pebble:
         wait_until(lambda: listens(self.dns_manage), "the name server answers")
 
     def start_ca(self) -> None:
-        """Start the CA alone: it has forgotten everything."""
+        """Start only the CA, which keeps no state from earlier runs."""
         self._run(
             "pebble",
             *("-config", str(self.directory_path / "pebble.json"), "-strict"),
@@ -130,7 +132,7 @@ class Pebble:
         wait_until(lambda: listens(self.port), "the CA answers")
 
     def stop_ca(self) -> None:
-        """End the CA alone."""
+        """Stop only the CA."""
         process = self._processes.pop()
         process.kill()
         process.wait()
@@ -148,7 +150,7 @@ class Pebble:
             )
 
     def stop(self) -> None:
-        """End both."""
+        """Stop both servers and remove their files."""
         for process in self._processes:
             process.kill()
             process.wait()
@@ -156,20 +158,20 @@ class Pebble:
         shutil.rmtree(self.directory_path, ignore_errors=True)
 
     def spoil(self, name: str) -> None:
-        """Have the name server fail for ``name`` from now on."""
+        """Make the DNS server answer SERVFAIL for ``name``."""
         where = f"http://127.0.0.1:{self.dns_manage}/set-servfail"
         body = json.dumps({"host": name + "."}).encode()
         urllib.request.urlopen(where, body, timeout=30).close()
 
     def hook(self) -> list[str]:
-        """Return a DNS hook's command that tells the name server."""
+        """Write the DNS hook and return its command line."""
         path = self.directory_path / "hook.py"
         path.write_text(HOOK.format(python=sys.executable, port=self.dns_manage))
         path.chmod(0o755)
         return [str(path)]
 
     def hook_calls(self) -> list[str]:
-        """Return the lines that the hook has written."""
+        """Return the lines that the hook has logged."""
         log = self.directory_path / "hook.py.log"
         return log.read_text().splitlines() if log.exists() else []
 
@@ -204,7 +206,7 @@ class _Challenges(ContextFactory):
 
     def __init__(self, certificates: ICertificates) -> None:
         self.certificates = certificates
-        # A connection that got another context still calls this one's functions: it has to live.
+        # Keep the context alive: a connection that switched contexts still uses its callbacks.
         self._context = SSL.Context(SSL.TLS_SERVER_METHOD)
         self._context.set_tlsext_servername_callback(self._named)
 

@@ -1,4 +1,4 @@
-"""An edge's pool of workers beside the process monitor, kept as in the service."""
+"""An edge's worker pool, synchronized with the process monitor as in the service."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ood.proxy.state import Update
 
 
 class PoolEdge:
-    """An edge of which only the pool is there."""
+    """An edge reduced to its worker pool."""
 
     number = 1
 
@@ -47,7 +47,7 @@ class PoolEdge:
             self._pools.open(number, socket.socket(fileno=os.dup(descriptor)))
 
     def workers_changed(self, app: str) -> None:
-        """Follow at once."""
+        """Update the pool immediately."""
         self._sync.changed(app)
         self._sync.send()
 

@@ -1,4 +1,4 @@
-"""Ports that tests may listen on: no two processes that test are given the same ones."""
+"""Allocate ports for tests so that no two test processes get the same one."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from collections.abc import Iterator
 
 LOWEST_PORT = 10_240
 HIGHEST_PORT = 32_767
-"""From 32768 on the kernel gives ports to outgoing connections, and they collide."""
+"""Ports from 32768 up are ephemeral and would collide with outgoing connections."""
 BLOCK_PORTS = 512
 BLOCKS = range(LOWEST_PORT // BLOCK_PORTS, (HIGHEST_PORT + 1) // BLOCK_PORTS)
 
 
 def _take_block() -> tuple[int, socket.socket | None]:
-    """Return a block that no other process has, and what holds it.
+    """Reserve a block of ports; return its number and the socket that holds the reservation.
 
-    A port that is free now and listened on a moment later may be taken in between; so tests
-    that run at the same time share none. A block is held by the name of a socket, which the
-    kernel gives back when this process ends, however it does. Without any left, one is shared.
+    A free port can be taken before the test listens on it, so concurrent test processes use
+    separate blocks. The reservation is an abstract socket name, which the kernel releases however
+    this process exits. If no block is left, one is shared.
     """
     for block in random.sample(BLOCKS, len(BLOCKS)):
         sock = socket.socket(socket.AF_UNIX)
@@ -35,7 +35,7 @@ _block, _held = _take_block()
 
 
 def _turns() -> Iterator[int]:
-    """Go through this process's ports again and again: one that was used rests for long."""
+    """Cycle through this process's ports, so that each is reused as late as possible."""
     first = _block * BLOCK_PORTS
     ports = random.sample(range(first, first + BLOCK_PORTS), BLOCK_PORTS)
     while True:
@@ -46,9 +46,9 @@ _ports = _turns()
 
 
 def _is_unused(port: int) -> bool:
-    """Tell whether ``port`` is free even for who does not set SO_REUSEADDR.
+    """Return whether ``port`` can be bound even without SO_REUSEADDR.
 
-    Without it, connections that were closed a minute ago still have the port.
+    Without that option, connections closed in the last minute still occupy the port.
     """
     with socket.socket() as probe:
         try:
@@ -59,7 +59,6 @@ def _is_unused(port: int) -> bool:
 
 
 def free_port() -> int:
-    """Return a port that nobody uses now."""
     for port in _ports:
         if _is_unused(port):
             return port
@@ -67,5 +66,4 @@ def free_port() -> int:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ``count`` different ports that nobody uses now."""
     return [free_port() for _ in range(count)]

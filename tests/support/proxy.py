@@ -1,4 +1,4 @@
-"""A reverse proxy without a service: it has the apps' ports and their files by itself."""
+"""A standalone reverse proxy that binds the apps' ports and watches their files itself."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ from ood.traffic.traffic import Traffic
 
 
 class ProxyAlone(ReverseProxy):
-    """One of them."""
-
     def __init__(
         self,
         reactor: Any,

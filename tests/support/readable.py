@@ -1,4 +1,4 @@
-"""Who has something to read, whatever its descriptor: select() takes none above 1023."""
+"""Check for readability with poll(), since select() can't handle descriptors above 1023."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ T = TypeVar("T", bound=_HasDescriptor)
 
 
 def readable(those: Iterable[T]) -> list[T]:
-    """Return those that can be read from now, ended ones among them."""
+    """Return the objects that are readable now, including those at EOF."""
     poller, known = select.poll(), {one.fileno(): one for one in those}
     for descriptor in known:
         poller.register(descriptor, select.POLLIN)

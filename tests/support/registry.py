@@ -1,4 +1,4 @@
-"""A registry of npm's on this machine, with packages that a test makes up."""
+"""A local npm registry that serves packages defined by a test."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from typing import Any
 class Registry:
     """Serves packages until it is closed.
 
-    :ivar url: its address, for npm's setting ``registry``.
+    :ivar url: the value for npm's ``registry`` setting.
     """
 
     def __init__(self) -> None:
@@ -27,13 +27,12 @@ class Registry:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop it."""
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
 
     def publish(self, package: Mapping[str, Any], files: Mapping[str, str]) -> None:
-        """Have a package with these files; it is the latest of its name."""
+        """Publish a package with these files as the latest version."""
         name, version = package["name"], package["version"]
         archive = _packed({**files, "package.json": json.dumps(package)})
         file = f"/{name}/-/{name}-{version}.tgz"
@@ -47,7 +46,7 @@ class Registry:
 
 
 def _packed(files: Mapping[str, str]) -> bytes:
-    """Return files as ``npm pack`` does."""
+    """Return a tarball of ``files`` in the layout of ``npm pack``."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as archive:
         for name, text in files.items():
@@ -63,11 +62,10 @@ class _Handler(BaseHTTPRequestHandler):
         super().__init__(*arguments)
 
     def do_GET(self) -> None:
-        """Answer as the registry does."""
         body = self._answers.get(self.path)
         self.send_response(404 if body is None else 200)
         self.end_headers()
         self.wfile.write(body or b"{}")
 
     def log_message(self, *_: Any) -> None:
-        """Write no log."""
+        """Suppress request logging."""

@@ -70,7 +70,7 @@ function answer(socket, input) {
 }
 server.listen(+process.argv[1], '127.0.0.1', () => console.log('up'));
 """
-"""A server that tells what it was asked, and how; ``OPTIONS`` are those of ``https``."""
+"""A server that echoes request and TLS details; ``OPTIONS`` go to ``https.createServer``."""
 
 
 _directories: list[tempfile.TemporaryDirectory[str]] = []
@@ -78,7 +78,7 @@ _directories: list[tempfile.TemporaryDirectory[str]] = []
 
 
 def file(content: bytes, name: str = "file.pem") -> str:
-    """Return the path of a new file that everybody may read."""
+    """Write a world-readable temporary file and return its path."""
     _directories.append(tempfile.TemporaryDirectory())
     directory = Path(_directories[-1].name)
     directory.chmod(0o755)
@@ -88,9 +88,9 @@ def file(content: bytes, name: str = "file.pem") -> str:
 
 
 def secure_server(pair: tuple[bytes, bytes], port: int | None = None, **options: Any) -> NodeServer:
-    """Return an HTTPS server with a certificate and its key.
+    """Start an HTTPS server with a certificate and its key.
 
-    :param options: further ones of Node's ``https.createServer``.
+    :param options: extra options for Node's ``https.createServer``.
     """
     files = {"cert": file(pair[0]), "key": file(pair[1])}
     script = SERVE.replace("OPTIONS", json.dumps({**files, **options}))

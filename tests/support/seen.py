@@ -1,4 +1,4 @@
-"""Machines of a cluster in memory, each with an API that tells of all of them."""
+"""In-memory cluster machines, each with an API that reports on the whole cluster."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ HEADERS = {"Authorization": f"Bearer {TOKEN}"}
 
 @implementer(IHistory)
 class _History:
-    """Each app had as many requests at a moment as its machine says."""
+    """A history that reports the rates in ``requests``, by time, for every app."""
 
     def __init__(self) -> None:
         self.requests: dict[int, float] = {}
@@ -63,9 +63,9 @@ class _History:
 
 
 class SeenMachine:
-    """One of them.
+    """One machine of the cluster.
 
-    :ivar hangs: whether it takes requests and never answers.
+    :ivar hangs: whether requests to this machine time out.
     """
 
     def __init__(
@@ -117,7 +117,7 @@ class SeenMachine:
 
 
 class SeenMembers(Members):
-    """What one machine sees of the others: their real APIs."""
+    """One machine's view of the others, backed by their real APIs."""
 
     def __init__(self, me: str, machines: list[SeenMachine]) -> None:
         self._others = {one.name: one for one in machines if one.name != me}
@@ -170,7 +170,7 @@ class SeenMembers(Members):
 
 
 class SeenCluster:
-    """Machines ``server1`` and so on."""
+    """A cluster of machines named ``server1``, ``server2`` and so on."""
 
     def __init__(
         self, count: int = 3, first: SeenMachine | None = None, homes: Path = Path("/homes")
@@ -185,7 +185,7 @@ class SeenCluster:
         self.members = [SeenMembers(one.name, self.machines) for one in self.machines]
         for machine, members in zip(self.machines, self.members, strict=True):
             machine.connect(members, self.shared)
-        self.clock.advance(RECONNECT_SECONDS)  # the first have asked others that were not there yet
+        self.clock.advance(RECONNECT_SECONDS)  # earlier machines tried later ones too soon
 
     def stop(self) -> None:
         for machine in self.machines:
@@ -193,7 +193,7 @@ class SeenCluster:
                 machine.service.stopService()
 
     def flush(self) -> None:
-        """Pass on what machines stream to each other."""
+        """Deliver the data that machines stream to each other."""
         for members in self.members:
             for stub in members.streams:
                 stub.flush()
@@ -215,7 +215,7 @@ class SeenCase(SynchronousTestCase):
         self.successResultOf(machine.controller.start(name))
 
     def send(self, machine: SeenMachine, path: str, **options: Any) -> tuple[StubTreq, Any]:
-        """Return who asked for a path below the API's prefix, and the answer's head."""
+        """GET a path below the API's prefix; return the client and the unread response."""
         stub = StubTreq(machine.api.root)
         sent = stub.request("GET", f"{BASE}/api/v1{path}", headers=HEADERS, **options)
         stub.flush()
@@ -224,19 +224,19 @@ class SeenCase(SynchronousTestCase):
         return stub, self.successResultOf(sent)
 
     def ask(self, machine: SeenMachine, path: str) -> Any:
-        """Return what a machine answers."""
+        """GET a path from a machine and return the JSON body."""
         stub, response = self.send(machine, path)
         content = stub.json_content(response)
         stub.flush()
         return self.successResultOf(content)
 
     def read(self, machine: SeenMachine, path: str) -> Reader:
-        """Return what goes on reading a path."""
+        """Return a reader for a streaming response."""
         return Reader(self.cluster, *self.send(machine, path, unbuffered=True))
 
 
 class Reader:
-    """Reads an answer that has no end."""
+    """Reads an endless response."""
 
     def __init__(self, cluster: SeenCluster, stub: StubTreq, response: Any) -> None:
         self._cluster = cluster
@@ -246,7 +246,7 @@ class Reader:
         self.done.addErrback(lambda _: None)
 
     def text(self) -> str:
-        """Return all that has come."""
+        """Return everything received so far."""
         for _ in range(3):
             self._cluster.flush()
             self._stub.flush()

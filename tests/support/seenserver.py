@@ -1,7 +1,7 @@
-"""The API of ``server1``, one of three machines in memory, on a real port: for a browser.
+"""Serve the API of ``server1``, one of three in-memory machines, on a real port for a browser.
 
-``python -m tests.support.seenserver`` prints the port, serves until its standard input ends,
-and takes a line there for each machine that is to answer no more.
+``python -m tests.support.seenserver`` prints the port and serves until its standard input closes.
+Each input line names a machine to make unreachable.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FLUSH_SECONDS = 0.05
 
 class _Clock(MonotonicClock):
     def advance(self, _seconds: float) -> None:
-        """Time passes by itself."""
+        """Do nothing: this clock follows real time."""
 
 
 class _Orders(LineOnlyReceiver):

@@ -26,7 +26,7 @@ class NodeServer:
         assert self._process.stdout.readline(), "the server says that it listens"
 
     def stop(self) -> None:
-        """End it at once."""
+        """Kill the server."""
         if self._process.poll() is None:
             self._process.kill()
         self._process.wait()
@@ -50,9 +50,9 @@ const server = require('http').createServer((request, response) => {
 });
 server.listen(...(/^\\d+$/.test(where) ? [+where, '127.0.0.1'] : [where]), () => console.log('up'));
 """
-"""A server that tells what it was asked."""
+"""A server that echoes details of each request."""
 
 
 def say(text: str) -> str:
-    """Return the script of a server that calls itself ``text``."""
+    """Return the script of a server that identifies itself as ``text``."""
     return SAY % repr(text)

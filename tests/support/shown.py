@@ -1,4 +1,4 @@
-"""What visitors and CAs are shown of the certificates, by way of an edge."""
+"""Look up the certificates that an edge would present to clients and CAs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.proxy.state import EdgeState
 
 
 def told(part: CertificatesPart, now: Callable[[], datetime] = wall_time) -> EdgeCertificates:
-    """Return what an edge knows that has just begun."""
+    """Return the certificate state of a newly started edge."""
     tokens, challenges = part.validations()
     state = EdgeState(**served(part), tokens=dict(tokens), challenges=dict(challenges))  # type: ignore[arg-type]
     known = EdgeCertificates(
@@ -28,7 +28,7 @@ def told(part: CertificatesPart, now: Callable[[], datetime] = wall_time) -> Edg
 def shown(
     part: CertificatesPart, name: str, now: Callable[[], datetime] = wall_time
 ) -> Certificate | None:
-    """Return the certificate that visitors of ``name`` are shown."""
+    """Return the certificate presented to clients of ``name``."""
     known = told(part, now)
     known.when_ready(name)
     return known.find(name)

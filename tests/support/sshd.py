@@ -1,4 +1,4 @@
-"""An SSH server of a test's own, on loopback, which its ``ssh`` knows as the host ``other``."""
+"""A private SSH server on loopback, with an ``ssh`` wrapper that knows it as the host ``other``."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def is_missing() -> bool:
 
 
 class SshServer:
-    """:ivar directory: has the ``ssh``; put it first in PATH."""
+    """:ivar directory: contains the ``ssh`` wrapper; put it first in PATH."""
 
     def __init__(self) -> None:
         assert PROGRAM is not None

@@ -1,4 +1,4 @@
-"""What systemd is to a service: it hears messages, and keeps sockets for the next start."""
+"""A fake systemd that receives notifications and stores sockets for the service's next start."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ for place in range(len(kept)):
 os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS=str(len(kept)))
 os.execv(sys.argv[2], sys.argv[2:])
 """
-"""Puts the kept sockets where sd_listen_fds(3) says, and becomes the service."""
+"""Moves the stored sockets to where sd_listen_fds(3) expects them, then execs the service."""
 
 
 class Systemd:
-    """The socket that messages go to, and the descriptors that were sent along.
+    """The notification socket and the descriptor store.
 
-    :ivar kept: the sockets, by the names that they were sent with.
+    :ivar kept: the stored descriptors by FDNAME.
     """
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Systemd:
         self.kept: dict[str, int] = {}
 
     def hear(self) -> list[str]:
-        """Return the next message's lines; keep what came along."""
+        """Return the next message's lines, and store any descriptors sent with it."""
         data, descriptors, _, _ = socket.recv_fds(self._socket, 4096, DESCRIPTORS_MAX)
         lines = data.decode().split("\n")
         for line in lines:
@@ -53,14 +53,13 @@ class Systemd:
         return lines
 
     def hear_until(self, word: str) -> list[str]:
-        """Return all lines up to the message that is ``word``."""
+        """Return all lines up to and including the message that contains the line ``word``."""
         lines: list[str] = []
         while word not in lines:
             lines += self.hear()
         return lines
 
     def close(self) -> None:
-        """Let everything go."""
         self._socket.close()
         for descriptor in self.kept.values():
             os.close(descriptor)
@@ -75,7 +74,7 @@ class SupervisedOod(RunningOod):
         self._systemd = systemd
 
     def command(self) -> list[str]:
-        """Return the command line, with the kept sockets put in their places first."""
+        """Return a command line that passes the stored sockets to the service."""
         self.descriptors = list(self._systemd.kept.values())
         kept = ",".join(map(str, self.descriptors))
         return [sys.executable, "-c", START, kept, *super().command()]

@@ -18,24 +18,24 @@ from tests.support.ood import OOD
 PATIENCE_SECONDS = 60
 """Longer than anything takes on a busy machine."""
 LEAVES_SCREEN = "\x1b[?1049l"
-"""What puts a terminal's other screen away."""
+"""Escape sequence that leaves the alternate screen."""
 _ESCAPE = re.compile(r"\x1b(?:\[[0-9;?]*[A-Za-z]|\][^\x07]*\x07|[()=>].?)")
 
 
 def _take_terminal() -> None:
-    """Make standard input the terminal whose Ctrl-C ends this process."""
+    """Make standard input the controlling terminal, so that Ctrl-C interrupts this process."""
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
 
 def plain(text: str) -> str:
-    """Return what is written without what moves and paints."""
+    """Strip escape sequences from ``text``."""
     return _ESCAPE.sub("", text)
 
 
 class Terminal:
-    """A command that believes that somebody looks at it; use it as a context manager.
+    """A command running on a pseudo-terminal; use it as a context manager.
 
-    :ivar seen: everything that it has written, or since :meth:`forget`.
+    :ivar seen: the command's output since the start or the last :meth:`forget`.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Terminal:
             start_new_session=True,
             preexec_fn=_take_terminal,  # noqa: PLW1509 - it only makes a system call
         )
-        # Our copy stays open: what is written last would be lost with the last one.
+        # Keep our copy open: closing the last one would discard the final output.
         self._theirs = theirs
 
     def __enter__(self) -> Terminal:
@@ -68,15 +68,13 @@ class Terminal:
         os.close(self._ours)
 
     def resize(self, width: int, height: int) -> None:
-        """Give the terminal another size."""
         fcntl.ioctl(self._ours, termios.TIOCSWINSZ, struct.pack("HHHH", height, width, 0, 0))
 
     def press(self, keys: str) -> None:
-        """Type."""
         os.write(self._ours, keys.encode())
 
     def forget(self) -> None:
-        """Look only at what comes from now on."""
+        """Discard the output so far."""
         self._read(0)
         self.seen = ""
 
@@ -87,7 +85,7 @@ class Terminal:
         return True
 
     def until(self, pattern: str) -> None:
-        """Wait until something that fits was written, whatever its colours."""
+        """Wait until the output matches ``pattern``, ignoring escape sequences."""
         end = time.monotonic() + PATIENCE_SECONDS
         while not re.search(pattern, plain(self.seen), re.MULTILINE):
             if time.monotonic() > end:
@@ -95,7 +93,7 @@ class Terminal:
             self._read(0.2)
 
     def ended(self) -> int:
-        """Wait for its end; return its exit status."""
+        """Wait for the command to exit; return its status."""
         end = time.monotonic() + PATIENCE_SECONDS
         while self._process.poll() is None:
             if time.monotonic() > end:
@@ -106,5 +104,5 @@ class Terminal:
         return self._process.returncode
 
     def restored(self) -> bool:
-        """Tell whether the terminal works as it did before."""
+        """Return whether the terminal has its original settings."""
         return termios.tcgetattr(self._theirs) == self.settings

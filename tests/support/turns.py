@@ -1,4 +1,4 @@
-"""Waiting until the reactor has nothing left to do, however long the machine takes for that."""
+"""Wait until the reactor is idle, however slow the machine is."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from twisted.internet import reactor as installed
 from twisted.internet.defer import Deferred
 
 IDLE_TURNS = 3
-"""So many turns without anything, and what is under way in the kernel has come, too."""
+"""After this many idle iterations, data in flight in the kernel has arrived too."""
 reactor: Any = installed
 
 
 class _Activity:
-    """Counts what the reactor's descriptors have brought."""
+    """Counts the reactor's I/O events."""
 
     def __init__(self) -> None:
         self.events = 0
@@ -29,16 +29,16 @@ _activity = _Activity()
 
 
 async def turn() -> None:
-    """Let the reactor go round once."""
+    """Wait for one reactor iteration."""
     done: Deferred[None] = Deferred()
     reactor.callLater(0, done.callback, None)
     await done
 
 
 async def settled() -> None:
-    """Return when no descriptor has brought anything, and no call was due, for some turns.
+    """Wait until several iterations pass with no I/O events and no calls due.
 
-    Threads are not waited for: wait for what they do.
+    This does not wait for threads: wait for their results instead.
     """
     idle = 0
     while idle < IDLE_TURNS:

@@ -1,4 +1,4 @@
-"""TLS as clients speak it that don't look at certificates."""
+"""TLS for clients that don't verify certificates."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import ssl
 
 
 def unverified(*protocols: str) -> ssl.SSLContext:
-    """Return how such a client speaks it.
+    """Return a client context that accepts any certificate.
 
-    :param protocols: what it offers by ALPN.
+    :param protocols: protocols to offer by ALPN.
     """
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""A floating address by keepalived alone, with ood's configuration, on machines without ood."""
+"""A floating address run by keepalived with ood's configuration, on machines without ood."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ NAME_BYTES_MAX = 64
 
 
 class FloatingName:
-    """Every machine tells its name to whoever connects to the address.
+    """Every machine sends its name to clients that connect to the floating address.
 
-    :param edit: changes the configuration; for comparisons.
+    :param edit: a text replacement to apply to the configuration, for comparisons.
     """
 
     def __init__(self, machines: Machines, edit: tuple[str, str] = ("", "")) -> None:
@@ -40,7 +40,7 @@ class FloatingName:
             machine.popen("keepalived", "--vrrp", "--dont-fork", f"--use-file={path}", *files)
 
     def _serve(self, machine: Machine) -> None:
-        """Answer in a thread until the machine is gone, with which its network goes."""
+        """Serve the machine's name from a thread for as long as its network exists."""
         with machine.network():
             listener = socket.create_server(("", PORT))
 
@@ -57,7 +57,7 @@ class FloatingName:
         return {name for name, machine in self._machines.items() if has_address(machine, ADDRESS)}
 
     def answering(self) -> str:
-        """Return who answers a visitor; empty if nobody does."""
+        """Return the name of the machine that answers a client, or "" if none does."""
         with (
             self._machines.client.network(),
             suppress(OSError),
@@ -68,7 +68,7 @@ class FloatingName:
 
 
 def has_address(machine: Machine, address: str) -> bool:
-    """Whether a machine's kernel has an address, whatever runs there."""
+    """Return whether the address is assigned in a machine's network namespace."""
     command = ["nsenter", f"--target={machine.network_pid}", "--net", "ip", "address", "show"]
     shown = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     return f"inet {address}/" in shown

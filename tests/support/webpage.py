@@ -1,4 +1,4 @@
-"""What tests of the web page share: one service with an app, and one browser for it."""
+"""Shared fixture for web page tests: one service with an app, and one browser."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ TIDY = """
 document.querySelectorAll("dialog").forEach((one) => one.close());
 document.querySelectorAll(".toast").forEach((one) => one.remove());
 """
-"""Takes away what a test that failed left open."""
+"""Closes the dialogs and toasts that a failed test left open."""
 VIEWS = (
     "#/",
     "#/apps/shop",
@@ -80,7 +80,7 @@ class WebPageCase(SynchronousTestCase):
 
     @classmethod
     def _begin(cls) -> None:
-        """Start everything before the first test of a class: trial knows no setUpClass."""
+        """Start everything before the first test of a class; trial has no setUpClass."""
         cls.left = set(TestLoader().getTestCaseNames(cls))
         try:
             cls.browser = Browser()
@@ -88,7 +88,7 @@ class WebPageCase(SynchronousTestCase):
             cls._missing = str(error)
             return
         cls._missing = ""
-        # Where not all tests of the class are run, it ends with the run.
+        # If only some of the class's tests run, clean up at exit.
         atexit.register(cls._end)
         cls.service = RunningOod(next(iter(nodes().values())))
         cls.prepare()
@@ -100,7 +100,7 @@ class WebPageCase(SynchronousTestCase):
 
     @classmethod
     def prepare(cls) -> None:
-        """Configure the service before it starts: not the kernel's tables, which it may share."""
+        """Configure the service before it starts, avoiding kernel tables that others may share."""
         cls.service.home.mkdir()
         settings = {"schema": 1, "settings": {"balancerEngine": "userspace"}}
         (cls.service.home / "config.json").write_text(json.dumps(settings))
@@ -146,13 +146,13 @@ class WebPageCase(SynchronousTestCase):
         return (self.service.home / "api-token").read_text().strip()
 
     def show(self, view: str, page: Page | None = None) -> None:
-        """Go to a view of the page, and wait until it is there."""
+        """Navigate to a view and wait until it is rendered."""
         page = page or self.page
         page.evaluate("hash => { location.hash = hash; }", view)
         page.locator(f"main[data-view='{view}']").wait_for()
 
     def said(self, text: str) -> None:
-        """Wait until the page says how something went."""
+        """Wait for a toast with this text, then dismiss it."""
         self.page.locator(".toast", has_text=text).first.wait_for()
         self.page.evaluate(TIDY)
 
@@ -166,7 +166,7 @@ class WebPageCase(SynchronousTestCase):
         return self.api(f"/apps/{name}")
 
     def api(self, path: str, method: str = "GET", body: Any = None) -> Any:
-        """Return what the API says."""
+        """Call the API and return the JSON body."""
         url = f"http://127.0.0.1:{self.service.api_port}/api/v1{path}"
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()

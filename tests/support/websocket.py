@@ -1,4 +1,4 @@
-"""As much of RFC 6455 as a test needs to talk to an echo."""
+"""Just enough of RFC 6455 to talk to an echo server."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class WebSocket:
         self._socket.sendall(bytes([0x80 | opcode]) + length + mask + masked)
 
     def receive(self) -> tuple[int, bytes]:
-        """Return opcode and payload of the next frame; ``CLOSE`` with b"" at the end."""
+        """Return the opcode and payload of the next frame, or ``CLOSE`` and b"" at EOF."""
         head = self._input.read(2)
         if len(head) < 2:
             return CLOSE, b""
