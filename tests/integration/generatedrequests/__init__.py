@@ -1,1 +1,1 @@
-"""Generated requests through a whole service: rules, app and visitor read each in the same way."""
+"""Generated requests through a whole service: rules, app and client must all read them alike."""

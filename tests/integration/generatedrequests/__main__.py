@@ -1,4 +1,4 @@
-"""Generated requests for as long as wanted.
+"""Send generated requests through a whole service for a given time.
 
 python -m tests.integration.generatedrequests --seconds 3600 [--seed N] [--first VISIT]
 """
@@ -16,7 +16,7 @@ from tests.support.ood import RunningOod
 
 
 def visits(first: int, seconds: float) -> Iterator[int]:
-    """Return numbers of visits until the time is over."""
+    """Yield visit numbers until the time is up."""
     end = time.monotonic() + seconds
     for number in count(first):
         if time.monotonic() > end:
@@ -25,7 +25,7 @@ def visits(first: int, seconds: float) -> Iterator[int]:
 
 
 def main() -> None:
-    """Run it, and say how many requests were answered."""
+    """Run the trial and print how many requests were answered."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=3600)
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))

@@ -1,4 +1,4 @@
-"""What visitors may send: requests in order, and requests that readers disagree about."""
+"""Generate well-formed requests, and ambiguous ones that HTTP parsers disagree about."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ Field = tuple[bytes, bytes]
 
 SITES = ("handed", "piped", "ruled", "remote")
 REQUESTS_MAX = 4
-"""On one connection."""
+"""Per connection."""
 LONG_BYTES = 10_000
 HIDDEN = b"GET /admin/hidden HTTP/1.1\r\nHost: ruled.localhost\r\nX-Id: hidden\r\n\r\n"
-"""A request that is the body of another one: nobody may ever answer it."""
+"""A request smuggled in the body of another; it must never be answered."""
 BODIES = (
     b"",
     b"a",
@@ -37,12 +37,12 @@ FORMS = (
     b"both",
     b"hints",
 )
-"""How the app is to answer; see ``app.cjs``."""
+"""Response styles for the app; see ``app.cjs``."""
 PLAIN_TARGETS = (
     b"/", b"/a?b=c", b"//double//slashes", b"/items/a%2Fb", b"/caf%C3%A9", b"/a;v=1", b"/a\\b",
     b"/%61", b"/~x/(y)!$&'*+,=:@", b"/a?/../admin", b"/x%20y", b"/a#b", b"/administration",
 )  # fmt: skip
-"""Nobody has anything against these, and the app gets them byte by byte."""
+"""Targets that must be accepted and reach the app byte for byte."""
 NAMES = (
     b"admin", b"admin", b"admin", b"ADMIN", b"%61dmin", b"%2561dmin", b"a", b"x", b"", b"", b".",
     b"old", b"in", b"api", b"a:1", b"localhost", b"%2e", b"%20", b"~", b"u@h",
@@ -51,7 +51,7 @@ GUARDED_TARGETS = (
     b"/admin", b"/ADMIN/x", b"//x/admin", b"/\\x/admin", b"/in/x", b"/in", b"/x/../admin",
     b"/%61dmin", b"/admin;x", b"/admin%2Fx", b"/x/..%2fadmin", b"/a#/../admin", b"//in//x",
 )  # fmt: skip
-"""Some app takes each for what the password protects."""
+"""Targets that some app would resolve to the password-protected path."""
 SEPARATORS = (
     b"/", b"/", b"/", b"//", b"\\", b"%5c", b"%2f", b"#", b"?", b";", b"/./", b"/../", b"/..",
     b"..", b"%2e%2e/", b"#/../", b"\\..\\", b"/;/", b"@", b"%23", b"%3f", b"%00", b".", b"%252f",
@@ -81,7 +81,7 @@ ODD_FRAMINGS = (
     b"Transfer-Encoding: xchunked\r\n", b"Transfer-Encoding: chunked, chunked\r\n",
     b"Transfer-Encoding:\r\n chunked\r\n", b"Transfer-Encoding: chunked;a=b\r\n",
 )  # fmt: skip
-"""Of some, %d is the body's length."""
+"""Where present, %d stands for the body's length."""
 ODD_CHUNKS = (
     b"0x%x\r\n", b"+%x\r\n", b"%x \r\n", b"%x\n", b"%x;a\n\r\n", b"%x\r", b" %x\r\n", b"-%x\r\n",
 )  # fmt: skip
@@ -92,17 +92,17 @@ OF_HTTP1 = frozenset(
 
 @dataclass(frozen=True)
 class Generated:
-    """A request, and what is known of it.
+    """A generated request and its expected meaning.
 
     :ivar site: the app that it is for.
-    :ivar target: what follows the scheme and the authority, if ``prefix`` has these.
-    :ivar host: the Host as it is sent; None for a request without one.
-    :ivar fields: beside Host and those of the framing.
-    :ivar form: how the app is to answer.
-    :ivar body: what the app is to read.
-    :ivar framing: what the head says of the body.
-    :ivar payload: the body as it is sent.
-    :ivar sound: every reader finds ``body`` in it.
+    :ivar target: the request target, after any scheme and authority in ``prefix``.
+    :ivar host: the Host header as sent; None for a request without one.
+    :ivar fields: headers other than Host and the framing headers.
+    :ivar form: the response style for the app.
+    :ivar body: the body that the app should read.
+    :ivar framing: the headers that frame the body.
+    :ivar payload: the body as sent.
+    :ivar sound: whether the framing is unambiguous, so that every parser finds ``body``.
     """
 
     site: str
@@ -121,11 +121,11 @@ class Generated:
 
     @property
     def plain(self) -> bool:
-        """Whether nobody may refuse it for its target, or change that."""
+        """Whether the target must be accepted unchanged."""
         return self.target in PLAIN_TARGETS
 
     def http1(self) -> bytes:
-        """Return it as HTTP/1 has it."""
+        """Serialize the request as HTTP/1."""
         fields = [(b"X-Id", b"%d" % self.number), (b"X-Form", self.form), *self.fields]
         if self.host is not None:
             fields.insert(0, (b"Host", self.host))
@@ -134,7 +134,7 @@ class Generated:
         return head + lines + self.framing + b"\r\n" + self.payload
 
     def http2(self) -> Generated:
-        """Return it as HTTP/2 can have it; what is not sound keeps fields that it must not have."""
+        """Adapt the request to HTTP/2; an unsound one keeps fields that HTTP/2 forbids."""
         lines = [line.partition(b":") for line in self.framing.split(b"\r\n") if line]
         fields = [*self.fields, *((name, value.strip(b" \t")) for name, _, value in lines)]
         fields = [(name.lower(), value) for name, value in fields]
@@ -145,9 +145,9 @@ class Generated:
 
 
 class Generator:
-    """Makes the requests of one visit.
+    """Generates the requests of one visit.
 
-    :param chance: decides all.
+    :param chance: the only source of randomness.
     """
 
     def __init__(self, chance: random.Random) -> None:
@@ -160,7 +160,7 @@ class Generator:
     def requests(self, site: str, first: int) -> list[Generated]:
         """Return requests for one connection, most of them for ``site``.
 
-        :param first: the number of the first one.
+        :param first: the number of the first request.
         """
         chance = self._chance
         numbers = range(first, first + chance.randint(1, REQUESTS_MAX))
@@ -198,7 +198,7 @@ class Generator:
         return b"/" + b"".join(parts[: chance.randrange(1, len(parts) + 1)])
 
     def _framed(self, request: Generated) -> Generated:
-        """Say how long the body is, in any way that is allowed."""
+        """Frame the body in a randomly chosen valid way."""
         chance, body = self._chance, request.body
         if not body and chance.random() < 0.7:
             return request

@@ -1,4 +1,4 @@
-"""Some seconds of generated requests; an hour of them is run by hand."""
+"""A few seconds of generated requests; the hour-long version is run manually."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ class GeneratedRequestTests(SynchronousTestCase):
         skip = "there is no node"
 
     def test_requests(self) -> None:
-        """Rules hold for what an app reads, which is what was sent, and nobody gets another's."""
+        """Apps read what was sent, rules apply to it, and no client gets another's response."""
         *_, newest = nodes().values()
         self.assertGreater(Trial(RunningOod(newest), SEED).run(range(VISITS)), VISITS // 2)

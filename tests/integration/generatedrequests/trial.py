@@ -1,4 +1,4 @@
-"""A service with a site on each way, and the visits that are paid to it."""
+"""A service with one site for each request path, and the generated visits to it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ VISITOR, NEIGHBOUR, DENIED = "127.0.0.2", "127.0.0.3", "127.0.0.9"
 
 
 class Way(NamedTuple):
-    """A way to an app.
+    """A path from client to app.
 
     :ivar site: the app's name.
     """
@@ -61,7 +61,7 @@ WAYS = (
 class Trial:
     """Visits a service with generated requests.
 
-    :param seed: decides all visits.
+    :param seed: determines all visits.
     """
 
     def __init__(self, service: RunningOod, seed: int) -> None:
@@ -70,9 +70,9 @@ class Trial:
         self._last = 0
 
     def run(self, visits: Iterable[int]) -> int:
-        """Pay visits, given by their numbers; return how many requests an app has answered.
+        """Make the visits with these numbers; return how many requests an app answered.
 
-        :raises AssertionError: somebody got what is not his, or came where he may not.
+        :raises AssertionError: a client got another's response, or bypassed a rule.
         """
         with ExitStack() as stack:
             self._start(stack)
@@ -81,7 +81,7 @@ class Trial:
     def _start(self, stack: ExitStack) -> None:
         service = self._service
         service.home.mkdir(mode=0o700)
-        # With one edge, visitors follow each other on its connections to the apps.
+        # With one edge, successive clients share its upstream connections.
         document = {"schema": 1, "settings": {"edges": 1}}
         (service.home / "config.json").write_text(json.dumps(document))
         stack.enter_context(service)
@@ -94,7 +94,7 @@ class Trial:
         self._add("remote", rules, "--upstream", f"http://127.0.0.1:{upstream.where}")
 
     def _add(self, name: str, settings: Mapping[str, str], *options: str) -> None:
-        """Start a site, which runs the app if it is not told of an upstream."""
+        """Start a site that runs the app, unless ``options`` name an upstream."""
         if not options:
             directory = self._service.directory / name
             directory.mkdir()
@@ -110,7 +110,7 @@ class Trial:
     # A visit.
 
     def _visit(self, number: int) -> int:
-        """Send some requests on one connection; then somebody else asks for something."""
+        """Send some requests on one connection, then check that another client is unaffected."""
         chance = random.Random(f"{self._seed} {number}")
         way = chance.choice(WAYS)
         requests = Generator(chance).requests(way.site, self._last + 1)
@@ -151,7 +151,7 @@ class Trial:
         return connected(self._service.https_port, source, secure=protocol, name=name)
 
     def _look_after(self, site: str) -> None:
-        """Ask as the next visitor of a site, who is to get what he asked for."""
+        """Send a request as the site's next client, and check that it gets its own response."""
         self._last += 1
         closing = [(b"Connection", b"close")]
         own = Generated(site, self._last, b"GET", b"/", f"{site}.localhost".encode(), closing)
@@ -163,26 +163,27 @@ class Trial:
         _check(NEIGHBOUR, own, answers[0])
 
 
-# What came of it.
+# Checks of the responses.
 
 
 def _see_faults(answers: Sequence[Answer]) -> None:
-    """See that the app had nothing to complain of: it tells that once, whoever asks."""
+    """Assert that the app reported no faults; it reports each once, to any client."""
     for told in [answer.told for answer in answers if answer.told]:
         assert not told["faults"], (told["faults"], told["seen"])
 
 
 def _see_owners(source: str, requests: Sequence[Generated], answers: Sequence[Answer]) -> None:
-    """See that nobody gets the answer to another one's request."""
+    """Assert that no client got the response to another client's request."""
     own = {(source, str(request.number)) for request in requests}
     for told in [answer.told for answer in answers if answer.told]:
         assert (told["client"], told["number"]) in own, "an answer to somebody else"
 
 
 def _in_order(requests: Sequence[Generated]) -> bool:
-    """Tell whether no request is refused while others are answered.
+    """Return whether the requests are such that none is refused while others are answered.
 
-    A refusal ends the connection, and may overtake the answers before it where Node reads it.
+    A refusal closes the connection, and where Node parses the requests it may overtake earlier
+    responses.
     """
     return all(request.sound for request in requests) and all(one.minor for one in requests[:-1])
 
@@ -190,20 +191,20 @@ def _in_order(requests: Sequence[Generated]) -> bool:
 def _compare(
     way: Way, source: str, requests: Sequence[Generated], answers: Sequence[Answer]
 ) -> None:
-    """See that each request is answered for as long as the connection has to last."""
+    """Assert that each request is answered for as long as the connection must stay open."""
     for request, answer in zip_longest(requests, answers):
         if not (request.sound and answer is not None and answer.status):
             assert way.http2 and not _in_order(requests), "no answer"
             continue
         if answer.status == 421 and requests[0].site == "handed" and request.site in GUARDED:
-            return  # a site's word for who its visitors are is none where addresses matter
+            return  # a site can't vouch for a client to a site with address rules
         _check(source, request, answer)
         if not way.http2 and (not answer.told or request.form in (b"early", b"close")):
-            return  # what was not read of its body ends the connection
+            return  # an unread body closes the connection
 
 
 def _check(source: str, request: Generated, answer: Answer) -> None:
-    """See that the app has read what was sent, or that ood has refused it for a reason."""
+    """Assert that the app read what was sent, or that ood had a reason to refuse it."""
     told = answer.told
     if source == DENIED and request.site in GUARDED:
         assert answer.status in (400, 403), answer

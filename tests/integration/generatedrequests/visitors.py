@@ -1,4 +1,4 @@
-"""Clients that send what was generated, and read what comes back."""
+"""Clients that send the generated requests and read the responses."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.unverified import unverified
 
 PATIENCE_SECONDS = 30
 ODD_SECONDS = 0.05
-"""How long an answer is waited for that may never come."""
+"""Timeout for a response that may never come."""
 
 
 _TLS = {protocol: unverified(protocol) for protocol in ("http/1.1", "h2")}
@@ -30,7 +30,7 @@ _TLS = {protocol: unverified(protocol) for protocol in ("http/1.1", "h2")}
 class Answer(NamedTuple):
     """A response.
 
-    :ivar told: what the app read; empty if it was not the app that answered.
+    :ivar told: the app's account of the request; empty if the response isn't from the app.
     """
 
     status: int
@@ -42,18 +42,18 @@ def _answer(status: int, told: str | None) -> Answer:
 
 
 class _Shared(io.BufferedReader):
-    """One answer after the other is read from it."""
+    """A reader shared by successive responses."""
 
     def makefile(self, *_: object) -> _Shared:
-        """Do as a socket."""
+        """Stand in for a socket."""
         return self
 
     def close(self) -> None:
-        """Stay open for the next answer."""
+        """Stay open for the next response."""
 
 
 def connected(port: int, source: str, *, secure: str = "", name: str = "") -> socket.socket:
-    """Return a connection from an address of the loopback network.
+    """Connect from the loopback address ``source``.
 
     :param secure: the protocol to speak over TLS, if any.
     """
@@ -77,9 +77,9 @@ def _response(reader: socket.socket, request: Generated) -> http.client.HTTPResp
 def ask_http1(
     sock: socket.socket, requests: Sequence[Generated], *, cut: int | None = None
 ) -> list[Answer]:
-    """Send requests; return their answers up to the first one that does not come.
+    """Send requests; return their responses up to the first one that is missing.
 
-    :param cut: all are sent before an answer is read, first so many bytes of them.
+    :param cut: if given, pipeline all requests, split into two writes at this offset.
     """
     answers = []
     reader = cast(socket.socket, _Shared(sock.makefile("rb", buffering=0)))
@@ -99,7 +99,7 @@ def ask_http1(
 
 
 def ask_http2(sock: socket.socket, requests: Sequence[Generated]) -> list[Answer]:
-    """Send requests at once, each on its stream; return the answers, with status 0 for a reset."""
+    """Send requests on concurrent streams; return the responses, with status 0 for a reset."""
     config = H2Configuration(
         header_encoding=None,
         validate_outbound_headers=False,
