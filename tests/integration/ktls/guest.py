@@ -1,6 +1,6 @@
-"""Plays HTTPS through the whole service on a kernel that does TLS, in user-mode Linux.
+"""Exercise HTTPS through the whole service with kernel TLS, in user-mode Linux.
 
-``python -m tests.integration.ktls.guest`` says "done" at its end.
+``python -m tests.integration.ktls.guest`` prints "done" on success.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.support import ood as support
 from tests.support.ood import RunningOod
 
 SLOW_SECONDS = 120
-"""System calls take some fifty times as long in the guest."""
+"""System calls take about fifty times as long in the guest."""
 HOST = "site.localhost"
 SERVER = """
 const http = require('http');
@@ -66,7 +66,7 @@ class Browser:
         return json.loads(self.file.read(length))
 
     def end(self) -> None:
-        """Say TLS's end while nothing is under way."""
+        """Send TLS close_notify on the idle connection."""
         try:
             self.sock.unwrap()
         except (OSError, ssl.SSLError):
@@ -74,7 +74,7 @@ class Browser:
 
 
 def counted(service: RunningOod, name: str) -> int:
-    """Return a metric of the service's."""
+    """Return the value of one of the service's metrics."""
     token = (service.home / "api-token").read_text().strip()
     request = urllib.request.Request(
         f"http://127.0.0.1:{service.api_port}/metrics",

@@ -15,7 +15,7 @@ SECONDS = 300
 
 
 class KernelTlsTests(SynchronousTestCase):
-    """On a kernel that does TLS."""
+    """Tests on a kernel with TLS support."""
 
     timeout = SECONDS
 
@@ -30,12 +30,12 @@ class KernelTlsTests(SynchronousTestCase):
         return result.output
 
     def test_ciphers(self) -> None:
-        """Every cipher of both versions, and what happens at the edges."""
+        """The kernel TLS tests (every cipher of both versions, edge cases) pass without skips."""
         output = self.guest("twisted.trial", "tests.proxy.tls.test_kernel")
         self.assertNotIn("SKIPPED", output)
 
     def test_service(self) -> None:
-        """Node gets the sockets of HTTPS connections, knows it, and they survive restarts."""
+        """HTTPS sockets are handed off to Node, appear encrypted, and survive restarts."""
         if not nodes():
             self.skipTest("there is no node")
         self.assertIn("done", self.guest("tests.integration.ktls.guest"))
