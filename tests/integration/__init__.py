@@ -1,1 +1,1 @@
-"""Tests that run the real service with real programs; one at a time."""
+"""Tests that run the real service with real programs, one test at a time."""

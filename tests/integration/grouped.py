@@ -1,7 +1,7 @@
-"""Runs where ood has control groups, as below systemd; prints what became of workers' processes.
+"""Run ood with delegated cgroups, as under systemd, and report what became of workers' processes.
 
-``test_cgroups.py`` starts it on a kernel of its own: ``tree`` for the process tree alone,
-``service`` for a whole ood.
+``test_cgroups.py`` runs this on a separate kernel, with the argument ``tree`` to test only the
+process tree or ``service`` to test the whole service.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ import subprocess, time
 subprocess.Popen(["sleep", "{CHILD}"], env={{}}, start_new_session=True)
 time.sleep(600)
 """
-"""It starts what neither parent, session nor environment connects with it once it is dead."""
+"""Starts a child that can't be traced by parent, session or environment once this dies."""
 
 
 def delegate() -> None:
-    """Do what systemd does for ood's unit."""
+    """Delegate a cgroup to this process, as systemd does for ood's unit."""
     root = cgroups.UNIT.parents[1]
     mount("none", str(root), "cgroup2")
     cgroups.UNIT.mkdir(parents=True)
@@ -71,7 +71,7 @@ def started(script: str) -> tuple[subprocess.Popen[bytes], cgroups.WorkerGroup]:
 
 
 def tree() -> dict[str, Any]:
-    """Let a process die whose child nothing connects with it any more."""
+    """Kill a process that has an untraceable child, then run one over its memory limit."""
     cgroups.enter()
     process, group = started(PARENT)
     found: dict[str, Any] = {"limits": limits()}
@@ -104,7 +104,7 @@ def add(service: RunningOod, name: str, script: str, *options: str) -> None:
 
 
 def whole() -> dict[str, Any]:
-    """Let a worker with such a child die, and one that wants too much memory."""
+    """Kill a worker that has an untraceable child, then run one over its memory limit."""
     found: dict[str, Any] = {}
     with RunningOod() as service:
         add(service, "parent", PARENT)

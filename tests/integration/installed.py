@@ -1,7 +1,6 @@
-"""Runs below a real systemd, in which today's package is installed: a site with a database, from
-its first start to its return on another server.
+"""Install the package under a real systemd, then back up and restore a site with a database.
 
-``test_installed.py`` starts it.
+The restore simulates a new server. ``test_installed.py`` runs this.
 """
 
 from __future__ import annotations
@@ -28,13 +27,13 @@ def notes() -> int:
 
 
 def write() -> None:
-    """Leave a note."""
+    """Add a note."""
     with Client(80, HOST) as client:
         assert client.ask("/", method="POST").status == 200
 
 
 def lose_server() -> None:
-    """Remove ood with all that it has, and the databases, as if this were another machine."""
+    """Wipe ood's state and the databases, to simulate a new machine."""
     run("systemctl", "stop", "ood")
     for home in HOMES:
         shutil.rmtree(home, ignore_errors=True)
@@ -47,10 +46,10 @@ def lose_server() -> None:
 
 
 def main() -> None:
-    """Print what was there at each moment."""
+    """Print the number of notes at each stage, and the commands' output."""
     os.environ["PATH"] = SYSTEM_PATH
     del os.environ["PYTHONPATH"]
-    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images forbid services to start
+    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images block service starts
     run("sh", "-ec", f"cp -a {DPKG} {DPKG}.own; rm -r {DPKG}; mv {DPKG}.own {DPKG}")
     run("systemctl", "start", "postgresql")
     apt("install", f"{GIVEN}/ood.deb")

@@ -1,6 +1,6 @@
-"""Runs below a real systemd: ood's unit is killed under load; prints what became of its workers.
+"""Kill ood's unit under load on a real systemd, and report what became of its workers.
 
-``test_unit.py`` starts it.
+``test_unit.py`` runs this.
 """
 
 from __future__ import annotations
@@ -20,32 +20,29 @@ USER = "www-data"
 
 
 def said(*command: str) -> str:
-    """Return what a command prints."""
+    """Run a command and return its output."""
     return subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
 def ood(*arguments: str) -> str:
-    """Return what an ood command prints."""
     return said(*OOD, *arguments)
 
 
 def main_pid() -> int:
-    """Return the service's process."""
     return int(said("systemctl", "show", "--property=MainPID", "--value", "ood"))
 
 
 def is_active() -> bool:
-    """Tell whether the service has started."""
     return said("systemctl", "is-active", "ood") == "active"
 
 
 def pids() -> list[int]:
-    """Return the app's workers."""
+    """Return the pids of the app's workers."""
     return [one["pid"] for one in json.loads(ood("--json", "status", "site"))["workers"]]
 
 
 def main() -> None:
-    """Print the workers before and after, what clients noticed, and what a stop leaves."""
+    """Print the workers before and after, client failures, and processes left after a stop."""
     os.environ["OOD_HOME"] = HOME
     directory = Path("/srv/site")
     directory.mkdir(parents=True)

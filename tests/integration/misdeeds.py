@@ -1,6 +1,6 @@
-"""A process of a site that does what no guard would: ``python misdeeds.py WHAT``.
+"""A site process that misbehaves as the guard never would: ``python misdeeds.py MISDEED``.
 
-It speaks the join protocol itself.
+It speaks the join protocol directly.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ DESCRIPTORS = 50
 
 
 class Joined:
-    """One connection on which this process has joined."""
+    """A join protocol connection to ood."""
 
     def __init__(self, way: int | None = None) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
@@ -37,14 +37,14 @@ class Joined:
         self.sock.sendmsg([b'{"ood":"back"}\n'], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)])
 
     def ended(self) -> None:
-        """Wait until ood has had enough."""
+        """Wait until ood closes the connection."""
         with suppress(ConnectionError):
             while self.sock.recv(65_536):
                 pass
 
 
 def linger(sock: socket.socket) -> None:
-    """Send more than the peer reads, and have whoever closes the socket last wait for it."""
+    """Fill the send buffer and set SO_LINGER, so that the last close of the socket blocks."""
     sock.setblocking(False)
     try:
         while True:
@@ -56,7 +56,7 @@ def linger(sock: socket.socket) -> None:
 
 
 def own_sockets() -> None:
-    """Give back connections that never were ood's."""
+    """Hand back connections that ood never handed off."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         clients = [socket.create_connection(listener.getsockname()) for _ in range(2)]
         peers = [listener.accept() for _ in clients]
@@ -71,7 +71,7 @@ def own_sockets() -> None:
 
 
 def no_sockets() -> None:
-    """Give back what is no connection at all."""
+    """Hand back descriptors that aren't sockets."""
     joined = Joined()
     with open(os.devnull) as file:
         for _ in range(DESCRIPTORS):
@@ -80,7 +80,7 @@ def no_sockets() -> None:
 
 
 def huge_memory() -> None:
-    """Tell of more memory than any number of machines have."""
+    """Report an impossibly large memory use."""
     everyone = [Joined(), Joined()]
     for joined in everyone:
         joined.say("stats", rss=1.7e308)
@@ -89,20 +89,20 @@ def huge_memory() -> None:
 
 
 def visitors() -> None:
-    """Serve visitors: send them more than they read, and leave the rest to the edges."""
+    """Send clients more than they read, leaving the edges to close the lingering sockets."""
     joined = Joined()
     joined.say("listening", id=0, port=int(os.environ["PORT"]))
     serve(joined)
 
 
 def serve(joined: Joined) -> None:
-    """Take the connections that come on one way, and open another when ood asks for it."""
+    """Take connections on one socket channel, and open another channel when ood asks."""
     taken, text = 0, b""
     while True:
         data, descriptors, _, _ = socket.recv_fds(joined.sock, 65_536, 1)
         if not data:
             return
-        if descriptors:  # its two bytes are the last ones
+        if descriptors:  # the last two bytes carry the descriptor
             data = data[:-2]
             taken += 1
             with socket.socket(fileno=descriptors[0]) as client:
@@ -115,7 +115,7 @@ def serve(joined: Joined) -> None:
 
 
 def answer(client: socket.socket) -> None:
-    if client.family == socket.AF_UNIX:  # ood itself looks whether the site answers
+    if client.family == socket.AF_UNIX:  # ood's own health check
         client.setblocking(True)
         client.recv(65_536)
         client.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")

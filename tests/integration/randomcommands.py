@@ -1,8 +1,8 @@
-"""Random commands on a service that visitors use: nobody may notice, and all must come true.
+"""Run random commands on a service under load: each must take effect, and no client may notice.
 
     python -m tests.integration.randomcommands [--seed N] [--seconds 3600]
 
-A run is replayed by its seed: the same commands on the same apps in the same order.
+The seed replays a run: the same commands on the same apps in the same order.
 """
 
 from __future__ import annotations
@@ -24,28 +24,28 @@ from tests.support.ood import RunningOod, wait_until
 from tests.support.unverified import unverified
 
 KEEP_ALIVE, SHORT = 16, 3
-"""Visitors of the app that is never stopped: with one connection, and with one for each request."""
+"""Clients of the app that is never stopped: keep-alive, and one connection per request."""
 SECURE_KEEP_ALIVE, SECURE_SHORT, HTTP2 = 8, 1, 2
-"""The same over HTTPS."""
+"""Clients of that app over HTTPS."""
 INSTANCES_MAX = 3
 SHOWN = 12
-"""How many of the last commands a failure shows."""
+"""Number of recent commands to show on failure."""
 BESIDE = 0.5
-"""How often a command for the other app runs at the same time."""
+"""Probability that a command for the other app runs concurrently."""
 HOUR_SECONDS = 3600
 PREVIOUS = "PREVIOUS"
-"""Stands for a release that is not the current one; its name is only known as it is used."""
+"""Placeholder for a release other than the current one, resolved when the command runs."""
 
 Command = tuple[str, ...]
 
 
 @dataclass
 class Site:
-    """An app as it is to be.
+    """The expected state of an app.
 
-    :ivar steady: whether visitors use it all the time.
-    :ivar there: whether it was added, and not deleted since.
-    :ivar releases: how many it has.
+    :ivar steady: whether the app is under constant load.
+    :ivar there: whether the app currently exists.
+    :ivar releases: number of releases.
     """
 
     name: str
@@ -57,7 +57,7 @@ class Site:
 
 
 class Commands:
-    """Chooses commands, and notes in the site what they make of it."""
+    """Chooses commands and records their expected effects in the :class:`Site`."""
 
     def __init__(self, chance: random.Random, site: Site, directory: Path) -> None:
         self._chance = chance
@@ -65,7 +65,7 @@ class Commands:
         self._directory = directory
 
     def following(self) -> Sequence[Command]:
-        """Return what to do next, mostly one command."""
+        """Return the next commands to run, usually just one."""
         return self._chance.choice(list(self._possible()))()
 
     def _possible(self) -> Iterator[Callable[[], Sequence[Command]]]:
@@ -84,52 +84,45 @@ class Commands:
             yield from (self.delete, self.stop)
 
     def init(self) -> Sequence[Command]:
-        """Add it."""
         self._site.there, self._site.running = True, False
         self._site.instances, self._site.releases = 1, 0
         script = ("--cwd", str(self._directory), "--script", "server.js")
         return [("init", self._site.name, *script)]
 
     def delete(self) -> Sequence[Command]:
-        """Forget it, with its releases."""
         self._site.there = False
         return [("delete", self._site.name, "--purge")]
 
     def start(self) -> Sequence[Command]:
-        """Start it."""
         self._site.running = True
         return [("start", self._site.name)]
 
     def stop(self) -> Sequence[Command]:
-        """Stop it, also if it does not run."""
+        """Stop the app, even if it isn't running."""
         self._site.running = False
         return [("stop", self._site.name)]
 
     def restart(self) -> Sequence[Command]:
-        """Replace its workers."""
         return [("restart", self._site.name)]
 
     def scale(self) -> Sequence[Command]:
-        """Change how many workers it has."""
         self._site.instances = self._chance.randint(1, INSTANCES_MAX)
         return [("scale", self._site.name, str(self._site.instances))]
 
     def deploy(self) -> Sequence[Command]:
-        """Make a release."""
         self._site.releases += 1
         return [("deploy", self._site.name, str(self._directory))]
 
     def rollback(self) -> Sequence[Command]:
-        """Run another release."""
         return [("rollback", self._site.name, PREVIOUS)]
 
     def hold(self) -> Sequence[Command]:
-        """Let visitors wait for a moment."""
+        """Hold requests briefly in maintenance mode."""
         maintenance = ("maintenance", self._site.name)
         return [(*maintenance, "on", "--hold", "30s"), (*maintenance, "off")]
 
     def configure(self) -> Sequence[Command]:
-        """Change a setting, often one that changes the way of requests."""
+        """Change a setting, often one that changes the path that requests take."""
         key, values = self._chance.choice(SETTINGS)
         value = self._chance.choice(values)
         return [("config", "-a", self._site.name, "-s", key, value)]
@@ -150,9 +143,9 @@ SETTINGS: Sequence[tuple[str, Sequence[str]]] = (
 
 
 class Trial:
-    """One run: a service, its visitors, and what was done so far.
+    """One run: a service, its clients, and the commands given so far.
 
-    :param seed: decides about all commands.
+    :param seed: determines all commands.
     """
 
     def __init__(self, service: RunningOod, seed: int) -> None:
@@ -165,15 +158,15 @@ class Trial:
         directory.mkdir()
         (directory / "server.js").write_text(SERVER)
         self._sites = [Site("site", steady=True), Site("other", steady=False)]
-        # Each has its own chance: what one does must not depend on who comes first.
+        # One generator per site, so that its commands don't depend on which site goes first.
         self._commands = [
             Commands(random.Random(self._chance.random()), site, directory) for site in self._sites
         ]
 
     def run(self, seconds: float) -> int:
-        """Give commands for so long; return how many answers visitors got.
+        """Run commands for ``seconds``; return the number of responses that clients got.
 
-        :raises AssertionError: something was not as it has to be.
+        :raises AssertionError: a command failed, a client noticed, or an app is in the wrong state.
         """
         steady, loads = self._commands[0], self._loads()
         try:
@@ -209,7 +202,7 @@ class Trial:
         return [Load(self._service.http_port, KEEP_ALIVE, SHORT), secure]
 
     def _round(self) -> None:
-        """Give a command to the steady site, and sometimes one to the other at the same time."""
+        """Run a command on the steady site, and sometimes one on the other concurrently."""
         both = self._chance.random() < BESIDE
         chosen = [one.following() for one in self._commands[: 2 if both else 1]]
         with ThreadPoolExecutor(len(chosen)) as threads:
@@ -231,7 +224,7 @@ class Trial:
         return next((one["name"] for one in releases if not one["current"]), "cwd")
 
     def _check(self, loads: Sequence[Load]) -> None:
-        """Look that every app is as the commands want it, and that no visitor noticed."""
+        """Assert that every app is in its expected state and that no client saw a failure."""
         apps = {one["name"]: one for one in self._service.json("status")["apps"]}
         wanted = {site.name for site in self._sites if site.there}
         assert set(apps) == wanted, f"apps: {sorted(apps)}, not {sorted(wanted)}"
@@ -241,7 +234,7 @@ class Trial:
                 count = site.instances if site.running else 0
                 assert len(serving) == count, f"{site.name}: {len(serving)} workers, not {count}"
             status = get(self._service.http_port, f"{site.name}.localhost").status
-            # Without the other app the steady one is alone, and answers for all hosts.
+            # When the steady app is the only one, it answers for all hosts.
             expected = 200 if site.running or not site.there else 503
             assert status == expected, f"{site.name}: answers {status}, not {expected}"
         for load in loads:
@@ -254,7 +247,6 @@ def _serves(worker: dict[str, object]) -> bool:
 
 
 def main() -> None:
-    """Run it by hand."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 16))
     parser.add_argument("--seconds", type=float, default=HOUR_SECONDS)

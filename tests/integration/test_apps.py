@@ -1,4 +1,4 @@
-"""Unmodified apps from npm under the real service, on every Node that ood promises."""
+"""Unmodified apps from npm under the real service, on every supported Node version."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from tests.support.ood import RunningOod, wait_until
 from tests.support.websocket import BINARY, WebSocket
 
 LOOPBACK = (IPV4, f"::ffff:{IPV4}", IPV6)
-"""What an app may call a client of this machine."""
+"""The forms in which an app may report a loopback client's address."""
 KEPT_ALIVE_REQUESTS = 20
 WORDS_CHARACTERS = 10_000
 """60 kB as JSON: several reads, and within Express's limit of 100 kB."""
 FRAME_BYTES = 70_000
-"""More than fits a frame with a 16-bit length."""
+"""Too large for a frame with a 16-bit length."""
 
 
 class AppsOnNode20(SynchronousTestCase):
-    """Each test runs a service of its own, and its end leaves nothing behind.
+    """Each test runs its own service, which must leave no processes behind.
 
     :cvar major: the major version of Node.
     """
@@ -44,12 +44,12 @@ class AppsOnNode20(SynchronousTestCase):
         self.service.start()
 
     def started(self, name: str, *options: str) -> tuple[str, int]:
-        """Add and start an app; return the host it answers to and its own port."""
+        """Add and start an app; return its host name and its own port."""
         host = f"{name}.example"
         return host, self.service.add(host, installed(name), *options)
 
     def answers(self, name: str, *options: str) -> tuple[Mapping[str, Any], str, int]:
-        """Check that the app answers by its Host and on its own port; return an answer."""
+        """Check that the app answers by Host and on its own port; return JSON, host and port."""
         host, port = self.started(name, *options)
         by_host = get(self.service.http_port, host)
         by_port = get(port, f"127.0.0.1:{port}")
@@ -60,7 +60,7 @@ class AppsOnNode20(SynchronousTestCase):
         return by_host.json(), host, port
 
     def test_express(self) -> None:
-        """Express: JSON in and out, its own error page, the environment PM2's users know."""
+        """Express echoes JSON, serves its own error page, and gets PM2's usual variables."""
         answer, host, port = self.answers("express")
         self.assertIn(answer["ip"], LOOPBACK)
         self.assertEqual(answer["host"], host)
@@ -88,7 +88,7 @@ class AppsOnNode20(SynchronousTestCase):
         self.assertEqual(len(pids), 2)
 
     def test_other_host_on_a_kept_connection(self) -> None:
-        """A request for another app's host on a kept connection reaches that other app."""
+        """A request for another app on a keep-alive connection reaches that other app."""
         koa, _ = self.started("koa")
         fastify, _ = self.started("fastify")
         with Client(self.service.http_port, koa) as client:
@@ -96,25 +96,24 @@ class AppsOnNode20(SynchronousTestCase):
         self.assertEqual(names, ["koa", "fastify", "koa", "fastify"])
 
     def test_fastify(self) -> None:
-        """Fastify, which binds 127.0.0.1 only and sees the client's address."""
+        """Fastify works although it binds only 127.0.0.1, and sees the client's address."""
         answer, _, _ = self.answers("fastify")
         self.assertIn(answer["ip"], LOOPBACK)
 
     def test_koa(self) -> None:
-        """Koa."""
         self.answers("koa")
 
     def test_es_module(self) -> None:
-        """An ES module that listens after a top-level await."""
+        """An ES module can listen after a top-level await."""
         self.answers("esm")
 
     def test_npm_start(self) -> None:
-        """Below npm, a shell and cross-env, found by ``ood init`` in package.json."""
+        """``ood init`` finds a start script that runs under npm, a shell and cross-env."""
         answer, _, _ = self.answers("npm-start")
         self.assertEqual(answer["greeting"], "hello")
 
     def test_npm_start_wait_ready(self) -> None:
-        """``process.send('ready')`` counts below npm, too, where Node has no channel."""
+        """``process.send('ready')`` also works under npm, where Node has no IPC channel."""
         host = "npm-start.example"
         self.service.ood("init", host, "--cwd", str(installed("npm-start")))
         self.service.ood("config", "--app", host, "--set", "waitReady", "true")
@@ -127,7 +126,7 @@ class AppsOnNode20(SynchronousTestCase):
         self.answers("port-3000-two")
 
     def test_own_cluster(self) -> None:
-        """An app that forks its own cluster: every process of it gets requests."""
+        """When an app forks its own cluster, each of its processes gets requests."""
         _, host, _ = self.answers("own-cluster")
         pids: set[int] = set()
 
@@ -138,7 +137,7 @@ class AppsOnNode20(SynchronousTestCase):
         wait_until(both, "both processes of the app's own cluster answer")
 
     def test_web_socket(self) -> None:
-        """ws: text and large binary frames come back, by Host and on the app's own port."""
+        """A ws app echoes text and large binary frames, by Host and on its own port."""
         _, host, port = self.answers("ws")
         for to, name in ((self.service.http_port, host), (port, f"localhost:{port}")):
             with WebSocket(to, name) as socket:
@@ -147,7 +146,7 @@ class AppsOnNode20(SynchronousTestCase):
                 self.assertEqual(socket.echo(frame, BINARY), frame)
 
     def test_socket_io(self) -> None:
-        """socket.io over a WebSocket, with its own client."""
+        """socket.io's own client can talk to the app over a WebSocket."""
         _, _, port = self.answers("socket.io")
         client: Path = installed("socket.io") / "client.js"
         spoken = subprocess.run(
@@ -161,7 +160,7 @@ class AppsOnNode20(SynchronousTestCase):
         self.assertEqual(json.loads(spoken.stdout)["text"], "hello")
 
     def test_restart_replaces_every_worker(self) -> None:
-        """After ``ood restart`` other processes answer, and status shows them online."""
+        """After ``ood restart``, status shows only new workers, all online."""
         host, _ = self.started("koa", "--instances", "2")
         before = {worker["pid"] for worker in self.workers(host)}
         self.service.ood("restart", host)

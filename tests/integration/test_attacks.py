@@ -1,4 +1,4 @@
-"""Clients that mean harm, against the whole service: it goes on serving everybody else."""
+"""The whole service keeps serving other clients while it is under attack."""
 
 from __future__ import annotations
 
@@ -42,19 +42,19 @@ HALF_OPEN_PER_CLIENT = 256
 IDLE = 10_000
 SLOW_READERS = 40
 GROWTH_BYTES_MAX = 64 << 20
-"""What slow readers may cost: a quarter of a megabyte each, and what Python keeps beside."""
+"""Memory allowed for slow readers: a quarter of a megabyte each, plus Python's overhead."""
 FEW_FILES = 260
 
 
 class AttacksTestCase(SynchronousTestCase):
-    """A service with one app on each way: ``handed`` and ``proxied``."""
+    """A service with two apps: ``handed`` uses hand-off and ``proxied`` doesn't."""
 
     def setUp(self) -> None:
         if not nodes():
             self.skipTest("there is no node")
         self.service = self.make_service()
         self.service.home.mkdir(mode=0o700)
-        document = {"schema": 1, "settings": {"edges": 1}}  # each edge counts for itself
+        document = {"schema": 1, "settings": {"edges": 1}}  # limits are per edge
         (self.service.home / "config.json").write_text(json.dumps(document))
         self.service.start()
         self.addCleanup(self.service.close)
@@ -68,11 +68,11 @@ class AttacksTestCase(SynchronousTestCase):
         return RunningOod()
 
     def check_log(self) -> None:
-        """Whatever a client does is no unexpected error of the service."""
+        """Assert that no client caused an unexpected error in the service."""
         self.assertNotIn("Traceback", self.service.log())
 
     def connect(self, data: bytes = b"", source: str = "127.0.0.1") -> socket.socket:
-        """Return a connection on which ``data`` was sent."""
+        """Open a connection and send ``data`` on it."""
         where = ("127.0.0.1", self.service.http_port)
         sock = socket.create_connection(where, timeout=60, source_address=(source, 0))
         self.addCleanup(sock.close)
@@ -80,19 +80,19 @@ class AttacksTestCase(SynchronousTestCase):
         return sock
 
     def served(self) -> None:
-        """See that both apps answer everybody else."""
+        """Assert that both apps still answer other clients."""
         for name in ("handed", "proxied"):
             self.assertEqual(200, get(self.service.http_port, f"{name}.localhost").status)
 
     def answers(self, request: bytes) -> bytes:
-        """Return all that comes for a request until the connection's end."""
+        """Send a request and return everything received until the connection closes."""
         sock = self.connect(request)
         return b"".join(iter(lambda: sock.recv(65536), b""))
 
 
 class SlowTests(AttacksTestCase):
     def test_heads(self) -> None:
-        """Heads that drip in get 408 when their time is over, however busily they come."""
+        """Request heads that trickle in get 408 at the deadline, even if bytes keep coming."""
         socks = {
             self.connect(GET[:4] + b"/ HTTP/1.1\r\nHost: %b.localhost\r\nX: " % name)
             for name in (b"handed", b"proxied")
@@ -112,10 +112,7 @@ class SlowTests(AttacksTestCase):
         self.assertEqual({b"HTTP/1.1 408"}, {one[:12] for one in got})
 
     def test_readers(self) -> None:
-        """Clients that ask for much and read a byte now and then cost little memory.
-
-        And no app stands still because it writes to one of them.
-        """
+        """Clients that read a large response very slowly cost little memory and block no app."""
         process = psutil.Process(self.service.pid)
         before = process.memory_info().rss
         socks = []
@@ -138,7 +135,7 @@ class SlowTests(AttacksTestCase):
 
 class ManyTests(AttacksTestCase):
     def test_one_client(self) -> None:
-        """One address may have so many connections without a request; others still come in."""
+        """Connections without a request are limited per address; other clients still get in."""
         socks = [self.connect(b"G", "127.0.0.2") for _ in range(HALF_OPEN_PER_CLIENT + 40)]
         over: set[socket.socket] = set()
 
@@ -151,7 +148,7 @@ class ManyTests(AttacksTestCase):
         self.served()
 
     def test_idle_ones(self) -> None:
-        """Ten thousand clients that keep their connections keep nobody else out."""
+        """Ten thousand idle keep-alive connections don't lock other clients out."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if hard < IDLE + 2000:
             self.skipTest(f"this user may open only {hard} files (ulimit -Hn)")
@@ -172,7 +169,7 @@ class ManyTests(AttacksTestCase):
             self.assertTrue(sock.recv(4096).startswith(b"HTTP/1.1 200 "))
 
     def test_large_heads(self) -> None:
-        """A head beyond the limits is 431, whatever is large about it."""
+        """An oversized request head gets 431, whichever part of it is too large."""
         for bomb in (
             b"X: " + b"a" * 17_000,
             b"X" * 17_000 + b": a",
@@ -189,10 +186,9 @@ class ManyTests(AttacksTestCase):
 
 
 class FewFiles(RunningOod):
-    """A service that may open few files."""
+    """A service with a low limit on open files."""
 
     def command(self) -> list[str]:
-        """Return the command line of the service."""
         limited = f'ulimit -n {FEW_FILES} && exec "$@"'
         return ["sh", "-c", limited, "sh", *super().command()]
 
@@ -203,7 +199,7 @@ class ExhaustionTests(AttacksTestCase):
 
     @contextlib.contextmanager
     def exhausted(self) -> Iterator[list[socket.socket]]:
-        """Open more connections than there are descriptors; those that are not served wait."""
+        """Open more connections than the service has descriptors; the excess ones wait."""
         socks = [self.connect(GET % (b"hang", b"proxied", b"")) for _ in range(FEW_FILES)]
         wait_until(lambda: "can't accept" in self.service.log(), "it is told")
         yield socks
@@ -211,7 +207,7 @@ class ExhaustionTests(AttacksTestCase):
             sock.close()
 
     def test_too_many(self) -> None:
-        """Accepting pauses, commands still work, and it goes on when there is room again."""
+        """Without descriptors, accepting pauses but commands work; later it resumes."""
         with self.exhausted():
             late = self.connect(GET % (b"", b"proxied", b""))
             late.settimeout(2)
@@ -229,7 +225,7 @@ class ExhaustionTests(AttacksTestCase):
         return int(json.loads(answer.body))
 
     def test_again_and_again(self) -> None:
-        """It recovers every time, and loses no descriptor."""
+        """The service recovers from repeated exhaustion without leaking descriptors."""
         counts = []
         for _ in range(3):
             with self.exhausted():

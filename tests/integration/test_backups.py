@@ -1,6 +1,6 @@
-"""``ood backup`` and ``ood restore`` with the real service, which may be killed meanwhile.
+"""``ood backup`` and ``ood restore`` with the real service, including kills partway through.
 
-Some moments are tried by default; ``OOD_BACKUP_KILLS=50`` tries more.
+A few kills are tried by default; ``OOD_BACKUP_KILLS=50`` tries more.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from tests.support.ood import OOD, RunningOod
 KILLS = int(os.environ.get("OOD_BACKUP_KILLS", "2"))
 FILES = 40
 WORK_SECONDS = 3.0
-"""How long a backup takes, or a restoration."""
+"""Approximate duration of a backup or a restore."""
 
 
 class BackupTests(SynchronousTestCase):
@@ -45,13 +45,13 @@ class BackupTests(SynchronousTestCase):
             (self.site / f"{number}.txt").write_text(text * 1000)
 
     def read(self) -> set[str]:
-        """Return the beginnings of all files."""
+        """Return the distinct prefixes of the site's files."""
         found = [one.read_text()[:3] for one in self.site.glob("*.txt")]
         self.assertEqual(len(found), FILES)
         return set(found)
 
     def test_by_command(self) -> None:
-        """Who sets backups up is told when they fail, and the key is only for root."""
+        """Backup, restore and undo work; the key stays out of logs; status reports failures."""
         service = self.service
         self.assertEqual(service.json("status")["backups"]["wanted"], False)
         self.assertIn("Recovery key: " + KEY, service.ood("backup"))
@@ -82,7 +82,7 @@ class BackupTests(SynchronousTestCase):
         self.assertIn("Backups have failed", status.stdout)
 
     def test_killed(self) -> None:
-        """A site is as it was or as it was saved, and the next backup works."""
+        """After a kill the site is either unchanged or fully restored, and backups still work."""
         service, chance = self.service, random.Random(27)
         service.ood("backup")
         for number in range(KILLS):

@@ -1,4 +1,4 @@
-"""Caps and slow bodies against the whole service, whose limits are lowered to be reached soon."""
+"""Connection caps and slow bodies against the whole service, with lowered limits."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ run()
 
 
 class LimitedOod(RunningOod):
-    """The service with other limits than its own.
+    """The service with some limits overridden.
 
-    :param limits: values by module and name.
+    :param limits: values by the constant's dotted name.
     """
 
     def __init__(self, limits: Mapping[str, int]) -> None:
@@ -39,7 +39,6 @@ class LimitedOod(RunningOod):
         self._limits = " ".join(f"{name}={value}" for name, value in limits.items())
 
     def command(self) -> list[str]:
-        """Return the command line of the service."""
         _, _, *options = super().command()
         return [sys.executable, "-c", START, self._limits, *options]
 
@@ -51,7 +50,7 @@ class CapTests(AttacksTestCase):
         )
 
     def test_everybody_together(self) -> None:
-        """Beyond so many without a request the oldest ones go, and only they; others are served."""
+        """Above the cap on connections without a request, only the oldest ones are closed."""
         socks = [
             self.connect(b"GET / HTTP/1.1\r\n", f"127.0.2.{1 + number // OF_EACH_CLIENT}")
             for number in range(2 * OF_EACH_CLIENT)
@@ -82,7 +81,7 @@ class BodyTests(AttacksTestCase):
         )
 
     def answer(self, sock: socket.socket, drip: bytes) -> bytes:
-        """Return the answer to a body of which ``drip`` is sent now and then."""
+        """Send ``drip`` periodically until a response arrives; return the response."""
         pause = threading.Event()
         for _ in range(LONG_SECONDS * 5):
             if readable([sock]):
@@ -94,7 +93,7 @@ class BodyTests(AttacksTestCase):
         raise AssertionError("no answer")
 
     def test_bodies(self) -> None:
-        """A body that stops, or drips, ends with 408; one that comes is answered."""
+        """A stalled or trickling request body gets 408; a complete one gets 200."""
         for drip in (b"", b"x"):
             sock = self.connect(HEAD % 1_000_000 + b"begun")
             self.assertEqual(b"HTTP/1.1 408 ", self.answer(sock, drip)[:13])

@@ -15,7 +15,7 @@ RIGHT = {"limits": ["50000 100000", str(64 << 20)], "killed": True, "left": [], 
 
 
 class GroupTests(SynchronousTestCase):
-    """Nothing that a worker started outlives it, and limits hold."""
+    """No process outlives the worker that started it, and resource limits are enforced."""
 
     timeout = SECONDS
 

@@ -1,4 +1,4 @@
-"""Sites whose files, sockets and keys are closed to others, as edges are others."""
+"""Sites whose files, sockets and keys the unprivileged edges can't open themselves."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CA = Authority("test CA")
 
 
 class ClosedTests(SynchronousTestCase):
-    """The real service as root, which may open everything."""
+    """The real service, running as root."""
 
     def setUp(self) -> None:
         if os.geteuid() != 0:
@@ -38,7 +38,7 @@ class ClosedTests(SynchronousTestCase):
         return found.status, found.body
 
     def test_files(self) -> None:
-        """A site in a closed home shows what everybody may read, as it is now."""
+        """A site in a private home serves the current version of world-readable files only."""
         site = self.home / "www"
         site.mkdir()
         (site / "index.html").write_text("one")
@@ -55,7 +55,7 @@ class ClosedTests(SynchronousTestCase):
         wait_until(lambda: self.ask("docs")[0] == 503, "the site is away")
 
     def test_servers(self) -> None:
-        """A server's closed socket is used, and a key that only root may read."""
+        """Upstreams work with a restricted unix socket and with a key that only root can read."""
         path = self.service.directory / "api.sock"
         server = NodeServer(say("one"), path)
         self.addCleanup(server.stop)

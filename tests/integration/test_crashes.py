@@ -1,4 +1,4 @@
-"""Real workers that die, are killed, or don't want to end."""
+"""Real workers that crash, are killed, or refuse to stop."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from tests.procmon.support import SERVER, Client, alive, in_thread, node_runtime
 
 
 class DeathTests(WorkersTestCase):
-    """What workers' deaths do, and what they don't."""
+    """The effects of a worker's death."""
 
     if not node_runtimes():
         skip = "there is no node"
 
     @run
     async def test_kill_under_load(self) -> None:
-        """SIGKILL of one worker fails no request of connections that others hold."""
+        """Killing one worker fails no request on the other worker's connections."""
         await self.run_app(instances=2)
         clients = [await in_thread(Client, self.edge.port) for _ in range(8)]
         pids = [json.loads(await in_thread(client.get))["pid"] for client in clients]
@@ -49,7 +49,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_stopped_worker(self) -> None:
-        """Connections that a stopped worker never took are answered by the other one."""
+        """Connections that a stopped worker never acknowledged go to the other worker."""
         await self.run_app(instances=2)
         await until(lambda: len(self.edge.unacknowledged) == 2)
         first, second = self.pids()
@@ -70,7 +70,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_only_worker_stopped(self) -> None:
-        """Connections of the only worker, killed, wait for the one that replaces it."""
+        """If the only worker is killed, its unacknowledged connections go to its replacement."""
         await self.run_app()
         await until(lambda: self.edge.unacknowledged)
         (pid,) = self.pids()
@@ -88,7 +88,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_orphans(self) -> None:
-        """A child in a session of its own ends with its worker."""
+        """A child in its own session is stopped along with its worker."""
         self.write(
             "server.js",
             "const child = require('child_process').spawn('sleep', ['600'], {detached: true});\n"
@@ -103,7 +103,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_children_of_the_killed(self) -> None:
-        """A child that outlives a killed worker, and never joined, is ended."""
+        """A killed worker's child is terminated even if it never joined."""
         self.write(
             "server.js",
             "const child = require('child_process').spawn('sleep', ['600']);\n"
@@ -116,7 +116,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_killed_launcher(self) -> None:
-        """SIGKILL of npm, not of its child: nothing of the old tree is left behind."""
+        """Killing only npm also ends its child, and a new worker takes over."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.run_app(interpreter="npm", script=None)
         (launcher,) = self.pids()
@@ -137,7 +137,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_misbehaving_process(self) -> None:
-        """A process that breaks the protocol costs its own worker, and nothing else."""
+        """A process that breaks the join protocol affects only its own worker."""
         self.write(
             "server.js",
             "const net = require('net');\n"
@@ -154,7 +154,7 @@ class DeathTests(WorkersTestCase):
 
     @run
     async def test_foreign_process(self) -> None:
-        """A process that is no worker's is not let in, even if it knows a token."""
+        """A process outside the worker's tree can't join, even with a valid token."""
         await self.run_app()
         container = self.node_app
         (worker,) = container.launcher.workers
@@ -167,7 +167,7 @@ class DeathTests(WorkersTestCase):
 
 
 class KillTests(WorkersTestCase):
-    """SIGKILL at bad moments: nothing of a worker is left, and nobody waits for it for ever."""
+    """SIGKILL at awkward moments leaves nothing of the worker behind and nothing waiting."""
 
     if not node_runtimes():
         skip = "there is no node"
@@ -182,20 +182,20 @@ class KillTests(WorkersTestCase):
         return super().tearDown()
 
     def occupy(self) -> Client:
-        """Begin a request that takes longer than anything here."""
+        """Start a request that outlasts the test."""
         client = Client(self.edge.port)
         self.clients.append(client)
         client.send("/?slow=60000")
         return client
 
     def worker(self) -> Worker:
-        """Return the one worker that serves."""
+        """Return the only serving worker."""
         worker = self.node_app.slots[0].worker
         assert worker is not None and worker.pid is not None
         return worker
 
     async def draining(self) -> tuple[Worker, Deferred[None]]:
-        """Restart an app in the middle of a request; return who drains, and the restart."""
+        """Restart the app during a request; return the draining worker and the restart."""
         self.occupy()
         old = self.worker()
         await until(lambda: old.joined()[0].stats.in_flight == 1)
@@ -204,7 +204,7 @@ class KillTests(WorkersTestCase):
         return old, restarted
 
     async def check_gone(self, old: Worker) -> None:
-        """Nothing of a worker is left, and nothing of the app waits for it."""
+        """Assert that the worker is completely gone and the app no longer waits for it."""
         container = self.node_app
         await until(lambda: old not in container.launcher.leaving)
         assert old.pid is not None
@@ -221,7 +221,7 @@ class KillTests(WorkersTestCase):
 
     @run
     async def test_in_a_drain(self) -> None:
-        """A worker is killed while it finishes its requests: that is a death, with what it did."""
+        """A worker killed while draining is reported as a death, with its open requests."""
         await self.run_app(kill_timeout=30_000)
         old, restarted = await self.draining()
         await until(lambda: old.joined()[0].stats.slow)
@@ -237,7 +237,7 @@ class KillTests(WorkersTestCase):
 
     @run
     async def test_launcher_in_a_drain(self) -> None:
-        """The same of npm, whose child would go on."""
+        """If npm is killed while draining, its child is terminated too."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.run_app(interpreter="npm", script=None, kill_timeout=3000)
         old, restarted = await self.draining()
@@ -250,7 +250,7 @@ class KillTests(WorkersTestCase):
 
     @run
     async def test_ignores_everything(self) -> None:
-        """A worker that ignores SIGTERM, with a child that does, and a request without an end."""
+        """A worker and child that ignore SIGTERM are killed after killTimeout, mid-request."""
         self.write(
             "server.js",
             "process.on('SIGTERM', () => {});\n"
@@ -266,7 +266,7 @@ class KillTests(WorkersTestCase):
 
     @run
     async def test_the_new_one(self) -> None:
-        """The new worker of a restart is killed: the restart fails, the old one serves on."""
+        """If the new worker is killed, the restart fails and the old worker keeps serving."""
         await self.run_app()
         old = self.worker()
         self.write("server.js", f"setTimeout(() => {{ {SERVER} }}, 5000);")
@@ -288,7 +288,7 @@ class KillTests(WorkersTestCase):
 
     @run
     async def test_in_a_stop(self) -> None:
-        """A worker is killed while the app is being stopped: the stop ends at once."""
+        """If a worker is killed while the app is stopping, the stop completes at once."""
         await self.run_app(kill_timeout=30_000)
         self.occupy()
         old = self.worker()

@@ -1,4 +1,4 @@
-"""A machine whose files of its cluster are damaged."""
+"""A machine with damaged cluster files."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from tests.support.ood import wait_until
 
 
 class DamagedTests(MachinesCase):
-    """It starts with what it knew."""
+    """The machine starts with its last known configuration."""
 
     names = ("server1",)
 
     def test_damaged(self) -> None:
-        """Sites are up, changes are refused with the reason, and there is a way out."""
+        """Sites stay up, commands report the damage, and ``cluster leave --force`` recovers."""
         one = self.machines["server1"]
         one.start()
         one.add_script("shop", SITE)

@@ -1,7 +1,7 @@
-"""Code and data taken back under the real service, with visitors.
+"""Rollback of code and data under the real service, with clients connected.
 
-With ``OOD_ROLLBACK_KILLS=50``, the service is also killed at so many moments of updates and
-rollbacks; ``tests.data.test_killed`` does that at the level of single changes to files.
+``OOD_ROLLBACK_KILLS=50`` also kills the service that many times during updates and rollbacks;
+``tests.data.test_killed`` does so at each single file operation.
 """
 
 from __future__ import annotations
@@ -42,16 +42,16 @@ require('http').createServer((q, r) => {
   r.end(JSON.stringify({text: `VERSION ${notes} ${files}`}));
 }).listen(process.env.PORT);
 """
-"""What a site with notes answers: its version, its notes and its files."""
+"""A notes site that responds with its version and its numbers of notes and files."""
 
 
 def node_with_sqlite() -> str | None:
-    """Return a Node that has SQLite without an option."""
+    """Return a Node that has SQLite without a flag."""
     return next((path for version, path in nodes().items() if version > 22), None)
 
 
 class DataRollbackTests(SynchronousTestCase):
-    """A site with notes, of which a second version is there."""
+    """A notes site deployed from a git repository."""
 
     if node_with_sqlite() is None:
         skip = "there is no Node with SQLite"
@@ -77,7 +77,7 @@ class DataRollbackTests(SynchronousTestCase):
         (self.site / "index.js").write_text(SERVER.replace("VERSION", version))
 
     def commit(self, version: str) -> None:
-        """Have another version in the repository."""
+        """Commit a new version of the site."""
         self.write(version)
         git(self.site, "commit", "-qam", version)
 
@@ -85,7 +85,7 @@ class DataRollbackTests(SynchronousTestCase):
         return str(self.service.json("status", HOST)["release"])
 
     def copied(self) -> list[str]:
-        """Return the releases of which there are copies, the newest first."""
+        """Return the releases that have data copies, newest first."""
         copies = self.service.home / "copies" / HOST
         records = [path / "site.json" for path in sorted(copies.glob("*"), reverse=True)]
         return [json.loads(path.read_text())["release"] for path in records if path.exists()]
@@ -94,7 +94,7 @@ class DataRollbackTests(SynchronousTestCase):
         return str(get(self.service.http_port, HOST, path).json()["text"])
 
     def test_ruined(self) -> None:
-        """Visitors of a release that ruins its data wait for the old one, and see no error."""
+        """Rolling back a release that destroyed data restores it, and clients see no errors."""
         self.commit("v2")
         self.service.ood("update", HOST)
         self.assertEqual(self.ask("/ruin"), "v2 0 0")
@@ -109,11 +109,11 @@ class DataRollbackTests(SynchronousTestCase):
         self.assertEqual(self.ask(), "v2 0 0")
 
     def test_killed(self) -> None:
-        """Code and data are both old or both new after the next start, whatever was under way."""
+        """After a kill at any point, code and data are both old or both new."""
         chance = random.Random(SEED)
         states = {self.release(): self.ask()}
         durations: dict[str, float] = {}
-        for number in range(-2, KILLS):  # the first two show how long they take
+        for number in range(-2, KILLS):  # the first two measure the durations
             release, before = self.release(), self.ask()
             states[release] = before
             other = next((one for one in self.copied() if one != release), None)
@@ -139,7 +139,7 @@ class DataRollbackTests(SynchronousTestCase):
         test_killed.skip = "OOD_ROLLBACK_KILLS is not set"  # type: ignore[attr-defined]
 
     def kill_during(self, command: list[str], seconds: float) -> None:
-        """Kill the service while it carries out a command, and start it again."""
+        """Kill the service during a command, then start it again."""
         with subprocess.Popen(
             [*OOD, *command],
             env=self.service.environment,

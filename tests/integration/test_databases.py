@@ -1,4 +1,4 @@
-"""A site and its database through the whole service: made, migrated, dumped, loaded, removed."""
+"""A site's database through the whole service: create, migrate, dump, load and remove."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ RUINS = """release: psql "$DATABASE_URL" -Xc "DELETE FROM notes"; exit 3
 """
 SCHEMA = 'datasource db { provider = "postgresql" url = env("DATABASE_URL") }'
 AS = ("--user", "nobody") if os.geteuid() == 0 else ()
-"""No user has to be created, who would stay with the site's data."""
+"""Avoids creating a user, which would be kept along with the site's data."""
 THIS_MACHINES = "root's databases would be in this machine's own server"
 
 
@@ -45,7 +45,7 @@ class DatabaseTests(SynchronousTestCase):
         (self.source / "Procfile").write_text(MIGRATION)
 
     def sql(self, text: str) -> str:
-        """Return what the site gets from its database."""
+        """Run SQL through the site and return the result."""
         path = "/" + text.replace(" ", "%20")
         return get(self.service.http_port, "wiki.localhost", path).body.decode().strip()
 
@@ -53,7 +53,7 @@ class DatabaseTests(SynchronousTestCase):
         return [one["app"] for one in self.service.json("database")["databases"]]
 
     def test_site(self) -> None:
-        """Two commands bring up a site that needs a database; nothing tells its password."""
+        """Two commands bring up a site with a database, and its password is never shown."""
         service, source = self.service, str(self.source)
         self.addCleanup(service.run, "delete", "wiki", "--purge")
         self.assertIn("--database postgres", service.run("init", "wiki", source, *AS).stderr)
@@ -85,7 +85,7 @@ class DatabaseTests(SynchronousTestCase):
         self.assertEqual((ruined.returncode, self.sql("SELECT text FROM notes")), (1, ""))
         self.assertIn("ood rollback wiki --data", ruined.stdout + ruined.stderr)
         service.ood("rollback", "wiki", "--data", "--yes")
-        service.kill()  # the next ood goes on with the server
+        service.kill()  # the next service takes over the server
         service.start()
         self.assertEqual(self.sql("SELECT text FROM notes"), "1")
         service.ood("delete", "wiki")
@@ -94,7 +94,7 @@ class DatabaseTests(SynchronousTestCase):
         self.assertEqual(self.names(), [])
 
     def test_in_place(self) -> None:
-        """An app in its own directory gets one, too, or uses one that exists."""
+        """An app run in place can get a new database or use an existing one."""
         service = self.service
         service.ood("init", "one", "--cwd", str(self.source), "--database", "postgres")
         self.addCleanup(service.run, "delete", "one", "--purge")

@@ -23,7 +23,7 @@ ADDRESS = re.compile(r"http://127\.0\.0\.1:(\d+)/")
 
 
 class Demo(SynchronousTestCase):
-    """The demo runs in a session of its own, with a directory of its own for what it makes."""
+    """Runs the demo in its own session and with its own temporary directory."""
 
     def setUp(self) -> None:
         if not os.access(ROOT, os.W_OK):
@@ -35,7 +35,6 @@ class Demo(SynchronousTestCase):
         self.output = self.temporary / "output"
 
     def start(self, *arguments: str) -> subprocess.Popen[bytes]:
-        """Start the demo."""
         with self.output.open("wb") as output:
             demo = subprocess.Popen(
                 ["sh", "scripts/demo", *arguments],
@@ -50,7 +49,7 @@ class Demo(SynchronousTestCase):
         return demo
 
     def end(self, demo: subprocess.Popen[bytes]) -> None:
-        """End a demo that a failed test left running, with all that is below it."""
+        """Kill a demo that a failed test left running, and all its descendants."""
         if demo.poll() is None:
             children = psutil.Process(demo.pid).children(recursive=True)
             for process in (demo, *children):
@@ -62,7 +61,7 @@ class Demo(SynchronousTestCase):
         return self.output.read_text()
 
     def skip_offline(self) -> None:
-        """Skip a first run that could not get what ood needs."""
+        """Skip the test if the demo could not download ood's dependencies."""
         text = self.text()
         if "pip install failed" in text and UNREACHABLE.search(text):
             self.skipTest("the package index can't be reached")
@@ -74,7 +73,7 @@ class Demo(SynchronousTestCase):
         self.assertEqual([path.name for path in self.temporary.iterdir()], ["output"])
 
     def test_demo(self) -> None:
-        """It installs ood by the first of two runs: a test for each would only wait for that."""
+        """Both modes share one test, since the second would only wait for the first's install."""
         self.once()
         self.until_ctrl_c()
 

@@ -23,13 +23,13 @@ http.createServer((request, response) => {
 }).listen(process.env.PORT);
 """
 NONE_LEFT = 3
-"""A limit below what any process has open: descriptors that exist stay, and none is added."""
+"""Below any process's current use: open descriptors stay, but no new one can be added."""
 REQUESTS = 40
 LONG_SECONDS = 60
 
 
 class DescriptorsTestCase(SynchronousTestCase):
-    """One app with two workers, of which the first one can be left without descriptors."""
+    """An app with two workers whose descriptor limits the tests can lower."""
 
     handoff = "auto"
     instances = 2
@@ -39,7 +39,7 @@ class DescriptorsTestCase(SynchronousTestCase):
             self.skipTest("there is no node")
 
     def begin(self, node: str | None = None) -> None:
-        """Start the service with the app, on ``node``."""
+        """Start the service and the app on ``node``."""
         self.service = RunningOod(node)
         self.service.start()
         self.addCleanup(self.service.close)
@@ -52,7 +52,7 @@ class DescriptorsTestCase(SynchronousTestCase):
         self.service.ood("start", "app")
 
     def end(self) -> None:
-        """End the service."""
+        """Check the service's log for tracebacks, and stop the service."""
         self.assertNotIn("Traceback", self.service.log())
         self.service.close()
 
@@ -62,7 +62,7 @@ class DescriptorsTestCase(SynchronousTestCase):
         return found
 
     def limit(self, pid: int, files: int | None) -> None:
-        """Let a process open so many files; None is as many as before."""
+        """Set a process's limit on open files; None restores the previous limit."""
         if files is None:
             files = self.before
         else:
@@ -71,14 +71,14 @@ class DescriptorsTestCase(SynchronousTestCase):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (files, hard))
 
     def ask(self, **options: Any) -> Answer:
-        """Ask on a new connection; ``Connection: close`` has the request proxied."""
+        """Send a request on a new connection; with ``Connection: close`` it is proxied."""
         with Client(self.service.http_port, "app.localhost") as client:
             return client.ask(**options)
 
 
 class WorkerTests(DescriptorsTestCase):
     def test_others_serve(self) -> None:
-        """What one worker can't receive another one answers; it is told; then it goes on."""
+        """The other worker serves while one is out of descriptors; ood logs it, and it recovers."""
         for major, node in nodes().items():
             self.begin(node)
             short, other = (worker["pid"] for worker in self.workers())
@@ -99,7 +99,7 @@ class WorkerTests(DescriptorsTestCase):
             self.end()
 
     def test_nothing_leaks(self) -> None:
-        """Neither the service nor a worker keeps anything of connections that were dropped."""
+        """Dropped connections leak no descriptors in the service or the worker."""
         self.begin()
         short = self.workers()[0]["pid"]
         processes = [psutil.Process(pid) for pid in (self.service.pid, short)]
@@ -116,7 +116,7 @@ class WorkerTests(DescriptorsTestCase):
 
 
 class ClusterChannelTests(WorkerTests):
-    """The same where Node's own channel brings the connections."""
+    """The same tests with hand-off over Node's cluster channel."""
 
     handoff = "cluster"
 
@@ -125,7 +125,7 @@ class AloneTests(DescriptorsTestCase):
     instances = 1
 
     def test_alone(self) -> None:
-        """Clients of the only worker get an answer that says so, and wait no longer than that."""
+        """If the only worker is out of descriptors, clients get 502 or 503 instead of hanging."""
         self.begin()
         (worker,) = self.workers()
         self.limit(worker["pid"], NONE_LEFT)
@@ -142,7 +142,7 @@ class AloneTests(DescriptorsTestCase):
         self.assertEqual(200, get(self.service.http_port, "app.localhost").status)
 
     def test_comes_back(self) -> None:
-        """A connection that comes while there is no descriptor is answered when there is one."""
+        """A connection that arrives during the shortage gets a response (200 or 503) after it."""
         self.begin()
         (worker,) = self.workers()
         self.limit(worker["pid"], NONE_LEFT)

@@ -1,4 +1,4 @@
-"""Things that users of an edge take for granted, by real clients on real apps."""
+"""Everyday features of an edge, tested with real clients and real apps."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class UsesTestCase(SynchronousTestCase):
         return RunningOod()
 
     def set(self, *words: str) -> None:
-        """Set keys of the app."""
+        """Set the app's configuration from alternating keys and values."""
         pairs = zip(words[::2], words[1::2], strict=True)
         self.service.ood("config", "-a", HOST, *(one for pair in pairs for one in ("-s", *pair)))
 
@@ -66,7 +66,7 @@ class UsesTestCase(SynchronousTestCase):
 
 class WaysTests(UsesTestCase):
     def test_ways(self) -> None:
-        """Status and access log say which way requests take; handoff chooses."""
+        """Status and the access log show the endpoint in use, which ``handoff`` selects."""
         self.set("accessLog", "json")
         wait_until(lambda: get(self.service.http_port, HOST).status == 200, "it answers")
         wait_until(lambda: bool(self.log()), "a line", LONG_SECONDS)
@@ -81,7 +81,7 @@ class WaysTests(UsesTestCase):
         self.assertEqual(("port", "tcp"), (worker["via"], self.log()[-1]["via"]))
 
     def test_a_limit_for_a_worker(self) -> None:
-        """413 reaches a client whose connection a worker has had since before the limit."""
+        """A new body limit also applies to a connection that was handed off earlier."""
         with Client(self.service.http_port, HOST) as client:
             self.assertEqual(b"9", client.ask(method="POST", body=bytes(9)).body)
             self.set("bodyLimit", "1000")
@@ -89,7 +89,7 @@ class WaysTests(UsesTestCase):
             wait_until(lambda: client.ask(method="POST", body=large).status == 413, "it is told")
 
     def test_events(self) -> None:
-        """Each event of a compressed stream can be read when it comes."""
+        """Each event of a compressed stream is readable as soon as it is sent."""
         self.set("compress", "true")
         where = ("127.0.0.1", self.service.http_port)
         fields = f"Host: {HOST}\r\nAccept-Encoding: gzip\r\n\r\n".encode()
@@ -114,7 +114,7 @@ class RotationTests(UsesTestCase):
         return LimitedOod({"ood.logfile.ROTATE_BYTES": 20_000})
 
     def test_rotated(self) -> None:
-        """An access log that has grown is put aside and compressed; no line is lost."""
+        """A large access log is rotated and compressed without losing lines."""
         self.set("accessLog", "common")
         requests = 0
         directory = self.service.home / "logs" / HOST
@@ -143,7 +143,7 @@ class RotationTests(UsesTestCase):
 
 class FilesTests(SynchronousTestCase):
     def test_files(self) -> None:
-        """Parts, what a browser has, what is there compressed, and an app's one page."""
+        """Static sites support ranges, ETags, precompressed files and a fallback page."""
         with RunningOod() as service:
             site = service.directory / "site"
             site.mkdir(mode=0o755)

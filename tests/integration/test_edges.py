@@ -1,4 +1,4 @@
-"""The processes that take connections: what they may do, and what happens when one dies."""
+"""The edge processes: their privileges, their shared state, and what happens when one dies."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.unverified import unverified
 
 KEEP_ALIVE, SHORT = 8, 4
 COPY_BYTES = 2_000
-"""More than a short page takes in one edge's cache, and less than in two."""
+"""More than a short page takes in one edge's cache, but less than in two."""
 
 
 class EdgesTests(SynchronousTestCase):
@@ -34,13 +34,13 @@ class EdgesTests(SynchronousTestCase):
         self.service.ood("start", "site")
 
     def edges(self) -> list[psutil.Process]:
-        """Return the edges: what the service's first child has started."""
+        """Return the edges, which are the children of the service's first child."""
         children = psutil.Process(self.service.pid).children()
-        server = min(children, key=lambda one: one.create_time())  # numbers may begin again
+        server = min(children, key=lambda one: one.create_time())  # pids can wrap around
         return [one for one in server.children() if one.status() != psutil.STATUS_ZOMBIE]
 
     def until_two(self, *without: int) -> None:
-        """Wait until there are two edges, none of which is one of ``without``."""
+        """Wait until there are two edges, neither with a pid in ``without``."""
 
         def there() -> bool:
             found = {one.pid for one in self.edges()}
@@ -49,7 +49,7 @@ class EdgesTests(SynchronousTestCase):
         wait_until(there, "there are two edges")
 
     def test_privileges(self) -> None:
-        """Who reads what comes from the network has no rights, and can't get any."""
+        """Edges have no privileges and can't gain any."""
         certificate = self.service.home / "certs"
         for edge in self.edges():
             status = Path(f"/proc/{edge.pid}/status").read_text()
@@ -64,7 +64,7 @@ class EdgesTests(SynchronousTestCase):
             self.assertFalse(reads(self.service.home / "api-token", uid, gid))
 
     def test_killed(self) -> None:
-        """When an edge dies, the other one serves, another one comes, and workers' clients stay."""
+        """A killed edge is replaced; the other serves meanwhile, and handed-off clients stay."""
         clients = [Client(self.service.http_port, "site.localhost") for _ in range(8)]
         for client in clients:
             self.assertEqual(client.ask("/a").body, b"/a 0")
@@ -76,7 +76,7 @@ class EdgesTests(SynchronousTestCase):
             self.assertEqual(client.ask("/b").body, b"/b 0")
 
     def test_cache(self) -> None:
-        """All edges show a page that one has stored, while its app is down; not after a restart."""
+        """All edges serve a cached page while its app is down; a restart invalidates it."""
         self.service.ood("config", "-a", "site", "-s", "cache", "true")
         self.assertEqual(self.page(), b"/page 0")
         wait_until(lambda: self.stored() > COPY_BYTES, "both edges have it")
@@ -95,18 +95,18 @@ class EdgesTests(SynchronousTestCase):
         return get(self.service.http_port, "site.localhost", "/page", address=IPV4).body
 
     def stored(self) -> int:
-        """Return the memory of all edges' caches."""
+        """Return the total memory used by the edges' caches."""
         return int(self.service.json("status", "site")["cache"]["memoryBytes"])
 
     def test_hangs(self) -> None:
-        """One that does not respond is replaced."""
+        """An unresponsive edge is replaced."""
         victim = self.edges()[0]
         os.kill(victim.pid, signal.SIGSTOP)
         self.until_two(victim.pid)
         self.assertEqual(self.get().status, 200)
 
     def test_fewer_and_more(self) -> None:
-        """The number of edges changes under load, and nobody notices."""
+        """Changing the number of edges under load fails no request and closes no connection."""
         load = Load(self.service.http_port, KEEP_ALIVE, SHORT)
         load.start()
         try:
@@ -120,13 +120,13 @@ class EdgesTests(SynchronousTestCase):
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
 
     def test_one_truth(self) -> None:
-        """Whichever edge a client meets: its limit and its TLS session are the same."""
+        """Rate limits and TLS sessions are shared by all edges."""
         self.service.ood("config", "-a", "site", "-s", "rateLimit", "5/h")
         statuses = [self.get().status for _ in range(12)]
         self.assertEqual((statuses.count(200), statuses.count(429)), (5, 7))
         self.service.ood("config", "-a", "site", "-s", "rateLimit", "1000/s")
         context = unverified()
-        context.maximum_version = ssl.TLSVersion.TLSv1_2  # its ticket comes with the handshake
+        context.maximum_version = ssl.TLSVersion.TLSv1_2  # ticket arrives in the handshake
         session, resumed = None, []
         for _ in range(8):
             with (
@@ -138,7 +138,7 @@ class EdgesTests(SynchronousTestCase):
         self.assertEqual(resumed, [False, *[True] * 7])
 
     def test_counted_together(self) -> None:
-        """What edges count is added up, and stays when one dies."""
+        """Edges' counters are summed, and survive an edge's death."""
         self.service.ood("config", "--set", "metricsAccess", "loopback")
         for _ in range(10):
             self.get(Connection="close")
@@ -152,14 +152,14 @@ class EdgesTests(SynchronousTestCase):
         return get(self.service.http_port, "site.localhost", address=IPV4, **headers)
 
     def proxied(self) -> int:
-        """Return how many requests were forwarded."""
+        """Return the number of proxied requests."""
         port = self.service.api_port
         text = get(port, f"127.0.0.1:{port}", "/metrics").body.decode()
         return round(float(text.partition("\nood_http_proxied_requests_total ")[2].split()[0]))
 
 
 def reads(path: Path, uid: int, gid: int) -> bool:
-    """Tell whether a process of that user can read ``path``."""
+    """Return whether a process with this uid and gid can read ``path``."""
     pid = os.fork()
     if pid == 0:
         status = 1

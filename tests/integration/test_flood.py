@@ -1,4 +1,4 @@
-"""A worker that writes far more than anybody reads."""
+"""A worker that floods its log."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from tests.support.ood import RunningOod, wait_until
 FLOOD_BYTES = 100 << 20
 LINE_BYTES = 100
 GROWTH_BYTES_MAX = 20 << 20
-"""What the service may grow by: a flood is counted, not kept."""
+"""Allowed growth of the service's memory: excess lines are counted, not buffered."""
 FLOOD_SECONDS = 150
-"""It takes some seconds on a machine with nothing else to do."""
+"""The flood takes a few seconds on an idle machine."""
 
 FLOODING = f"""
 const http = require('http');
@@ -46,7 +46,7 @@ http.createServer((request, response) => {{
 
 
 class FloodTests(SynchronousTestCase):
-    """100 MB of lines as fast as they can be written, in 5 s at best."""
+    """A worker writes 100 MB of lines in as little as 5 s."""
 
     if not node_runtimes():
         skip = "there is no node"
@@ -65,21 +65,21 @@ class FloodTests(SynchronousTestCase):
         return json.loads(get(self.port, "flood", path).body)
 
     def forget_peak(self) -> None:
-        """Have the kernel begin anew with the most memory that the service has used."""
+        """Reset the kernel's record of the service's peak memory."""
         try:
             Path(f"/proc/{self.service.pid}/clear_refs").write_text("5")
         except OSError as error:
             self.skipTest(f"this kernel does not forget a peak of memory: {error}")
 
     def peak(self) -> int:
-        """Return that, in bytes."""
+        """Return the service's peak memory in bytes."""
         status = Path(f"/proc/{self.service.pid}/status").read_text()
         match = re.search(r"VmHWM:\s+(\d+) kB", status)
         assert match is not None
         return int(match[1]) << 10
 
     def test_flood(self) -> None:
-        """The worker answers meanwhile and gets rid of everything; the service does not grow."""
+        """The worker keeps answering and finishes writing; the service's memory is bounded."""
         self.state()
         self.forget_peak()
         before = self.peak()
@@ -94,13 +94,13 @@ class FloodTests(SynchronousTestCase):
         self.check_log()
 
     def check_log(self) -> None:
-        """Every line is in the log, or was counted as left out."""
+        """Wait until every line is in the log or counted as omitted."""
         home = self.service.home / "logs" / "flood"
         wait_until(lambda: not list(home.glob("*.new")), "nothing is being compressed")
         wait_until(self.all_counted, "every line is there or counted")
 
     def all_counted(self) -> bool:
-        """Tell whether they are; the last count comes when the flood is over."""
+        """Return whether all lines are accounted for; the last count comes after the flood."""
         found = self.service.ood("log", "flood", "--since", "1h", "--grep", "^x{99}$").count("\n")
         remarks = self.service.ood("log", "flood", "--since", "1h", "--stream", "ood")
         dropped = sum(int(number) for number in re.findall(r"(\d+) lines were omitted", remarks))

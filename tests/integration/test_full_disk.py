@@ -1,4 +1,4 @@
-"""An app that fills the disk can be stopped, and a service on a full disk be found."""
+"""An app that fills the disk can be stopped, and commands can find a service on a full disk."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.apps import nodes
 from tests.support.ood import RunningOod, wait_until
 
 DISK = "size=4m,mode=755"
-"""A new home takes some 1 MB of it, with the guard's files."""
+"""A new home uses about 1 MB of this, including the guard's files."""
 FILLER = """
 setInterval(() => {
   try { require('fs').appendFileSync('../disk/data', Buffer.alloc(65536)); } catch {}
@@ -23,7 +23,7 @@ require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);
 
 
 class FullDiskTests(SynchronousTestCase):
-    """A home on a small disk of its own, and an app that fills it."""
+    """A home on its own small disk, and an app that fills the disk."""
 
     if not nodes():
         skip = "there is no node"
@@ -58,7 +58,7 @@ class FullDiskTests(SynchronousTestCase):
         return str(app["state"])
 
     def test_filled(self) -> None:
-        """It is stopped in a new home, and on a service that started without room."""
+        """The app can be stopped on a full disk, even if the service started with it full."""
         self.service.add_script("filler", FILLER)
         wait_until(self.is_full, "the disk is full")
         self.service.ood("stop", "filler")
@@ -66,11 +66,11 @@ class FullDiskTests(SynchronousTestCase):
         self.assertFalse(self.is_saved())
 
         self.service.stop()
-        self.fill()  # a service that ends gives some room back
+        self.fill()  # stopping the service frees some space
         self.service.start()
         self.assertTrue((self.service.home / "run" / "api.json").is_symlink())
         self.assertTrue(self.is_full())
-        self.service.ood("stop", "filler")  # nobody could write down that it was
+        self.service.ood("stop", "filler")  # the earlier stop couldn't be saved
         self.assertIn("can't save that the app is stopped", self.service.ood("status", "filler"))
 
         (self.disk / "data").unlink()

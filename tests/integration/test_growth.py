@@ -1,4 +1,4 @@
-"""A service with many apps: no look at them, and no change of one, holds up the others."""
+"""With many apps, neither listing them nor changing one blocks the reactor for long."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from tests.support.ood import RunningOod, wait_until
 
 APPS = 1000
 CHANGE_CALLS_MAX = 200_000
-"""Most function calls in one turn of the reactor: some 35 ms of the 50 that it may take.
+"""Maximum function calls in one reactor iteration: about 35 ms of the 50 ms allowed.
 
-Calls are counted, not time: they are the same on a slow machine.
+Calls are counted instead of time because the count is the same on a slow machine.
 """
 LOOK_CALLS_MAX = 60_000
-"""The same for what only looks at the apps, which is done in slices."""
+"""The limit for read-only operations, which work through the apps in slices."""
 
 
 class CountedOod(RunningOod):
-    """A service that counts its work.
+    """A service that counts the function calls in each reactor iteration.
 
-    :ivar most: the file that says how much the longest turn was.
+    :ivar most: the file that describes the longest iteration.
     """
 
     def __init__(self) -> None:
@@ -35,19 +35,19 @@ class CountedOod(RunningOod):
         self.most = self.directory / "most.json"
 
     def command(self) -> list[str]:
-        """Return the command line of the service: plain Python, whose calls can be counted."""
+        """Run the service as uncompiled Python, whose calls can be counted."""
         _, _, *options = super().command()
         return [sys.executable, turncounter.__file__, str(self.most), *options]
 
     def count(self) -> None:
-        """Begin to count anew."""
+        """Reset the count."""
         self.most.unlink(missing_ok=True)
         os.kill(self.pid, signal.SIGUSR2)
         wait_until(self.most.exists, "it counts")
 
 
 class GrowthTests(SynchronousTestCase):
-    """One service with as many apps as anybody has."""
+    """One service with more apps than any real installation is likely to have."""
 
     def setUp(self) -> None:
         self.service = CountedOod()
@@ -56,7 +56,7 @@ class GrowthTests(SynchronousTestCase):
         self.service.start()
 
     def check(self, what: str, calls_max: int = LOOK_CALLS_MAX) -> None:
-        """Look at the longest turn since the last look."""
+        """Check the longest iteration since the previous check."""
         most = json.loads(self.service.most.read_text())
         self.assertLess(most["calls"], calls_max, f"{what}: {most['functions']}")
         self.assertGreater(most["calls"], 0, what)
@@ -70,7 +70,7 @@ class GrowthTests(SynchronousTestCase):
         return answer.body
 
     def test_longest_turn(self) -> None:
-        """Looks, changes, metrics and readers of events take many short turns."""
+        """Status, changes, metrics and event streams never take a long reactor iteration."""
         self.service.count()
         self.assertEqual(len(self.service.json("status")["apps"]), APPS)
         self.check("status")

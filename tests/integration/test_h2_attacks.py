@@ -1,4 +1,4 @@
-"""HTTP/2 clients that mean harm, over TLS against the whole service: it serves everybody else."""
+"""The whole service keeps serving other clients during HTTP/2 attacks over TLS."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ APP = SERVER.replace(
   }""",
 )
 GROWTH_BYTES_MAX = 64 << 20
-"""What an attack may cost: 100 answers that wait are 13 MB by themselves, and there are two."""
+"""Memory allowed for an attack: 100 stalled responses alone take 13 MB, for each of two clients."""
 PIECE_BYTES = 65_536
 SECONDS = 60
 STREAMS = 100
 ANSWERS = 60
-"""The bystanders get so many during an attack."""
+"""Responses that the bystanders must get during an attack."""
 
 
 class Http2AttacksTests(SynchronousTestCase):
-    """One app; bystanders by HTTP/1.1 and HTTP/2 from before the first attack to after the last."""
+    """One app, with HTTP/1.1 and HTTP/2 bystanders running throughout the attacks."""
 
     def setUp(self) -> None:
         if not nodes():
@@ -54,7 +54,7 @@ class Http2AttacksTests(SynchronousTestCase):
         self.addCleanup(self.check)
 
     def check(self) -> None:
-        """Nobody else noticed anything, and nothing was unexpected."""
+        """Assert that the bystanders saw no failures and the service logged no traceback."""
         self.bystanders.stop()
         self.assertEqual((self.bystanders.failures[:5], self.bystanders.closes), ([], 0))
         self.assertNotIn("Traceback", self.service.log())
@@ -68,7 +68,7 @@ class Http2AttacksTests(SynchronousTestCase):
 
     @contextlib.contextmanager
     def bounded(self, what: str) -> Iterator[None]:
-        """Look that the bystanders are answered meanwhile, and that memory stays bounded."""
+        """Assert that bystanders are served during the block and that memory stays bounded."""
         (Path(f"/proc/{self.service.pid}") / "clear_refs").write_text("5")
         before, answered = self.peak(), self.bystanders.requests
         yield
@@ -80,14 +80,14 @@ class Http2AttacksTests(SynchronousTestCase):
         self.assertLess(self.peak() - before, GROWTH_BYTES_MAX, what)
 
     def peak(self) -> int:
-        """Return the most memory that the service has used, in bytes."""
+        """Return the service's peak memory in bytes."""
         status = Path(f"/proc/{self.service.pid}/status").read_text()
         match = re.search(r"VmHWM:\s+(\d+) kB", status)
         assert match is not None
         return int(match[1]) << 10
 
     def cut_off(self, flood: Callable[[str], Iterator[bytes]], *, reads: bool) -> bool:
-        """Send a flood; return whether its connection was ended."""
+        """Send a flood; return whether the server closed the connection."""
         wire = self.connect()
         waiting = bytearray(h2frames.preface())
         try:
@@ -109,14 +109,14 @@ class Http2AttacksTests(SynchronousTestCase):
         return True
 
     def test_floods(self) -> None:
-        """Each ends its connection, whether the client reads or not, and nobody else's."""
+        """Each flood gets only its own connection closed, whether or not the client reads."""
         for flood in h2frames.FLOODS:
             with self.bounded(flood.__name__):
                 for reads in (True, False):
                     self.assertTrue(self.cut_off(flood, reads=reads), (flood.__name__, reads))
 
     def test_stalled(self) -> None:
-        """A client whose windows are shut, and one that never reads, have a bounded sum kept."""
+        """Clients with zero windows, or that never read, cost a bounded amount of memory."""
         with self.bounded("stalled clients"):
             for window in (0, None):
                 wire = self.connect()
@@ -127,7 +127,7 @@ class Http2AttacksTests(SynchronousTestCase):
 
 
 def has_ended(wire: ssl.SSLSocket) -> bool:
-    """Read what there is; return whether it was the last."""
+    """Drain the available data; return whether the connection has closed."""
     wire.setblocking(False)
     with contextlib.suppress(ssl.SSLWantReadError):
         while wire.recv(PIECE_BYTES):

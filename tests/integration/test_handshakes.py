@@ -1,4 +1,4 @@
-"""A flood of TLS handshakes against the whole service: connections that stand are served."""
+"""The whole service keeps serving established connections during a flood of TLS handshakes."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from tests.support.unverified import unverified
 
 HOST = "site.localhost"
 HALF_DONE, WHOLE = 400, 200
-"""More of the first than one address may have."""
+"""``HALF_DONE`` exceeds the limit per address."""
 ANSWERS = 60
 SECONDS = 60
 
 
 def hello() -> bytes:
-    """Return a client's first message."""
+    """Return a TLS ClientHello."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     wire = unverified("http/1.1").wrap_bio(incoming, outgoing, server_hostname=HOST)
     with contextlib.suppress(ssl.SSLWantReadError):
@@ -45,7 +45,7 @@ class HandshakeTests(SynchronousTestCase):
         return sock
 
     def test_flood(self) -> None:
-        """Neither those who begin and say no more, nor those who ask nothing, are in the way."""
+        """Stalled handshakes and connections without requests don't disturb other clients."""
         contexts = unverified("http/1.1"), unverified("h2")
         load = Load(self.service.https_port, 4, 0, contexts[0], HOST, 2, contexts[1])
         load.start()

@@ -1,4 +1,4 @@
-"""Workers whose event loop hangs: where, and with which requests, is found out before they end."""
+"""ood captures the stack and open requests of a hung worker before ending it."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ http.createServer(function handler(request, response) {
 
 
 class HangTestCase(WhyTestCase):
-    """An app that hangs as it is asked to."""
+    """An app that hangs on request."""
 
     def setUp(self) -> None:
         super().setUp()
         self.write("server.js", HANGING)
 
     async def hang(self, path: str, **changes: Any) -> DeathReport:
-        """Have a worker hang, and ood notice; return what is known of its death."""
+        """Make a worker hang and mark it as hung; return its death report."""
         await self.run_app(running=True, **changes)
         before = self.texts().count("burns")
         self.send("/wait?secret")
@@ -71,38 +71,38 @@ class HangTestCase(WhyTestCase):
 
 
 class HangTests(HangTestCase):
-    """Processes that are busy for ever."""
+    """Processes that stay busy forever."""
 
     if not node_runtimes():
         skip = "there is no node"
 
     @run
     async def test_loop(self) -> None:
-        """A loop without an end."""
+        """The report of an infinite loop has the stack and the open requests."""
         await self.check("/loop")
 
     @run
     async def test_regular_expression(self) -> None:
-        """A regular expression that backtracks, below npm."""
+        """The stack of a backtracking regular expression is captured, also under npm."""
         self.write("package.json", '{"scripts": {"start": "node server.js"}}')
         await self.check("/regex", interpreter="npm", script=None)
 
     @run
     async def test_cannot_be_asked(self) -> None:
-        """One that waits in a system call can't be asked; it is replaced all the same."""
+        """A worker blocked in a system call yields no stack, but is still ended."""
         death = await self.hang("/sync")
         self.assertEqual((death.cause, death.stack), ("hang", ()))
 
     @run
     async def test_other_user(self) -> None:
-        """Another user's process is looked into as well, where ood may."""
+        """As root, ood captures the stack of another user's worker."""
         if os.getuid() != 0:
             self.skipTest("only root can run workers as another user")
         await self.check("/loop", user="nobody")
 
     @run
     async def test_stopped(self) -> None:
-        """A process that is stopped is said to be so, at once."""
+        """A worker stopped by SIGSTOP is reported as such."""
         await self.run_app()
         (pid,) = self.pids()
         os.kill(pid, signal.SIGSTOP)
@@ -113,21 +113,21 @@ class HangTests(HangTestCase):
 
     @run
     async def test_own_handler(self) -> None:
-        """A signal that the app wants for itself does no harm."""
+        """A hung app with its own SIGUSR1 handler yields no stack, but is still ended."""
         self.write("server.js", "process.on('SIGUSR1', () => {});" + HANGING)
         death = await self.hang("/loop")
         self.assertEqual((death.cause, death.stack), ("hang", ()))
 
 
 class EveryNodeTests(HangTestCase):
-    """The same in other versions of Node."""
+    """Hangs on other versions of Node."""
 
     if len(node_runtimes()) < 2:
         skip = "OOD_TEST_NODES names no other node"
 
     @run
     async def test_every_node(self) -> None:
-        """Each can be asked."""
+        """The stack is captured on every version."""
         for runtime in node_runtimes()[1:]:
             self.context.runtime = runtime
             await self.check("/loop")
@@ -136,14 +136,14 @@ class EveryNodeTests(HangTestCase):
 
 
 class QuietTests(MonitorTestCase):
-    """Nobody else can look into a process."""
+    """Other local processes can't attach to a worker's inspector."""
 
     if not node_runtimes():
         skip = "there is no node"
 
     @run
     async def test_address(self) -> None:
-        """The inspector does not tell its address to who asks; only stderr has it."""
+        """The inspector reveals its WebSocket URL only on stderr, not over HTTP."""
         await self.run_app()
         os.kill(self.pids()[0], signal.SIGUSR1)
         await until(lambda: "Debugger listening" in self.texts())

@@ -27,7 +27,7 @@ REQUESTS = 60
 
 
 class OneService(SynchronousTestCase):
-    """A service of its own for each test."""
+    """Starts a new service for each test."""
 
     if shutil.which("node") is None:
         skip = "there is no node"
@@ -52,15 +52,15 @@ class OneService(SynchronousTestCase):
 
 
 class Apps(OneService):
-    """Apps that can't come up: the command says why, the service goes on."""
+    """When an app can't start, the command says why and the service keeps running."""
 
     def test_unknown_app(self) -> None:
-        """An app that nobody added is named by every verb."""
+        """Every command names the unknown app in its error."""
         for verb in ("start", "stop", "restart", "delete", "status", "log"):
             self.assertIn("nope", self.refused(verb, "nope"))
 
     def test_script_that_does_not_exist(self) -> None:
-        """Found by init, before anything is added, and by start if it vanished later."""
+        """A missing script is reported by init, or by start if it was removed later."""
         directory = self.site("gone")
         error = self.refused("init", "gone", "--cwd", str(directory), "--script", "no.js")
         self.assertIn("no.js", error)
@@ -69,14 +69,14 @@ class Apps(OneService):
         self.assertIn("server.js", self.refused("start", "gone"))
 
     def test_syntax_error(self) -> None:
-        """The reason and the app's last lines reach whoever started it."""
+        """``ood start`` shows the app's syntax error, and clients get 503."""
         self.service.ood("init", "bad", "--cwd", str(self.site("bad", "this is no JavaScript")))
         error = self.refused("start", "bad")
         self.assertIn("SyntaxError", error)
         self.assertEqual(get(self.service.http_port, "bad.localhost").status, 503)
 
     def test_app_that_never_listens(self) -> None:
-        """The command ends when listenTimeout is over, and says so."""
+        """``ood start`` fails after listenTimeout and says that the app did not listen."""
         directory = self.site("mute", "require('http').createServer(); setInterval(() => {}, 1000)")
         self.service.ood("init", "mute", "--cwd", str(directory))
         self.service.ood("config", "-a", "mute", "-s", "listenTimeout", "1s")
@@ -85,7 +85,7 @@ class Apps(OneService):
         self.assertEqual(self.service.json("status", "mute")["state"], "stopped")
 
     def test_directory_unreadable_by_the_user(self) -> None:
-        """An app whose user can't enter its directory: named before a process is started."""
+        """If the app's user can't enter its directory, the error names both."""
         if os.geteuid() != 0:
             self.skipTest("only root can run an app as another user")
         directory = self.site("closed")
@@ -96,7 +96,7 @@ class Apps(OneService):
         self.assertIn("nobody", error)
 
     def test_another_user(self) -> None:
-        """Workers run as the app's user, with nothing of root's left, and can open their log."""
+        """Workers run as the app's user, without root's groups, and can open /dev/stdout."""
         if os.geteuid() != 0:
             self.skipTest("only root can run an app as another user")
         text = SERVER.replace(
@@ -113,7 +113,7 @@ class Apps(OneService):
         self.assertIn("opened", self.service.ood("log", "other"))
 
     def test_full_disk_for_logs(self) -> None:
-        """An app whose log can't be written goes on serving."""
+        """An app keeps serving when its log can't be written."""
         directory = self.site("loud", SERVER + "\nsetInterval(() => console.log('x'), 20);")
         port = self.service.add("loud", directory)
         log = self.service.home / "logs" / "loud" / "current.log"
@@ -135,7 +135,7 @@ class Clients(OneService):
         self.service.ood("init", "other.example", "--cwd", str(self.site("other")))
 
     def raw(self, *pieces: bytes) -> bytes:
-        """Send ``pieces`` one by one; return all that comes back."""
+        """Send ``pieces`` one by one; return what arrives until the response head is complete."""
         with socket.create_connection(
             ("127.0.0.1", self.service.http_port), timeout=ANSWER_SECONDS
         ) as sock:
@@ -154,34 +154,34 @@ class Clients(OneService):
         return int(self.raw(*pieces).split(b" ", 2)[1])
 
     def test_long_host(self) -> None:
-        """A Host of 10,000 bytes is refused; nothing else suffers."""
+        """A Host of 10,000 bytes is refused, and later requests still work."""
         head = b"GET / HTTP/1.1\r\nHost: " + b"a" * 10_000 + b"\r\n\r\n"
         self.assertIn(self.status(head), {400, 404, 431})
         self.assertEqual(get(self.service.http_port, "example.com").status, 200)
 
     def test_two_hosts(self) -> None:
-        """Two Hosts are refused: the app and ood could read different ones."""
+        """Two Host headers are refused: the app and ood might each use a different one."""
         head = b"GET / HTTP/1.1\r\nHost: example.com\r\nHost: other.example\r\n\r\n"
         self.assertEqual(self.status(head), 400)
 
     def test_head_in_pieces(self) -> None:
-        """A head that comes byte by byte reaches the worker whole."""
+        """A request head sent byte by byte reaches the worker intact."""
         head = b"GET / HTTP/1.1\r\nHost: example.com\r\nX-Long: yes\r\n\r\n"
         self.assertEqual(self.status(*(head[at : at + 1] for at in range(len(head)))), 200)
 
     def test_unknown_host(self) -> None:
-        """A host that no app has gets a page that says so."""
+        """An unknown host gets a 404 page that names it."""
         answer = get(self.service.http_port, "nobody.example")
         self.assertEqual(answer.status, 404)
         self.assertIn(b"nobody.example", answer.body)
 
     def test_stopped_app(self) -> None:
-        """A stopped app's host gets 503 and the reason."""
+        """A stopped app's host gets 503."""
         answer = get(self.service.http_port, "other.example")
         self.assertEqual(answer.status, 503)
 
     def test_clients_that_do_not_read(self) -> None:
-        """They wait for themselves: the worker answers others, however a connection reached it."""
+        """Clients that don't read don't block the worker, whether handed off or proxied."""
         self.service.add("generous", self.site("generous", GENEROUS))
         for proxied in ("false", "true"):
             self.service.ood("config", "-a", "generous", "-s", "requestId", proxied)
@@ -194,7 +194,7 @@ class Clients(OneService):
             self.assertEqual(answer.body, b"ok", proxied)
 
     def test_silent_clients(self) -> None:
-        """Connections on which nothing comes keep nobody else from being served."""
+        """Silent connections don't keep other clients from being served."""
         silent = [
             socket.create_connection(("127.0.0.1", self.service.http_port)) for _ in range(200)
         ]
@@ -206,7 +206,7 @@ class Clients(OneService):
 
 
 class Deaths(OneService):
-    """Workers that die or stand still under load."""
+    """Workers that die or freeze under load."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -224,7 +224,7 @@ class Deaths(OneService):
         begun = threading.Barrier(CLIENTS + 1)
 
         def load(client: Client, owner: int) -> int:
-            """Ask again and again; return how many requests failed."""
+            """Send requests repeatedly; return how many failed."""
             begun.wait()
             for done in range(REQUESTS):
                 try:
@@ -247,7 +247,7 @@ class Deaths(OneService):
         self.assertEqual(get(self.port, "site").status, 200)
 
     def test_stopped_worker(self) -> None:
-        """What a stopped worker was handed is answered by the other one once it is killed."""
+        """Connections handed to a stopped worker go to the other worker when it is killed."""
         victim = self.workers()[0]
         os.kill(victim, signal.SIGSTOP)
         answers: list[int] = []

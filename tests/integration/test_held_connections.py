@@ -1,6 +1,4 @@
-"""Later requests on connections that a worker holds, as their visitors send them, and as a site's
-own process does in their place.
-"""
+"""Later requests on handed-off connections, sent by clients or forged by a site's process."""
 
 from __future__ import annotations
 
@@ -52,7 +50,7 @@ server.on('upgrade', (request, socket) => socket.end('HTTP/1.1 200 mine\r\n\r\n'
 server.listen(process.env.PORT);
 """
 SITE_USER = "daemon"
-"""A user that every system has, and that edges never are."""
+"""A user that exists on every system and that edges never run as."""
 FORGED = {"X-Ood-Peer": "10.9.9.9 1 80", "X-Forwarded-For": "10.9.9.9"}
 
 
@@ -74,7 +72,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.service.ood("config", "-a", "other.test", "-s", "default", "true")
 
     def test_visitors(self) -> None:
-        """What a visitor gets does not depend on what it has asked before."""
+        """A request is treated the same on a handed-off connection as on a new one."""
         self.whole_addresses()
         self.upgrades()
         self.rules()
@@ -83,12 +81,12 @@ class HeldConnectionTests(SynchronousTestCase):
         self.https_only()
 
     def test_neighbours(self) -> None:
-        """No site's process can tell another site who asks."""
+        """A site's process can't forge the client address that another site sees."""
         self.set("b.test", "allow", "10.9.9.9")
         request = b"GET / HTTP/1.1\r\nHost: b.test\r\nX-Ood-Peer: 10.9.9.9 1 80\r\n\r\n"
         self.assertIn(b" 421 ", self.spoken(request, "nobody"))
         self.assertIn(b" 403 ", self.spoken(request, "held"))
-        if os.geteuid() == 0:  # else the site is the same user as ood, and could do anything
+        if os.geteuid() == 0:  # otherwise the site runs as ood's user and could do anything
             self.assertEqual(b"closed", self.spoken(request, "made"))
         self.set("b.test", "allow", "127.0.0.1")
         self.assertEqual(200, get(self.port, "b.test", address=IPV4).status)
@@ -97,7 +95,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.assertIn(b'"ip":"0.0.0.0"', self.spoken(request, "nobody"))
         self.assertIn(b'"ip":"127.0.0.1"', self.spoken(request, "held"))
 
-    # -- how both ask
+    # -- helpers
 
     def set(self, app: str, key: str, value: str) -> None:
         self.service.ood("config", *(("-a", app) if app else ()), "-s", key, value)
@@ -106,28 +104,28 @@ class HeldConnectionTests(SynchronousTestCase):
         self.service.ood("config", *(("-a", app) if app else ()), "--unset", key)
 
     def held(self, port: int = 0) -> Client:
-        """Return a visitor whose connection a worker of a.test holds."""
+        """Return a client whose connection was handed off to a worker of a.test."""
         client = Client(port or self.port, "a.test", IPV4)
         self.addCleanup(client.__exit__)
         self.assertEqual("a.test", client.ask().json()["app"])
         return client
 
     def alike(self, client: Client, path: str = "/", **more: Any) -> Any:
-        """Ask on a held connection, and on one of its own; return what the app saw both times."""
+        """Assert that a request looks the same on a held and a new connection; return it."""
         seen = client.ask(path, **more).json()
         with Client(self.port, "a.test", IPV4) as fresh:
             self.assertEqual(fresh.ask(path, **more).json(), seen)
         return seen
 
     def spoken(self, request: bytes, visitor: str) -> bytes:
-        """Return what a process of a.test gets for a request that it sends itself."""
+        """Make a process of a.test send ``request`` to ood; return the response."""
         text = b64encode(request).decode("ascii")
         return self.held().ask(headers={"X-Speak": text, "X-As": visitor}).body
 
-    # -- visitors
+    # -- steps of test_visitors
 
     def whole_addresses(self) -> None:
-        """The host in a target counts, also in what the app sees."""
+        """The host in an absolute target overrides Host, for routing and for the app."""
         client = self.held()
         seen = self.alike(client, "http://a.test/reset", host="elsewhere.example")
         self.assertEqual(("a.test", "/reset"), (seen["headers"]["host"], seen["url"]))
@@ -135,7 +133,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.assertEqual(("b.test", "/reset"), (seen["app"], seen["url"]))
 
     def upgrades(self) -> None:
-        """What follows a refused upgrade to another site comes from the same visitor."""
+        """After a refused upgrade to another site, the client still can't forge its address."""
         self.set("b.test", "allow", "10.9.9.9")
         client = self.held()
         upgrade = {"Connection": "Upgrade", "Upgrade": "h2c"}
@@ -144,7 +142,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.unset("b.test", "allow")
 
     def rules(self) -> None:
-        """A visitor can't remove what a rule adds, nor come to another site by the app's port."""
+        """A client can't strip a rule's header, or reach another site through the app's port."""
         client, local = self.held(), self.held(self.own_port)
         self.set("a.test", "requestHeaders.X-Internal", "rule")
         self.until(lambda: "x-internal" in client.ask().json()["headers"])
@@ -155,7 +153,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.unset("a.test", "requestHeaders")
 
     def trusted_proxies(self) -> None:
-        """A proxy is believed from when it is trusted."""
+        """A change to ``trustedProxies`` applies to held connections."""
         client, told = self.held(), {"X-Forwarded-For": "203.0.113.7"}
         self.assertEqual("127.0.0.1", self.alike(client, headers=told)["ip"])
         self.set("", "trustedProxies", "127.0.0.0/8")
@@ -163,7 +161,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.unset("", "trustedProxies")
 
     def webhooks(self) -> None:
-        """What is for ood itself doesn't reach the app."""
+        """Requests for ood's webhook path don't reach the app."""
         client = self.held()
         self.set("a.test", "source", "https://git.example/a.git")
         told = self.service.ood("deploy", "a.test", "--on-push")
@@ -173,11 +171,11 @@ class HeldConnectionTests(SynchronousTestCase):
         self.assertEqual(405, client.ask(found[0]).status)
 
     def https_only(self) -> None:
-        """Visitors are sent to HTTPS as soon as a site wants it."""
+        """Held connections are redirected once the site becomes HTTPS-only."""
         client = self.held()
         self.set("a.test", "https", "only")
         self.until(lambda: client.ask().status == 308)
 
     def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until the workers have heard of a change."""
+        """Wait until a configuration change has reached the workers."""
         wait_until(condition, "a held connection is as any other")

@@ -1,4 +1,4 @@
-"""What ood advises when an app dies cures it: each hint is followed word for word."""
+"""ood's hints for failing apps work when they are followed verbatim."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from tests.support.ood import RunningOod, wait_until
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
 COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm) .*)$")
-"""What there is to type stands at the end of a hint."""
+"""The command to run comes at the end of a hint."""
 FOLLOW_SECONDS = 180
 
 
 class HintCase(SynchronousTestCase):
-    """One service on an older Node, and what it advises."""
+    """One service on the oldest available Node."""
 
     if not nodes():
         skip = "there is no node"
@@ -38,7 +38,7 @@ class HintCase(SynchronousTestCase):
         self.service.start()
 
     def follow(self, hint: str) -> None:
-        """Type what a hint says."""
+        """Run the command in a hint."""
         command = COMMAND.search(hint)
         assert command is not None, hint
         done = subprocess.run(
@@ -56,13 +56,13 @@ class HintTests(HintCase):
     """Apps that can't start."""
 
     def offer_newest(self) -> None:
-        """Let the newest Node of the tests be fetched."""
+        """Make the newest Node of the tests available for download."""
         *_, newest = nodes().values()
         version = subprocess.run([newest, "--version"], capture_output=True, text=True, check=True)
         real_wheel(self.index, version.stdout.strip().removeprefix("v"), Path(newest))
 
     def add(self, name: str, files: dict[str, str], *options: str) -> Path:
-        """Write an app and add it; it is not started."""
+        """Write an app and add it without starting it."""
         directory = self.service.directory / name
         for path, text in files.items():
             (directory / path).parent.mkdir(parents=True, exist_ok=True)
@@ -79,13 +79,13 @@ class HintTests(HintCase):
         return str(death["advice"])
 
     def cure(self, name: str, cause: str) -> None:
-        """Start an app that dies, do as ood says, and ask it for its page."""
+        """Start an app that dies, follow the hint, and assert that the app then answers."""
         self.follow(self.hint(name, cause))
         answer = get(self.service.http_port, f"{name}.localhost")
         self.assertEqual((answer.status, answer.body), (200, b"ok"), name)
 
     def test_options(self) -> None:
-        """Options of Node's reach it below npm, and keep those that were there."""
+        """Suggested Node options take effect under npm and keep the existing options."""
         package = json.dumps({"scripts": {"prestart": "true", "start": "node server.js"}})
         md4 = f"require('crypto').createHash('md4').update('x').digest('hex');{SERVER}"
         self.add("legacy", {"package.json": package, "server.js": md4})
@@ -100,7 +100,7 @@ class HintTests(HintCase):
         self.cure("heap", "heap")
 
     def test_refused_option(self) -> None:
-        """One that can't reach it is refused, with what helps."""
+        """A Node option that can't be passed through npm is refused, with a hint."""
         package = json.dumps({"scripts": {"start": "node server.js; true"}})
         self.add("stack", {"package.json": package, "server.js": SERVER})
         done = self.service.run("config", "-a", "stack", "-s", "nodeArgs", "--stack-size=2000")
@@ -108,7 +108,7 @@ class HintTests(HintCase):
         self.assertIn("-s interpreter node -s script", done.stderr)
 
     def test_start_scripts(self) -> None:
-        """TypeScript by what the site has for it, and a shell script from Windows."""
+        """Hints fix a TypeScript entry point (with the site's tsx) and a script with CRLFs."""
         tsx = f'#!/bin/sh\nexec node -e "{SERVER}"\n'
         files = {"package.json": '{"type": "module"}', "main.ts": "let a: number = 1"}
         files["node_modules/.bin/tsx"] = tsx
@@ -124,7 +124,7 @@ class HintTests(HintCase):
         self.cure("program", "line-ends")
 
     def test_node_version(self) -> None:
-        """What this Node can't do yet is done by a newer one."""
+        """An app that needs a newer Node is fixed by the hint to use one."""
         self.offer_newest()
         newer = f"const {{promise}} = Promise.withResolvers();{SERVER}"
         self.add("newer", {"server.js": newer})
@@ -135,7 +135,7 @@ class HintTests(HintCase):
         self.assertIn("esm", self.service.json("node")["versions"][1]["apps"])
 
     def test_module_kinds(self) -> None:
-        """A package.json that says the other kind."""
+        """Hints fix a package.json with the wrong module ``type``."""
         package = json.dumps({"type": "commonjs"})
         served = SERVER.replace("require('http')", "http")
         self.add("es", {"package.json": package, "server.js": f"import http from 'http';{served}"})
@@ -144,7 +144,7 @@ class HintTests(HintCase):
         self.cure("cjs", "module-kind")
 
     def test_dependencies(self) -> None:
-        """Missing packages are installed, and native ones built for the Node that runs them."""
+        """Hints install missing packages and rebuild native ones for the Node in use."""
         dep = json.dumps({"name": "dep", "version": "1.0.0"})
         package = json.dumps({"dependencies": {"dep": "file:./dep"}})
         files = {"dep/package.json": dep, "dep/index.js": "", "package.json": package}
@@ -167,7 +167,7 @@ class HintTests(HintCase):
         self.cure("native", "native-module")
 
     def test_surroundings(self) -> None:
-        """A variable that is not set, and a file that belongs to somebody else."""
+        """Hints fix an unset variable, a file owned by another user, and a missing directory."""
         wants = "if (!process.env.API_KEY) throw new Error('API_KEY is not set');"
         self.add("variable", {"server.js": wants + SERVER})
         self.cure("variable", "variable")
@@ -176,14 +176,14 @@ class HintTests(HintCase):
             write = "require('fs').appendFileSync(__dirname + '/data/visits', 'x');"
             files = {"server.js": write + SERVER, "data/visits": ""}
             self.add("barred", files, "--user", "nobody")
-            self.service.ood("config", "-a", "barred", "-s", "node", "lts")  # one it can reach
+            self.service.ood("config", "-a", "barred", "-s", "node", "lts")  # a Node it can read
             self.cure("barred", "not-allowed")
             write = "require('fs').appendFileSync(__dirname + '/var/visits', 'x');"
             self.add("absent", {"server.js": write + SERVER})
             self.cure("absent", "no-file")
 
     def test_begun_database(self) -> None:
-        """What a first start has left half made doesn't hide what was wrong."""
+        """Errors from a half-created database don't hide the first start's cause of death."""
         begins = """const fs = require('fs');
 if (fs.existsSync('site.db')) throw new Error('SQLITE_ERROR: table posts already exists');
 fs.writeFileSync('site.db', 'half');
@@ -196,12 +196,12 @@ process.exit(3);
         self.assertIn("status 3", self.service.ood("why", "begun", "-n", "2"))
 
     def deaths(self, name: str) -> list[dict[str, Any]]:
-        """Return what is told of an app's deaths."""
+        """Return an app's death reports."""
         found: list[dict[str, Any]] = self.service.json("why", name)["deaths"]
         return found
 
     def test_settings(self) -> None:
-        """Settings that keep an app from starting: what ood advises mends them."""
+        """Hints fix settings that keep an app from starting."""
         late = f"setTimeout(() => {{ {SERVER} }}, 2500);"
         self.add("late", {"server.js": late})
         self.service.ood("config", "-a", "late", "-s", "listenTimeout", "1s")
@@ -215,7 +215,7 @@ process.exit(3);
         self.cure("option", "bad-option")
 
     def mend(self, check: str, part: str) -> None:
-        """Do as ``ood doctor`` says about one finding, which must be gone then."""
+        """Apply the fix for one ``ood doctor`` finding and assert that the finding is gone."""
         findings = json.loads(self.service.run("--json", "doctor").stdout)["findings"]
         (fix,) = {one["fix"] for one in findings if one["check"] == check and part in one["text"]}
         self.follow(fix)
@@ -224,7 +224,7 @@ process.exit(3);
         self.assertEqual([one for one in left if one["level"] != "ok"], [])
 
     def test_doctor(self) -> None:
-        """What the doctor finds is mended by what it says."""
+        """The fixes that ``ood doctor`` suggests resolve its findings."""
         self.add("mended", {"server.js": SERVER})
         self.service.ood("start", "mended")
         (self.service.home / "api-token").chmod(0o644)
@@ -236,7 +236,7 @@ process.exit(3);
             self.service.ood("delete", "mended", "--purge")
 
     def test_twice(self) -> None:
-        """A port that an app takes twice: the second call is named as what has to go."""
+        """If an app listens twice on its port, the hint says to remove one of the calls."""
         server = f"const s = {SERVER}"
         again = "require('http').createServer(() => {}).listen(process.env.PORT);"
         directory = self.add("twice", {"server.js": server + again})
@@ -246,10 +246,10 @@ process.exit(3);
 
 
 class SourceHintTests(HintCase):
-    """Commands that are refused: what they advise does what was wanted."""
+    """The hint of a refused command achieves what the user wanted."""
 
     def write(self, name: str, **files: str) -> str:
-        """Write sources; ``_`` in a name is a dot, ``__`` a slash."""
+        """Write source files; ``_`` in a name stands for a dot and ``__`` for a slash."""
         for path, text in files.items():
             place = self.service.directory / name / path.replace("__", "/").replace("_", ".")
             place.parent.mkdir(parents=True, exist_ok=True)
@@ -263,7 +263,7 @@ class SourceHintTests(HintCase):
         self.follow(done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": "))
 
     def test_commands(self) -> None:
-        """Each refusal of init, start, deploy, rollback and scale, in the life of one site."""
+        """The hints work for refusals of init, start, deploy, rollback and scale."""
         for name in ("shop", "files"):
             self.addCleanup(self.service.run, "delete", name, "--purge")
         one, two = self.write("one", server_js=SERVER), self.write("two", server_js=SERVER)

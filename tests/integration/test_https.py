@@ -83,7 +83,7 @@ class HttpsTests(SynchronousTestCase):
         return run("curl", "-sk", "--resolve", where, *options, f"https://{host}:{port}/")
 
     def test_clients(self) -> None:
-        """Curl with each version, openssl and Node get right answers; the app knows of HTTPS."""
+        """HTTPS works for curl (HTTP/1.1, HTTP/2, TLS 1.2), openssl and Node; the app sees it."""
         body = "x" * 100_000
         with RunningOod() as service:
             service.add("site", directory(service, "site", TELLING))
@@ -103,7 +103,7 @@ class HttpsTests(SynchronousTestCase):
             self.openssl(service)
 
     def test_strict_transport_security(self) -> None:
-        """Said over HTTPS only, and only where it is wanted; plain HTTP leads to HTTPS."""
+        """HSTS is sent only if configured and only over HTTPS; plain HTTP redirects."""
         name = "site.ood-test.com"
         with RunningOod() as service:
             service.add("site", directory(service, "site", TELLING), "--domain", name)
@@ -117,10 +117,10 @@ class HttpsTests(SynchronousTestCase):
             self.assertNotIn("strict-transport-security", plain.lower())
 
     def test_resumption(self) -> None:
-        """A client that comes again resumes its session, by each version of TLS."""
+        """A returning client resumes its session with both TLS 1.2 and TLS 1.3."""
         with RunningOod() as service:
             service.add("site", directory(service, "site", TELLING))
-            # Without a limit, each connection from this machine may be another client's.
+            # Without a rate limit, each local connection may be treated as a different client.
             service.ood("config", "-a", "site", "-s", "rateLimit", "1000/s")
             for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
                 context = unverified()
@@ -133,7 +133,7 @@ class HttpsTests(SynchronousTestCase):
     def ask(
         self, service: RunningOod, context: ssl.SSLContext, session: ssl.SSLSession | None
     ) -> tuple[bool | None, ssl.SSLSession | None]:
-        """Send a request; return whether a session was resumed, and the one to come back with."""
+        """Send a request; return whether the session was resumed, and the session to reuse."""
         sock = socket.create_connection(("127.0.0.1", service.https_port), SECONDS)
         with context.wrap_socket(sock, server_hostname="site.localhost", session=session) as wire:
             wire.sendall(b"GET / HTTP/1.1\r\nHost: site.localhost\r\nConnection: close\r\n\r\n")
@@ -142,7 +142,7 @@ class HttpsTests(SynchronousTestCase):
             return wire.session_reused, wire.session
 
     def openssl(self, service: RunningOod) -> None:
-        """Ask with a client that shows what it gets."""
+        """Send a request with ``openssl s_client``, if it is installed."""
         if shutil.which("openssl") is None:
             return
         request = "GET / HTTP/1.1\nHost: site.localhost\nConnection: close\n\n"
@@ -152,7 +152,7 @@ class HttpsTests(SynchronousTestCase):
         self.assertIn('"encrypted":true', output)
 
     def test_restarts_under_load(self) -> None:
-        """Workers are replaced under clients of every style, and none of them notices."""
+        """Restarts under HTTPS load of every style fail no request and close no connection."""
         context = unverified()
         with RunningOod() as service:
             service.add("site", directory(service, "site", SERVER), "--instances", "2")
@@ -171,7 +171,7 @@ class HttpsTests(SynchronousTestCase):
         return load.requests >= count
 
     def test_passthrough(self) -> None:
-        """A Node app with a certificate of its own gets its connections as they come."""
+        """With TLS passthrough, a Node app terminates TLS with its own certificate."""
         with RunningOod() as service:
             own = directory(service, "own", OWN_TLS)
             certificate = make_certificate("own.localhost")
@@ -184,7 +184,7 @@ class HttpsTests(SynchronousTestCase):
             self.assertEqual(answer, "own TLSv1.3 127.0.0.1")
 
     def test_a_port_that_is_taken(self) -> None:
-        """The service says which setting it is about."""
+        """If the HTTPS port is taken, the service's error names the setting."""
         with RunningOod() as first:
             second = RunningOod()
             second.https_port = first.https_port

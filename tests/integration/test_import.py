@@ -1,4 +1,4 @@
-"""What PM2 7 wrote by itself (``pm2 start FILE && pm2 save``) is imported by the real service."""
+"""The real service imports files recorded from PM2 7 (``pm2 start FILE && pm2 save``)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.ood import RunningOod
 
 RECORDED = Path(__file__).parents[1] / "cli" / "pm2"
 WHERE = "/srv/apps"
-"""Where the recorded apps were."""
+"""The apps' directory in the recorded files."""
 SERVER = """
 const { NODE_ENV, GREETING } = process.env;
 require('http').createServer((q, r) => r.end(`${NODE_ENV} ${GREETING}`)).listen(process.env.PORT);
@@ -49,7 +49,7 @@ NPM = {"script": "start", "interpreter": "npm", "args": []}
 
 
 class ImportTests(SynchronousTestCase):
-    """One service, and the apps that the files name."""
+    """One service, and the apps that the recorded files refer to."""
 
     if not nodes():
         skip = "there is no node"
@@ -67,14 +67,14 @@ class ImportTests(SynchronousTestCase):
             path = self.apps / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-            if getuid() == 0:  # the apps run as its owner
+            if getuid() == 0:  # apps run as the directory's owner
                 shutil.chown(path.parent, "nobody")
         if getuid() == 0:
             shutil.chown(self.apps, "nobody")
         self.service.start()
 
     def file(self, name: str) -> str:
-        """Return a recorded file, as if it had been recorded here."""
+        """Copy a recorded file with its paths and user adapted; return the copy's path."""
         text = (RECORDED / name).read_text().replace(WHERE, str(self.apps))
         path = self.apps / name
         path.write_text(text.replace('"username": "dev"', f'"username": "{self.user()}"'))
@@ -85,13 +85,13 @@ class ImportTests(SynchronousTestCase):
         return pwd.getpwuid(getuid()).pw_name
 
     def imported(self, *arguments: str) -> dict[str, list[str]]:
-        """Import; return what is said of each app."""
+        """Run ``ood import``; return the notes for each app."""
         results = self.service.json("import", *arguments)
         self.assertEqual([one["error"] for one in results], [None] * len(results))
         return {one["name"]: one["notes"] for one in results}
 
     def check(self, name: str, expected: dict[str, Any], cwd: str) -> None:
-        """Compare an app's configuration."""
+        """Assert that an app has the expected configuration."""
         found = self.service.json("config", "-a", name, "--get")
         self.assertEqual({key: found[key] for key in expected}, expected, name)
         self.assertEqual(found["cwd"], str(self.apps / cwd))
@@ -105,7 +105,7 @@ class ImportTests(SynchronousTestCase):
         self.assertEqual(get(self.service.http_port, "web.localhost").body, b"production hello")
 
     def test_ecosystem(self) -> None:
-        """Cluster, fork, another interpreter, npm; with --env production."""
+        """An ecosystem file with cluster, fork, Python and npm apps is imported with --env."""
         notes = self.imported(self.file("ecosystem.config.js"), "--env", "production")
         self.check_all()
         web = {note.partition(":")[0] for note in notes["web"]}
@@ -113,7 +113,7 @@ class ImportTests(SynchronousTestCase):
         self.assertEqual(len(notes["worker"]), 1, notes["worker"])
 
     def test_dump(self) -> None:
-        """What ``pm2 save`` wrote has an entry for each process, and the shell's variables."""
+        """A ``pm2 save`` dump imports despite its per-process entries and shell variables."""
         notes = self.imported(self.file("ecosystem.dump.pm2"))
         self.check_all()
         self.assertEqual(self.service.json("config", "-a", "web", "-g", "user"), self.user())
@@ -123,7 +123,7 @@ class ImportTests(SynchronousTestCase):
         self.assertIn("imported: NODE_ENV, GREETING", " ".join(notes["web"]))
 
     def test_single(self) -> None:
-        """One app on every processor of that machine, by its ecosystem file and by its dump."""
+        """An app with one instance per CPU is imported from its ecosystem file and its dump."""
         expected = {
             "script": "web/server.js",
             "cronRestart": "15 3 * * 0",

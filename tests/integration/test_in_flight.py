@@ -28,11 +28,11 @@ http.createServer((request, response) => {
   }, 20);
 }).listen(process.env.PORT);
 """
-"""Requests for /held are counted in a file, and answered once there is another one."""
+"""Counts requests for /held in the file ``begun`` and answers them once ``go`` exists."""
 
 
 class InFlightTests(SynchronousTestCase):
-    """One app; each client waits for an answer when a worker is killed."""
+    """One app; every client is waiting for a response when a worker is killed."""
 
     if not nodes():
         skip = "there is no node"
@@ -50,7 +50,7 @@ class InFlightTests(SynchronousTestCase):
         return [one["pid"] for one in self.service.json("status", "site")["workers"]]
 
     def kill_meanwhile(self, method: str, **headers: str) -> tuple[int, list[str]]:
-        """Ask by every client, kill a worker; return its process id and what they got."""
+        """Kill a worker while all clients wait; return its pid and each client's result."""
         begun = self.site / "begun"
         (victim, *_) = self.workers()
 
@@ -83,13 +83,13 @@ class InFlightTests(SynchronousTestCase):
         self.all_are_answered(Connection="close")
 
     def test_never_handed_off(self) -> None:
-        """With ``handoff: never`` the edge proxies kept connections, too: no GET fails."""
+        """With ``handoff: never`` the edge also proxies keep-alive connections: no GET fails."""
         self.service.ood("config", "-a", "site", "-s", "handoff", "never")
         self.service.ood("restart", "site")
         self.all_are_answered()
 
     def test_post(self) -> None:
-        """A POST may have had an effect: it fails if it was in flight in the one that died."""
+        """A POST in flight in the killed worker gets 502, since it may have had an effect."""
         other = f"from {self.workers()[1]}"
         _, answers = self.kill_meanwhile("POST", Connection="close")
         lost = [one for one in answers if one == "502"]
@@ -97,7 +97,7 @@ class InFlightTests(SynchronousTestCase):
         self.assertEqual(answers.count(other) + len(lost), CLIENTS, answers)
 
     def test_handed_off(self) -> None:
-        """A connection that a worker holds ends with it; the other worker's do not."""
+        """The killed worker's handed-off connections are lost; the other worker's are not."""
         victim, answers = self.kill_meanwhile("GET")
         (other,) = {one for one in answers if one.startswith("from ")}
         self.assertNotEqual(other, f"from {victim}")

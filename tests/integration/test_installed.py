@@ -1,4 +1,4 @@
-"""The package below a real systemd, with a site that needs a database."""
+"""The Debian package under a real systemd, with a site that needs a database."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class InstalledTests(SynchronousTestCase):
         self.addCleanup(shutil.rmtree, self.given)
 
     def write_site(self) -> None:
-        """Write the site's archive, with its packages: it is installed without a network."""
+        """Write the site's archive, including its packages: the container has no network."""
         site = self.given / "site"
         site.mkdir()
         (site / "server.js").write_text(SERVER)
@@ -44,7 +44,7 @@ class InstalledTests(SynchronousTestCase):
         run("tar", "-czf", self.given / "site.tar.gz", "-C", self.given, "site")
 
     def test_notes(self) -> None:
-        """Its data is there after each step, and on another server as of the last backup."""
+        """A site stores data, and a restore on a new server has the data of the last backup."""
         self.write_site()
         shutil.copy(build(ROOT, self.given / "dist"), self.given / "ood.deb")
         found = json.loads(container.run("tests.integration.installed", {}, self.given))

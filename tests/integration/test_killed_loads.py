@@ -1,6 +1,6 @@
-"""Loads of dumps into real databases, while ood, the server or the command is killed.
+"""Load dumps into real databases while killing ood, the database server or the command.
 
-``OOD_LOAD_KILLS`` says how many are tried with each engine.
+``OOD_LOAD_KILLS`` sets the number of kills per engine.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ KILLS = int(os.environ.get("OOD_LOAD_KILLS", "0"))
 SEED = int(os.environ.get("OOD_TEST_SEED", "27"))
 VICTIMS = ("ood", "server", "command")
 LOAD_SECONDS = 0.3
-"""How long a load takes, once it has begun."""
+"""Approximate duration of a load once it has started."""
 TABLES, ROWS = 40, 500
 MISSING = NO_MARIADB or NO_REDIS or ("" if KILLS else "OOD_LOAD_KILLS is not set")
 
 
 class KilledLoadTests(SynchronousTestCase):
-    """A site with one of two states, each of which has a dump."""
+    """A site whose database alternates between two states, each with a dump."""
 
     skip = MISSING or ("this machine's own server would be killed" if SYSTEMD.is_dir() else None)
     notes: ClassVar = {"mariadb": "mariadb/pid", "redis": "redis/*/pid"}
@@ -45,7 +45,7 @@ class KilledLoadTests(SynchronousTestCase):
         self.random = random.Random(SEED)
 
     def ask(self, engine: str, text: str) -> str:
-        """Return what the site gets for ``text``; nothing if the server doesn't run."""
+        """Run ``text`` with the site's login; return the output, or "" if the server is down."""
         known = json.loads((self.service.home / "databases.json").read_text())
         login = known["apps"]["shop"][engine]
         port, password = str(login["port"]), login["password"]
@@ -112,14 +112,14 @@ class KilledLoadTests(SynchronousTestCase):
         print(engine, found)
 
     def begun(self, load: subprocess.Popen[bytes]) -> None:
-        """Wait until a command has its dump loaded."""
+        """Wait until the command has started loading its dump."""
         places = ("mariadb/before/*.sql", "redis/*/dump.rdb.new")
         while load.poll() is None:
             if any(any(self.service.home.glob(f"databases/{place}")) for place in places):
                 return
 
     def kill(self, victim: str, engine: str, load: subprocess.Popen[bytes]) -> None:
-        """End a process by SIGKILL, and have ood run again."""
+        """SIGKILL the victim, and restart ood if it was the victim."""
         if victim == "command":
             load.kill()
         elif victim == "ood":
@@ -131,9 +131,9 @@ class KilledLoadTests(SynchronousTestCase):
             os.kill(int(noted.read_text("ascii").split()[0]), signal.SIGKILL)
 
     def test_mariadb(self) -> None:
-        """What was there is there again, or what was loaded; never a part of it."""
+        """MariaDB ends up with either the old data or the dump, never a mixture."""
         self.check("mariadb")
 
     def test_redis(self) -> None:
-        """The same for Redis."""
+        """Redis ends up with either the old data or the dump, never a mixture."""
         self.check("redis")

@@ -1,4 +1,4 @@
-"""ood is killed without a systemd that ends what it had started: the next one goes on with it."""
+"""When ood is killed without systemd, the next service adopts the running workers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.ood import OOD, RunningOod, wait_until
 
 KEEP_ALIVE, SHORT = 12, 4
 TICKS = "let count = 0; setInterval(() => console.log(`tick ${++count} ${process.pid}`), 20);"
-"""Writes lines that can be counted."""
+"""Logs numbered lines."""
 
 SCRIPT = """
 const { spawn, fork } = require('child_process');
@@ -55,7 +55,7 @@ http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_fo
 
 
 def lives(pid: int) -> bool:
-    """Tell whether a process runs; nobody may have asked for the end of one that does not."""
+    """Return whether a process is running; an unreaped zombie is not."""
     try:
         return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
@@ -75,7 +75,7 @@ class KilledServiceTests(SynchronousTestCase):
         return [one["pid"] for one in self.service.json("status", app)["workers"]]
 
     def ask(self, name: str) -> Any:
-        """Return the processes of an app."""
+        """Return the JSON that an app responds with, usually its pids."""
         return json.loads(get(self.service.http_port, name).body)
 
     def kill(self) -> None:
@@ -83,12 +83,12 @@ class KilledServiceTests(SynchronousTestCase):
         (self.service.home / "run" / "api.json").unlink()
 
     def ticks(self, pid: int) -> list[int]:
-        """Return what a worker counted in its log."""
+        """Return the tick numbers that a worker has logged."""
         log = self.service.ood("log", "site", "-n", "10000")
         return [int(one) for one in re.findall(rf"tick (\d+) {pid}\b", log)]
 
     def test_under_load(self) -> None:
-        """Twice in a row: same processes, no connection closed or refused, no line missing."""
+        """Two kills in a row keep the same workers and lose no connection or log line."""
         self.service.add_script("site", SERVER + TICKS, "--instances", "2")
         before = self.pids()
         load = Load(self.service.http_port, KEEP_ALIVE, 2)
@@ -113,7 +113,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
 
     def test_looked_after(self) -> None:
-        """Programs of every kind keep all their processes, and are replaced when they die."""
+        """Adopted Node and Python workers keep their children; one that dies is replaced."""
         self.service.add_script("script.example", SCRIPT)
         program = self.service.directory / "program"
         program.mkdir()
@@ -135,7 +135,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertIn("unknown exit status", self.service.ood("why", "program.example"))
 
     def test_died_meanwhile(self) -> None:
-        """A worker that died while there was no ood is replaced."""
+        """A worker that died while ood was down is replaced."""
         self.service.add_script("site", SERVER, "--instances", "2")
         dead, alive = self.pids()
         self.kill()
@@ -149,7 +149,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertIn(alive, self.pids())
 
     def test_stopping(self) -> None:
-        """Killed while it stops, as by an impatient systemd: workers end, told just once."""
+        """If ood is killed while stopping, as by a systemd timeout, workers get one SIGTERM."""
         self.service.add_script("site", SAVES)
         (worker,) = self.pids()
         os.kill(self.service.pid, signal.SIGTERM)
@@ -161,7 +161,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertEqual(saved.read_text(), "once, to its end")
 
     def test_deployment_under_way(self) -> None:
-        """All workers run the release that the app has, not the one that was tried."""
+        """After a kill during a deployment, all workers run the previous release."""
         source = self.service.directory / "source"
         source.mkdir()
         (source / "server.js").write_text(RELEASE.format(1))
@@ -184,7 +184,7 @@ class KilledServiceTests(SynchronousTestCase):
         )
 
     def begun(self, *command: str) -> subprocess.Popen[bytes]:
-        """Return a command of ood's that runs."""
+        """Start an ``ood`` command in the background."""
         return subprocess.Popen(
             [*OOD, *command],
             env=self.service.environment,
@@ -193,9 +193,9 @@ class KilledServiceTests(SynchronousTestCase):
         )
 
     def test_restart_under_way(self) -> None:
-        """No worker is doubled or left over, and whoever comes anew is served.
+        """A kill during a restart leaves the right number of workers and fails no new client.
 
-        Idle connections that were on their way from one worker to another end with the edges.
+        Idle connections that were moving between workers are lost with the edges.
         """
         self.service.add_script("site", SERVER, "--instances", "3")
         load = Load(self.service.http_port, 0, SHORT)
@@ -215,6 +215,6 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
 
     def serving(self) -> set[int]:
-        """Return the workers that answer."""
+        """Return the pids of the online workers."""
         workers = self.service.json("status", "site")["workers"]
         return {one["pid"] for one in workers if one["state"] == "online"}

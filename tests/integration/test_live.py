@@ -1,4 +1,4 @@
-"""Events, the state and a log-in, as a page sees them, of the real service with a real app."""
+"""Events, state and login as the web page uses them, with the real service and a real app."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ require("http").createServer((_, response) => response.end("ok")).listen(process
 
 
 class LiveTests(SynchronousTestCase):
-    """One service, one app, one browser."""
+    """One service with one app."""
 
     def setUp(self) -> None:
         if shutil.which("node") is None:
@@ -58,7 +58,7 @@ class LiveTests(SynchronousTestCase):
                 fields.clear()
 
     def test_a_death_is_seen(self) -> None:
-        """A page that is logged in sees a worker die and its successor answer; so does status."""
+        """A logged-in page gets events and status for a worker's death and its replacement."""
         cookie, key = self.log_in()
         answer = self.ask("GET", f"/api/v1/events?key={key}", Cookie=cookie)
         self.assertEqual(answer.status, 200)
@@ -80,11 +80,11 @@ class LiveTests(SynchronousTestCase):
                 fresh = [one["pid"] for one in data["apps"]["shop"]["workers"]]
         told = {key: death["data"][key] for key in ("pid", "signal", "code")}
         self.assertEqual(told, {"pid": worker["pid"], "signal": "SIGKILL", "code": None})
-        self.assertEqual(states[-2:], ["launching", "online"])  # it may have died young
+        self.assertEqual(states[-2:], ["launching", "online"])  # a quick death adds states
         self.assertNotIn(worker["pid"], fresh[:1])
 
     def test_sessions_end_with_the_service(self) -> None:
-        """After a restart of ood a session is worth nothing, and the refusal says what to do."""
+        """A session is invalid after ood restarts, and the error says how to log in again."""
         cookie, key = self.log_in()
         page = {"Cookie": cookie, "X_Ood_Key": key, "X_Requested_With": "ood"}
         self.assertEqual(self.ask("GET", "/api/v1/apps", **page).status, 200)
@@ -95,7 +95,7 @@ class LiveTests(SynchronousTestCase):
         self.assertIn("ood web", json.loads(answer.read())["error"]["hint"])
 
     def test_metrics(self) -> None:
-        """A scrape without the token, if that is wanted, has what the examples ask for."""
+        """With loopback access, a scrape without a token has every metric the examples use."""
         self.assertEqual(self.ask("GET", "/metrics").status, 401)
         self.service.ood("config", "--set", "metricsAccess", "loopback")
         for connection in ("keep-alive", "close"):
@@ -109,7 +109,7 @@ class LiveTests(SynchronousTestCase):
             "ood_access_log_",
             "ood_cluster_",
             "ood_upstream_",
-        )  # nothing uses these
+        )  # features unused here
         wanted = {name for name in wanted if not name.startswith(absent)}
 
         def missing() -> set[str]:
@@ -119,7 +119,7 @@ class LiveTests(SynchronousTestCase):
         wait_until(lambda: not missing(), "everything is measured")
 
     def test_a_restart_goes_on(self) -> None:
-        """A restart is told while it goes on, and resumed from where a reader was."""
+        """A restart emits progress events, and a reader can resume from Last-Event-ID."""
         token = (self.service.home / "api-token").read_text().strip()
         shown = {"Authorization": f"Bearer {token}"}
         events = self.events(self.ask("GET", "/api/v1/events?kinds=restart,status", **shown))

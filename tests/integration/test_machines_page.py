@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 
 
 class MachinesPageTests(SynchronousTestCase):
-    """What is there only if there are several machines."""
+    """The parts of the page that appear only in a cluster."""
 
     def setUp(self) -> None:
         self.browser = Browser()
@@ -41,7 +41,7 @@ class MachinesPageTests(SynchronousTestCase):
         self.page.locator(f"main[data-view='{view}']").wait_for()
 
     def test_page(self) -> None:
-        """Machines, workers, lines and events of all of them; and one that stops answering."""
+        """The page shows all machines' workers, logs and events, and flags one that goes down."""
         self.page.locator("nav").get_by_text("Machines").click()
         self.page.locator("tbody tr", has_text="server3").get_by_text("online").wait_for()
         self.show(f"#/apps/{APP}/workers")

@@ -1,4 +1,4 @@
-"""What a site's processes may do to ood: whatever it is, nobody else notices."""
+"""A misbehaving site process can't disturb ood or other sites."""
 
 import json
 import shutil
@@ -23,11 +23,11 @@ else require('http').createServer((request, response) => {{
 }}).listen(process.env.PORT);
 """
 VISITORS = 8
-"""Enough that each edge gets some."""
+"""Enough to reach every edge."""
 
 
 class MisdeedTests(SynchronousTestCase):
-    """One service with a site that does wrong, and its neighbour, which has to be served."""
+    """One service with a rogue site and a neighbour that must keep being served."""
 
     if shutil.which("node") is None:
         skip = "there is no node"
@@ -40,7 +40,7 @@ class MisdeedTests(SynchronousTestCase):
             self.service.add_script(name, SERVER)
 
     def test_all(self) -> None:
-        """After each misdeed visitors and commands are served, and at the end the service ends."""
+        """Clients and commands are served after each misdeed, and the service still stops."""
         for misdeed in (
             self.sockets_that_linger,
             self.visitors_that_linger,
@@ -56,11 +56,11 @@ class MisdeedTests(SynchronousTestCase):
         return get(self.service.http_port, f"{name}.localhost", path).body
 
     def sockets_that_linger(self) -> None:
-        """The service does not wait for a socket that a site made."""
+        """The service doesn't block on closing a lingering socket that a site created."""
         self.visit("rogue", "/own%20sockets")
 
     def visitors_that_linger(self) -> None:
-        """Nor does an edge for one that a site was given."""
+        """An edge doesn't block on closing a handed-off socket that a site made linger."""
         self.service.add_script("slow", SERVER, "--env", "WHAT=visitors")
         for _ in range(VISITORS):
             client = socket.create_connection(
@@ -71,24 +71,24 @@ class MisdeedTests(SynchronousTestCase):
             self.assertEqual(client.recv(1), b"\0")
 
     def no_sockets(self) -> None:
-        """Descriptors that are no sockets are closed."""
+        """Descriptors that aren't sockets are closed."""
         descriptors = Path(f"/proc/{self.service.pid}/fd")
         before = len(list(descriptors.iterdir()))
         self.costs_its_worker("/no%20sockets")
         wait_until(lambda: len(list(descriptors.iterdir())) <= before, "all are closed")
 
     def huge_numbers(self) -> None:
-        """What no process can have is not believed."""
+        """An impossible memory report is a protocol violation."""
         self.costs_its_worker("/huge%20memory")
 
     def costs_its_worker(self, misdeed: str) -> None:
-        """Do what breaks the protocol: the site's worker is replaced, and its log says why."""
+        """Break the protocol, and assert that the worker is replaced and the log says why."""
         pid = self.worker()
         self.assertRaises(ConnectionError, self.visit, "rogue", misdeed)
         wait_until(lambda: self.worker() not in (None, pid), "the worker is replaced")
         self.assertIn("broke the join protocol", self.service.ood("log", "rogue"))
 
     def worker(self) -> int | None:
-        """Return the process that serves for the site."""
+        """Return the pid of the rogue site's online worker."""
         workers = self.service.json("status", "rogue")["workers"]
         return next((one["pid"] for one in workers if one["state"] == "online"), None)

@@ -1,6 +1,6 @@
-"""Sites that move between two services, through a real SSH server.
+"""Move sites between two services through a real SSH server.
 
-With ``OOD_MOVE_KILLS=50``, the command or one of the services is killed at so many moments.
+``OOD_MOVE_KILLS=50`` also kills the command or one of the services that many times.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ KILLS = int(os.environ.get("OOD_MOVE_KILLS", "0"))
 SEED = int(os.environ.get("OOD_MOVE_SEED", "27"))
 NOTES = 3
 PAUSE_SECONDS = 0.05
-"""Between what one visitor writes."""
+"""Pause between the writing client's requests."""
 SERVER = """
 const fs = require('fs');
 const { execFileSync } = require('child_process');
@@ -43,16 +43,16 @@ require('http').createServer((request, response) => {
   response.end(JSON.stringify({ text: `${fs.readdirSync(uploads).length}${notes}` }));
 }).listen(process.env.PORT);
 """
-"""A site with notes, in files and in a database if it has one."""
+"""A site that stores notes in files, and in its database if it has one."""
 AS = ("--user", "nobody") if os.geteuid() == 0 else ()
 HAS_DATABASE = not NO_POSTGRES and not (os.geteuid() == 0 and SYSTEMD.is_dir())
-"""Root's databases are in the machine's own server, which both services would use."""
+"""As root, both services would share the machine's own database server."""
 
 
 class MoveCase(SynchronousTestCase):
     """Two machines, the first of which has a site.
 
-    :cvar database: whether the site has one.
+    :cvar database: whether the site has a database.
     """
 
     database = False
@@ -84,7 +84,7 @@ class MoveCase(SynchronousTestCase):
         return str(get(machine.http_port, HOST, path).json()["text"])
 
     def types(self) -> list[str]:
-        """Return what the site is on each machine; empty: it isn't there."""
+        """Return the site's app type on each machine, or "" where it is absent."""
         documents = [
             json.loads((one.home / "config.json").read_text()) for one in (self.old, self.new)
         ]
@@ -94,7 +94,7 @@ class MoveCase(SynchronousTestCase):
 
 class MoveTests(MoveCase):
     def test_moved(self) -> None:
-        """Visitors wait, but get no error, and nothing that they write is lost."""
+        """During a move clients wait but get no errors, and none of their writes is lost."""
         self.new.ood("init", HOST, "--upstream", "127.0.0.1:1")
         refused = self.old.run("move", HOST, f"other:{self.new.home}")
         self.assertIn(f"other: there is an app {HOST}", refused.stderr)
@@ -133,11 +133,11 @@ class KilledTests(MoveCase):
         skip = "OOD_MOVE_KILLS is not set"
 
     def test_killed(self) -> None:
-        """The site is on one machine, whole, whatever was killed; and it can move again."""
+        """After any kill, the site is intact on exactly one machine and can move again."""
         chance, here, there = random.Random(SEED), self.old, self.new
         whole = self.ask(here)
         seconds = 0.0
-        for number in range(-2, KILLS):  # the first two show how long they take
+        for number in range(-2, KILLS):  # the first two measure the duration
             victim = chance.choice(("command", "here", "there"))
             moment = chance.uniform(0, seconds)
             began = time.monotonic()
@@ -155,13 +155,13 @@ class KilledTests(MoveCase):
                 here, there = there, here
 
     def is_settled(self) -> bool:
-        """Whether one machine has the site, and nothing else is on its way."""
+        """Return whether exactly one machine runs the site and no move is in progress."""
         moves = [one.home / "moves" for one in (self.old, self.new)]
         under_way = [path for place in moves for path in place.glob("*/")]
         return self.types().count("node") == 1 and not under_way
 
     def kill_during(self, here: RunningOod, there: RunningOod, victim: str, seconds: float) -> None:
-        """Kill one part of a move, and start it again if it is a service."""
+        """Kill one party to a move, and restart it if it is a service."""
         with subprocess.Popen(
             [*OOD, "move", HOST, f"other:{there.home}"],
             env=here.environment,

@@ -1,4 +1,4 @@
-"""Apps that ran well by ``node server.js`` and behind another proxy do so under ood."""
+"""Apps that worked with ``node server.js`` behind another proxy also work under ood."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ process.once('SIGINT', () => server.close((error) => {
 }));
 process.on('beforeExit', () => fs.appendFileSync('saved', ' beforeExit'));
 """
-"""It may be told once only, and leaves its end to Node."""
+"""An app that handles SIGINT only once, and exits when its event loop is empty."""
 VISITOR = "127.0.0.2"
-"""Another address than that of whoever else connects to an app."""
+"""A source address that no other client of the app uses."""
 HANDOFFS = ("guard", "never", "cluster")
-"""Ways into Node; the first is the usual one."""
+"""The hand-off modes; the first is the usual one."""
 MADE_UP = ("X-Forwarded-For", "X-Real-IP", "x-forwarded_host", "Forwarded", "X-Forwarded-Prefix")
 
 
 def curl(*arguments: str) -> str:
-    """Ask as a visitor who makes up who he is; return head and body of the answer."""
+    """Send a request with forged forwarding headers; return the response's head and body."""
     headers = [part for name in MADE_UP for part in ("-H", f"{name}: 192.0.2.66")]
     command = ["curl", "-ski", "--max-time", "60", "--interface", VISITOR, *headers, *arguments]
     done = subprocess.run(command, check=False, capture_output=True, text=True)
@@ -44,7 +44,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
     """One service runs all apps of a test.
 
     :cvar major: the major version of Node.
-    :cvar deploys: whether deployments are tried, too; they take long, and stop workers alike.
+    :cvar deploys: whether to test deployments too; they are slow and stop workers the same way.
     """
 
     major = 20
@@ -66,13 +66,13 @@ class MovedAppsOnNode20(SynchronousTestCase):
         return directory
 
     def visit(self, client: Client) -> int:
-        """Return the number of a visit; ood itself looks at an app's first page, too."""
+        """Return the visit's number, which also counts ood's own requests for the home page."""
         name, number = client.ask().body.split()
         self.assertEqual(b"visit", name)
         return int(number)
 
     def check_saved(self, directory: Path, visits: int | None = None) -> None:
-        """Check what the app wrote when it was told to stop, and remove it."""
+        """Check the file that the app saved when it was stopped, then remove the file."""
         file = directory / "visits.json"
         wait_until(file.exists, "visits.json is written")
         wait_until(lambda: file.stat().st_size, "it is complete")
@@ -81,9 +81,9 @@ class MovedAppsOnNode20(SynchronousTestCase):
         file.unlink()
 
     def test_stopping(self) -> None:
-        """A worker lives until it is stopped, and saves its data whatever it is stopped for.
+        """A worker runs until it is stopped, and saves its data whatever the reason for the stop.
 
-        No connection is cut for it.
+        An open keep-alive connection doesn't prevent that.
         """
         service, name = self.service, "save.example"
         self.add("stdin")
@@ -120,14 +120,14 @@ class MovedAppsOnNode20(SynchronousTestCase):
         self.assertEqual("undefined beforeExit", (closing / "saved").read_text())
 
     def ask(self, name: str, path: str, *options: str, tls: bool) -> str:
-        """Return what the app ``name`` answers to a visitor."""
+        """Return the response of the app ``name`` to a client that forges headers."""
         service, host = self.service, f"{name}.localhost"
         port, scheme = (service.https_port, "https") if tls else (service.http_port, "http")
         where = ("--resolve", f"{host}:{port}:127.0.0.1", f"{scheme}://{host}:{port}{path}")
         return curl(*options, *where)
 
     def test_who_asks(self) -> None:
-        """On every way an app knows its visitor, whatever it looks at, and whatever he says."""
+        """In every hand-off mode and protocol, the app sees the real client, not forged headers."""
         if shutil.which("curl") is None:
             raise SkipTest("curl is not installed")
         shop, express = self.service.directory / "shop", installed("trust-proxy")
@@ -151,7 +151,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
                     self.check_visitor(name, options, tls=tls)
 
     def check_web_server_in_front(self) -> None:
-        """One on this machine that still asks at the apps' own ports is believed by them."""
+        """Forwarding headers from a local web server on the apps' own ports are trusted."""
         told = {"X_Forwarded_For": "192.0.2.9", "X_Forwarded_Proto": "https"}
         for name in HANDOFFS:
             port = self.service.json("config", "-a", name, "-g")["port"]
@@ -186,13 +186,9 @@ class MovedAppsOnNode20(SynchronousTestCase):
 
 
 class MovedAppsOnNode22(MovedAppsOnNode20):
-    """The same on Node 22."""
-
     major = 22
 
 
 class MovedAppsOnNode24(MovedAppsOnNode20):
-    """The same on Node 24."""
-
     major = 24
     deploys = True

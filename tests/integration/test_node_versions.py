@@ -1,4 +1,4 @@
-"""Sites on the Node that each of them asks for, under the real service."""
+"""Each site runs on the Node version that it requests, under the real service."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ require('http').createServer((request, response) =>
   response.end(JSON.stringify([process.version, below, built]))).listen(process.env.PORT);
 """
 OWN_START = "node server.js; true"
-"""Only npm can run that."""
+"""A start script that only npm can run."""
 
 
 class NodeVersionTests(SynchronousTestCase):
-    """A machine with the oldest Node of the tests, and an index with the others."""
+    """A machine with the oldest Node of the tests, and a package index with the newest."""
 
     if len(nodes()) < 2:
         skip = "there is one Node only"
@@ -56,14 +56,14 @@ class NodeVersionTests(SynchronousTestCase):
         return directory
 
     def runs(self, name: str) -> list[str]:
-        """Return the versions of an app, of what it starts, and of what built it."""
+        """Return the Node versions of an app, its child process, and its build."""
         answer = get(self.service.http_port, f"{name}.localhost")
         self.assertEqual(answer.status, 200)
         versions: list[str] = json.loads(answer.body)
         return [version.removeprefix("v") for version in versions]
 
     def test_each_its_own(self) -> None:
-        """A worker, npm below it, and the steps of a release run on what the site asks for."""
+        """The worker, its children and the build all use the Node that the site requests."""
         engines = {"node": f"^{self.major}"}
         build = "node -p process.version | tr -d '\\n' > built"
         scripts = {"start": OWN_START, "build": build}
@@ -89,11 +89,11 @@ class NodeVersionTests(SynchronousTestCase):
         self.service.ood("config", "-a", "old", "-s", "node", "system")
         self.service.ood("restart", "old")
         self.assertEqual(self.runs("old")[0], self.machine)
-        self.service.ood("node", "--update")  # what nobody uses any more goes
+        self.service.ood("node", "--update")  # removes unused versions
         self.assertEqual(os.listdir(self.service.home / "nodes"), [])
 
     def test_below(self) -> None:
-        """What a site asks for that is a directory of its sources holds from the first release."""
+        """A site in a subdirectory of its source gets its requested Node in the first release."""
         (self.service.directory / "sources").mkdir()
         build = "node -p process.version | tr -d '\\n' > built"
         scripts = {"start": OWN_START, "build": build}

@@ -20,9 +20,9 @@ SECRET = "T0/B0/verysecret"
 
 
 class Chat:
-    """A web server that takes messages.
+    """A web server that receives webhooks.
 
-    :ivar statuses: what the next answers are; 200 after that.
+    :ivar statuses: statuses of the next responses; after them, 200.
     """
 
     def __init__(self) -> None:
@@ -37,12 +37,12 @@ class Chat:
                 chat.bodies.append(json.loads(self.rfile.read(length)))
                 chat.paths.append(self.path)
                 self.send_response(chat.statuses.pop(0) if chat.statuses else 200)
-                self.send_header("Content-Length", "1000000")  # that never come
+                self.send_header("Content-Length", "1000000")  # never sent in full
                 self.end_headers()
                 self.wfile.write(b"ok")
 
             def log_message(self, *_: object) -> None:
-                """Say nothing."""
+                """Suppress request logging."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self._thread = threading.Thread(target=self._server.serve_forever)
@@ -56,7 +56,7 @@ class Chat:
 
 
 class NotifyTests(SynchronousTestCase):
-    """One service, one chat, one program."""
+    """One service, one webhook receiver and one notification program."""
 
     def setUp(self) -> None:
         self.chat = Chat()
@@ -80,7 +80,7 @@ class NotifyTests(SynchronousTestCase):
         return sorted(path for path in self.told.iterdir() if path.suffix != ".part")
 
     def test_crash(self) -> None:
-        """A worker's death reaches both; the secret is shown nowhere; the last one at the end."""
+        """A death notifies both targets, a second is sent at shutdown, and no secret is shown."""
         if not nodes():
             self.skipTest("there is no node")
         page = self.program(
@@ -115,7 +115,7 @@ class NotifyTests(SynchronousTestCase):
         self.assertNotIn("verysecret", shown + self.service.log())
 
     def test_tested(self) -> None:
-        """``ood notify --test`` says what came of each target; one that hangs is ended."""
+        """``ood notify --test`` reports each target's result and kills a command that hangs."""
         stuck = self.program("sleep 600 & sleep 600\n")
         other = {"webhook": self.chat.url.replace("http://127.0.0.1", "http://127.0.0.2")}
         self.set_targets({"webhook": self.chat.url}, {"command": [stuck]}, other)
@@ -138,7 +138,7 @@ class NotifyTests(SynchronousTestCase):
         self.assertNotIn("verysecret", self.service.log() + done.stderr)
 
     def test_missing_program(self) -> None:
-        """A program that is not there is said, by its name."""
+        """A missing program is reported by name."""
         self.set_targets({"command": ["/no/such/program"]})
         done = self.service.run("notify", "--test")
         self.assertEqual(done.returncode, 1)

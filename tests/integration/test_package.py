@@ -16,14 +16,14 @@ from ood.common.paths import SYSTEM_HOME
 
 ROOT = Path(__file__).parents[2]
 BUILD_SECONDS_MAX = 1200
-"""Only what hangs takes so long."""
+"""Only a hung build takes this long."""
 WHERE = "import ood.proxy.client as client; print(client.__file__)"
 CLASSES = """
 from ood.net.stream import Stream
 from ood.proxy.connections import ClientStream
 print(Stream.write, ClientStream.write)
 """
-"""One is native, and the other inherits from it in another module."""
+"""One class is native, and the other inherits from it in another module."""
 
 
 class PackageTests(SynchronousTestCase):
@@ -35,14 +35,14 @@ class PackageTests(SynchronousTestCase):
         return done.stdout
 
     def test_compiled(self) -> None:
-        """Its Python uses what is compiled, not the source beside it."""
+        """The packaged Python imports the compiled modules, not the source next to them."""
         python = os.environ.get("OOD_TEST_PYTHON")
         if python is None:
             raise SkipTest("OOD_TEST_PYTHON is not set")
         self.assertEqual(self.run_it(python, "-Ic", CLASSES).count("method 'write' of"), 2)
 
     def test_contents(self) -> None:
-        """It has a compiled ood that runs by itself, and the unit that ``ood install`` expects."""
+        """The package has a self-contained compiled ood and the unit ``ood install`` expects."""
         if not os.environ.get("OOD_TEST_COMPILED"):
             raise SkipTest("OOD_TEST_COMPILED is not set: building takes minutes")
         if shutil.which("dpkg-deb") is None:
@@ -62,4 +62,4 @@ class PackageTests(SynchronousTestCase):
         found = subprocess.run(
             ["grep", "-rlI", "/ood-package[.]", str(files)], capture_output=True, check=False
         )
-        self.assertEqual(found.stdout, b"")  # no path of the build
+        self.assertEqual(found.stdout, b"")  # no build paths

@@ -1,8 +1,8 @@
-"""Projects as their developers hand them over, and apps from npm: two commands bring each up.
+"""Two commands bring up each of a range of unmodified projects and npm apps.
 
-Each is fetched from npm's registry, installed and built, so they are the longest tests there are.
-A run has as many as fit into :data:`RUN_SECONDS`, others each day; ``OOD_TEST_PROJECTS=all`` has
-every one, and ``OOD_TEST_PROJECTS=next,verdaccio`` those that it names.
+Each is fetched from the npm registry, installed and built, so these are the slowest tests. A run
+takes as many as fit into :data:`RUN_SECONDS`, a different set each day. ``OOD_TEST_PROJECTS=all``
+runs them all, and ``OOD_TEST_PROJECTS=next,verdaccio`` runs the named ones.
 """
 
 from __future__ import annotations
@@ -25,15 +25,17 @@ from tests.support.ood import RunningOod
 BUILD_SECONDS = 1800
 """The largest apps have thousands of packages."""
 RUN_SECONDS = 40
-"""What a usual run may spend on them, unless a single one takes longer."""
+"""Time budget of a default run, unless a single project takes longer."""
 LONGEST_SECONDS = 60
-"""Those that take longer are only tested when they are named."""
+"""Slower projects are tested only on request."""
 
 
 class Project(NamedTuple):
-    """:ivar seconds: what it took on a machine with two cores that does nothing else.
-    :ivar pages: what is on each.
-    :ivar version: of an app from npm whose latest one can't be installed.
+    """A project to bring up.
+
+    :ivar seconds: measured duration on an idle two-core machine.
+    :ivar pages: expected text by path.
+    :ivar version: pin for an npm app whose latest version can't be installed.
     """
 
     seconds: int
@@ -49,7 +51,7 @@ LOCKS: Mapping[str, tuple[str, str]] = {
     "pnpm-11": ("pnpm-10", "pnpm@11.29.1"),
     "pnpm-12": ("pnpm-10", "pnpm@12.30.1"),
 }
-"""Versions of package managers: the lock file that each wrote, and ``packageManager``."""
+"""For each package manager version, the lock file to use and the ``packageManager`` field."""
 PROJECTS: Mapping[str, Project] = {
     **{name: Project(15 if name.startswith("pnpm") else 10, GREETING) for name in LOCKS},
     "pnpm-11": Project(30, GREETING),
@@ -88,7 +90,7 @@ PROJECTS: Mapping[str, Project] = {
 }
 
 FRONT_ENDS = {"front-and-api": "projects/vite", "sveltekit-and-api": "projects/sveltekit"}
-"""The sources of front ends beside an API."""
+"""Front-end sources for the projects that pair one with an API."""
 
 
 def due(wanted: str, day: int) -> Sequence[str]:
@@ -108,7 +110,7 @@ def due(wanted: str, day: int) -> Sequence[str]:
 
 
 def written(name: str, place: Path) -> Path:
-    """Write a project whose lock file is of a certain package manager."""
+    """Write a project with the lock file of the package manager ``name``."""
     lock, manager = LOCKS[name]
     shutil.copytree(SOURCES / "managers", place, ignore=shutil.ignore_patterns("locks"))
     shutil.copytree(SOURCES / "managers/locks" / lock, place, dirs_exist_ok=True)
@@ -119,7 +121,7 @@ def written(name: str, place: Path) -> Path:
 
 
 class ProjectTests(SynchronousTestCase):
-    """Each is deleted with all that it brought."""
+    """Each project is purged after its test."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
@@ -127,7 +129,7 @@ class ProjectTests(SynchronousTestCase):
         self.service.start()
 
     def source(self, project: str) -> str:
-        """Return where the project comes from."""
+        """Return the source argument for ``ood init``."""
         place = Path(tempfile.mkdtemp(prefix="ood-project-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, place)
         place.chmod(0o755)
@@ -141,7 +143,7 @@ class ProjectTests(SynchronousTestCase):
         return str(own) if own.exists() else f"npm:{project}{PROJECTS[project].version}"
 
     def comes_up(self, project: str) -> None:
-        """Run the two commands, and look at the pages that visitors get."""
+        """Run ``ood init`` and ``ood start``, then check the project's pages."""
         name = f"{project}.example"
         self.addCleanup(self.service.run, "delete", name, "--purge")
         made = self.service.run("init", name, self.source(project), seconds=BUILD_SECONDS)
@@ -156,7 +158,7 @@ class ProjectTests(SynchronousTestCase):
 
 
 def _add_tests() -> None:
-    """Give each project of this run a test of its own."""
+    """Add a test method for each project of this run."""
     today = datetime.now(timezone.utc).toordinal()
     for project in due(os.environ.get("OOD_TEST_PROJECTS", ""), today):
 

@@ -27,7 +27,7 @@ HOST = b"Host: site.localhost\r\n"
 
 
 class Node(ProcessProtocol):
-    """A Node process whose lines a test reads."""
+    """A Node process whose output a test reads."""
 
     def __init__(self) -> None:
         self.wire = Wire()
@@ -47,7 +47,7 @@ class Node(ProcessProtocol):
 
 
 class NodeTests(ProxyTestCase):
-    """The proxy before a real Node server, over pipes and in real time."""
+    """The proxy in front of a real Node server, over unix sockets and in real time."""
 
     timeout = 240
 
@@ -74,7 +74,7 @@ class NodeTests(ProxyTestCase):
         await self.proxy.stopService()
 
     async def get(self, client: Wire, path: str, fields: bytes = b"") -> bytes:
-        """Return the body of an answer that has a length."""
+        """Send a GET and return the response body."""
         client.send(b"GET /%b HTTP/1.1\r\n%b%b\r\n" % (path.encode(), HOST, fields))
         return await self.body(client)
 
@@ -91,7 +91,7 @@ class NodeTests(ProxyTestCase):
         return body
 
     async def test_keep_alive(self) -> None:
-        """A client's requests use one upstream connection, as long as nobody else needs it."""
+        """A client's requests reuse an upstream connection while no other client needs it."""
         client = await self.client()
         for number in range(20):
             headers = json.loads(await self.get(client, "", b"X-Number: %d\r\n" % number))
@@ -101,9 +101,7 @@ class NodeTests(ProxyTestCase):
         self.assertLessEqual(self.pool.connects, 3)
 
     async def test_pauses_of_five_seconds(self) -> None:
-        """Node closes an idle connection after 5 s: no request that comes just then is lost,
-        not even one that may not be repeated.
-        """
+        """No request is lost, even a POST, when it races with Node's 5 s idle timeout."""
         clients = [await self.client() for _ in range(PAUSING_CLIENTS)]
         await DeferredList(
             [
@@ -121,7 +119,7 @@ class NodeTests(ProxyTestCase):
             self.assertEqual(b"2", await self.body(client))
 
     async def test_a_large_answer(self) -> None:
-        """100 MB pass through a proxy whose memory does not grow with them."""
+        """A 100 MB response passes through the proxy without being buffered in memory."""
         size = 100 * MEGABYTE
         client = await self.client()
         before = psutil.Process().memory_info().rss
@@ -132,7 +130,7 @@ class NodeTests(ProxyTestCase):
         self.assertLess(psutil.Process().memory_info().rss - before, 30 * MEGABYTE)
 
     async def test_a_large_request(self) -> None:
-        """An upload is counted by the app to the last byte."""
+        """Every byte of a large upload reaches the app."""
         size = 20 * MEGABYTE
         client = await self.client()
         client.send(b"POST /count HTTP/1.1\r\n%bContent-Length: %d\r\n\r\n" % (HOST, size))
@@ -140,7 +138,7 @@ class NodeTests(ProxyTestCase):
         self.assertEqual(str(size).encode(), await self.body(client))
 
     async def test_echo_while_sending(self) -> None:
-        """An answer that comes while the request is still being sent passes at once."""
+        """Response data is forwarded while the request body is still being sent."""
         client = await self.client()
         client.send(b"POST /echo HTTP/1.1\r\n%bTransfer-Encoding: chunked\r\n\r\n" % HOST)
         client.send(b"4\r\nping\r\n")
@@ -157,7 +155,7 @@ class NodeTests(ProxyTestCase):
         )
 
     async def test_an_aborted_request(self) -> None:
-        """The app learns that its client is gone."""
+        """The app sees the connection close when its client aborts."""
         client = await self.client()
         client.send(b"GET /hang HTTP/1.1\r\n%b\r\n" % HOST)
         await self.node.wire.until(b"hanging\n")
@@ -165,7 +163,7 @@ class NodeTests(ProxyTestCase):
         await self.node.wire.until(b"closed\n")
 
     async def test_a_websocket(self) -> None:
-        """What comes with the handshake and after it is echoed."""
+        """WebSocket data sent with the handshake and after it is echoed."""
         client = await self.client()
         key = b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
         upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
@@ -177,7 +175,7 @@ class NodeTests(ProxyTestCase):
         self.assertEqual(b"later" * 100_000, await client.take(500_000))
 
     async def test_many_short_connections(self) -> None:
-        """Connections of one request each are all answered, over few pipes."""
+        """Single-request connections are all answered over a few upstream connections."""
         for _ in range(300):
             client = await self.client()
             client.send(b"GET / HTTP/1.1\r\n%bConnection: close\r\n\r\n" % HOST)
@@ -187,6 +185,6 @@ class NodeTests(ProxyTestCase):
 
 
 class NodeTcpTests(NodeTests):
-    """The same over TCP, as for apps that are not Node."""
+    """The same tests over TCP, as used for apps that aren't Node."""
 
     pipe = False

@@ -1,4 +1,4 @@
-"""A minute of random commands under load; an hour of them is run by hand."""
+"""A minute of random commands under load; the hour-long version is run manually."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ SEEDS = 1 << 16
 
 
 class RandomCommandTests(SynchronousTestCase):
-    """Other commands in each run; a failure names the seed that repeats them."""
+    """Each run uses different commands; a failure names the seed that reproduces them."""
 
     if not nodes():
         skip = "there is no node"
 
     def test_nobody_notices(self) -> None:
-        """Visitors get right answers throughout, and every command comes true."""
+        """Clients get correct responses throughout, and every command takes effect."""
         *_, newest = nodes().values()
         with RunningOod(newest) as service:
             answers = Trial(service, random.randrange(SEEDS)).run(SECONDS)

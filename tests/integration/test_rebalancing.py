@@ -1,4 +1,4 @@
-"""Clients that keep their connections, through the whole service: every worker gets its part."""
+"""With keep-alive clients, every worker gets its share of requests, through the whole service."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from tests.support.ood import RunningOod, wait_until
 
 CLIENTS = 48
 ENOUGH = 400
-"""Requests of which the shares are told: more than chance makes uneven."""
+"""Requests per sample: enough that chance alone doesn't make the shares uneven."""
 FAIR = 0.5
-"""Each worker gets more than this part of the average."""
+"""Each worker must get more than this fraction of the average."""
 
 
 class Shares:
-    """The requests of each worker since the last look at enough of them."""
+    """Requests per worker since the last complete sample."""
 
     def __init__(self, service: RunningOod, workers: int) -> None:
         self._service = service
@@ -29,7 +29,7 @@ class Shares:
         return {one["pid"]: one["requests"] for one in workers if one["state"] == "online"}
 
     def fair(self) -> bool:
-        """Tell whether every worker has had its part of the last requests."""
+        """Return whether every worker had its share of the latest sample."""
         counts = self._counts()
         new = [count - self._before.get(pid, 0) for pid, count in counts.items()]
         if sum(new) < ENOUGH:
@@ -39,7 +39,7 @@ class Shares:
 
 
 class RebalancingTests(SynchronousTestCase):
-    """Nobody connects anew."""
+    """The clients never reconnect."""
 
     if shutil.which("node") is None:
         skip = "there is no node"

@@ -1,4 +1,4 @@
-"""Deployments and ways back under load, through the whole service: nobody notices."""
+"""Deployments and rollbacks under load, through the whole service, go unnoticed by clients."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ TURNS = 3 if FULL else 1
 
 
 class LoadTests(SynchronousTestCase):
-    """Two workers run one release after the other under clients of every style."""
+    """Two workers run successive releases under clients of every style."""
 
     def run_releases(self, node: str, *options: str) -> None:
-        """Deploy and go back under load; look that each was run, and that nobody noticed."""
+        """Deploy and roll back under load; assert that each release ran and no client noticed."""
         with RunningOod(node=node) as service:
             directory = site(service)
             script = () if options else ("--script", "server.js")
@@ -47,7 +47,7 @@ class LoadTests(SynchronousTestCase):
             print(f"{node} {options}: {load.requests} requests, 0 failures, 0 closes")
 
     def chosen(self) -> list[str]:
-        """Return the Nodes to run on: one, or all."""
+        """Return the Nodes to run on: one, or all in a full run."""
         found = nodes()
         if not found:
             self.skipTest("there is no node")
@@ -55,12 +55,12 @@ class LoadTests(SynchronousTestCase):
         return known if FULL else known[-1:]
 
     def test_node(self) -> None:
-        """Run by node itself."""
+        """Clients don't notice releases of an app that Node runs directly."""
         for node in self.chosen():
             self.run_releases(node)
 
     def test_npm(self) -> None:
-        """Run by npm start."""
+        """Clients don't notice releases of an app that runs by ``npm start``."""
         if not FULL:
             self.skipTest("only with OOD_TEST_ROLL_FULL: the ways differ in what rolls test, too")
         for node in self.chosen():

@@ -1,4 +1,4 @@
-"""Releases under the real service: deployed from everything, bad ones, and back again."""
+"""Releases under the real service: every kind of source, bad releases, and rollbacks."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def git(directory: Path, *arguments: str) -> None:
 
 
 class Load:
-    """Clients that keep their connections and ask all the time."""
+    """Keep-alive clients that send requests continuously."""
 
     def __init__(self, port: int) -> None:
         self.failures: list[str] = []
@@ -109,7 +109,7 @@ class ReleasesTests(SynchronousTestCase):
         return set(os.listdir(self.service.home / "apps" / HOST / "releases"))
 
     def test_sources(self) -> None:
-        """A directory, a git repository at a ref, an archive: each is installed and runs."""
+        """A directory, a git ref and an archive can each be deployed and run."""
         self.run_app()
         self.assertEqual(self.said()["dep"], "installed")
         self.assertFalse((self.site / "node_modules").exists())
@@ -141,7 +141,7 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual(config["cwd"], str(self.site))
 
     def archive(self, text: str) -> Path:
-        """Return an archive with everything in one directory, as npm pack makes it."""
+        """Return an archive with a single top-level directory, as ``npm pack`` makes."""
         directory = write_site(self.service.directory / "packed", text)
         path = self.service.directory / "site.tgz"
         with tarfile.open(path, "w:gz") as file:
@@ -149,7 +149,7 @@ class ReleasesTests(SynchronousTestCase):
         return path
 
     def test_bad_release(self) -> None:
-        """What throws, never listens or can't be installed leaves all as it was, under load."""
+        """A release that throws, never listens or can't be installed changes nothing."""
         self.run_app("--instances", "2")
         self.service.ood("config", "--app", HOST, "--set", "listenTimeout", "3s")
         before, files = self.service.json("config", "--app", HOST), self.directories()
@@ -178,7 +178,7 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual(self.directories(), files)
 
     def test_rollback(self) -> None:
-        """Deploy and rollback under load: no failure, no close; back and forth by name."""
+        """Deploys and rollbacks, also to a named release, fail no request under load."""
         self.run_app("--instances", "2")
         first = self.releases()[0]["name"]
         with Load(self.service.http_port) as load:
@@ -203,7 +203,7 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual(self.said()["text"], "second")
 
     def test_own_directory(self) -> None:
-        """From the app's own directory to a release and back; not if that can't run."""
+        """An app can roll back to its own directory, but only if it can run there."""
         self.run_app()
         done = self.service.run("rollback", HOST, "cwd")
         self.assertEqual(done.returncode, 1)
@@ -218,7 +218,7 @@ class ReleasesTests(SynchronousTestCase):
         self.assertIn("/apps/", self.said()["cwd"])
 
     def test_purge(self) -> None:
-        """A deleted app's releases stay, unless they are purged."""
+        """A deleted app's releases are kept unless they are purged."""
         self.run_app()
         self.service.ood("delete", HOST)
         self.assertEqual(len(self.directories()), 2)

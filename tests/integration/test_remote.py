@@ -20,7 +20,7 @@ HOST = "api.localhost"
 
 
 class RemoteTests(SynchronousTestCase):
-    """The real service before servers that it does not run."""
+    """The real service in front of servers that it does not run."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
@@ -34,7 +34,7 @@ class RemoteTests(SynchronousTestCase):
         return server
 
     def status(self) -> dict[str, Any]:
-        """Return the app's state; the command itself fails when that is errored."""
+        """Return the app's status, ignoring the command's exit status for an errored app."""
         status: dict[str, Any] = json.loads(self.service.run("--json", "status", "api").stdout)
         return status
 
@@ -42,7 +42,7 @@ class RemoteTests(SynchronousTestCase):
         return {one["address"]: one for one in self.status()["upstreams"]}
 
     def test_from_init_to_status(self) -> None:
-        """A server and one on a unix socket answer; when one dies nobody sees it but status."""
+        """TCP and unix upstreams share requests; a dead one shows in status, not to clients."""
         path = Path(tempfile.mkdtemp()) / "s"
         one = self.serve("one")
         self.serve("two", path)
@@ -78,7 +78,7 @@ class RemoteTests(SynchronousTestCase):
         self.assertIn("gets requests again", self.service.ood("log", "api"))
 
     def test_nobody_there(self) -> None:
-        """A start fails with the reason, the app counts as errored and heals by itself."""
+        """With no upstream listening, start fails with the reason; the app recovers later."""
         (port,) = free_ports(1)
         upstream = f"127.0.0.1:{port}"
         self.service.ood("init", "api", "--upstream", upstream, "--port", str(self.port))
@@ -94,7 +94,7 @@ class RemoteTests(SynchronousTestCase):
         self.assertEqual(503, get(self.service.http_port, HOST).status)
 
     def test_what_makes_no_sense(self) -> None:
-        """Verbs for workers are refused; the type can be changed later."""
+        """Worker commands are refused for a proxy app, and its type can be changed."""
         server = self.serve("one")
         upstream = f"127.0.0.1:{server.where}"
         self.service.ood("init", "api", "--upstream", upstream, "--port", str(self.port))
@@ -108,7 +108,7 @@ class RemoteTests(SynchronousTestCase):
         directory = Path(tempfile.mkdtemp())
         directory.chmod(0o755)
         if os.geteuid() == 0:
-            shutil.chown(directory, "nobody")  # whom it runs as then
+            shutil.chown(directory, "nobody")  # the app runs as the owner
         (directory / "server.js").write_text(
             say("here").replace("process.argv[1]", "process.env.PORT")
         )

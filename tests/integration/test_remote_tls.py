@@ -24,7 +24,7 @@ GOOD = CA.pair("127.0.0.1", "api.example")
 
 
 class RemoteTlsTests(SynchronousTestCase):
-    """The real service before real HTTPS servers that it does not run."""
+    """The real service in front of HTTPS servers that it does not run."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
@@ -34,7 +34,7 @@ class RemoteTlsTests(SynchronousTestCase):
         self.ca = file(CA.pem)
 
     def serve(self, pair: tuple[bytes, bytes] = GOOD, **options: Any) -> tuple[NodeServer, str]:
-        """Return a new server, and its address."""
+        """Start a server; return it and its address."""
         server = secure_server(pair, **options)
         self.addCleanup(server.stop)
         return server, f"https://127.0.0.1:{server.where}"
@@ -51,7 +51,7 @@ class RemoteTlsTests(SynchronousTestCase):
         return found
 
     def test_from_init_to_a_websocket(self) -> None:
-        """An https:// upstream serves requests, big bodies and WebSockets, on kept connections."""
+        """An https:// upstream serves requests, large bodies and WebSockets."""
         _, address = self.serve()
         said = self.service.ood(
             "init", "api", "--upstream", f"{address} caFile={self.ca}", "--port", str(self.port)
@@ -80,8 +80,8 @@ class RemoteTlsTests(SynchronousTestCase):
         self.assertEqual((0, "online"), (upstream["failures"], upstream["state"]))
 
     def test_connections_are_kept_and_sessions_resumed(self) -> None:
-        """Requests share a connection; one more is opened only if needed, and resumes."""
-        self.service.ood("config", "--set", "edges", "1")  # each has connections of its own
+        """Requests reuse a connection; another is opened only if needed, resuming the session."""
+        self.service.ood("config", "--set", "edges", "1")  # each edge has its own pool
         for newest in ("TLSv1.2", "TLSv1.3"):
             _, address = self.serve(maxVersion=newest, keepAliveTimeout=600_000)
             written = f"{address} caFile={self.ca} serverName=api.example"
@@ -101,7 +101,7 @@ class RemoteTlsTests(SynchronousTestCase):
             self.assertEqual(second["connections"] - 1, second["resumed"])
 
     def test_who_is_not_trusted(self) -> None:
-        """Each reason is told in the status, the log and by the command; clients get a 502."""
+        """Status, log and command say why a certificate is rejected; clients get 502 or 503."""
         for pair, words, reason in (
             (CA.pair("other.example"), "", "is for other.example, not for 127.0.0.1"),
             (CA.pair("127.0.0.1", ends=-timedelta(days=2)), "", "expired on"),
@@ -122,7 +122,7 @@ class RemoteTlsTests(SynchronousTestCase):
             self.service.ood("delete", "api", "--purge")
 
     def test_unverified(self) -> None:
-        """verify=false lets anybody answer, which init, config and the doctor tell."""
+        """verify=false accepts any certificate, and init, config and doctor warn about it."""
         _, address = self.serve(OTHER_CA.pair("x"))
         said = self.service.ood(
             "init", "api", "--upstream", f"{address} verify=false", "--port", str(self.port)
@@ -147,7 +147,7 @@ class RemoteTlsTests(SynchronousTestCase):
         return self.service.run("doctor").stdout
 
     def test_a_client_certificate(self) -> None:
-        """It is shown to a server that asks for one; without it the status says what is missing."""
+        """The client certificate is sent on request; without one, status says what is missing."""
         cert, key = map(file, CA.pair("client.example", client=True))
         for newest in ("TLSv1.2", "TLSv1.3"):
             _, address = self.serve(
@@ -166,7 +166,7 @@ class RemoteTlsTests(SynchronousTestCase):
             self.service.ood("delete", "api", "--purge")
 
     def test_servers_that_fail(self) -> None:
-        """One that says nothing, and one that dies in its answer: another one takes over."""
+        """A silent upstream is skipped; one that dies mid-response is out until it recovers."""
         (silent, first), (dying, second) = self.silent(), self.serve()
         with closing(silent):
             self.add(f"{first} weight=1000 verify=false", f"{second} caFile={self.ca}", start=False)
@@ -196,7 +196,7 @@ class RemoteTlsTests(SynchronousTestCase):
         self.assertEqual(200, get(self.service.http_port, HOST).status)
 
     def silent(self) -> tuple[socket.socket, str]:
-        """Return what takes connections and says nothing, and its address."""
+        """Return a socket that listens but never responds, and its address."""
         (port,) = free_ports(1)
         listening = socket.create_server(("127.0.0.1", port))
         return listening, f"https://127.0.0.1:{port}"

@@ -1,4 +1,4 @@
-"""Another version of ood takes over in the same process, and nobody notices."""
+"""A new version of ood takes over in the same process without clients noticing."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ class RenewalTests(SynchronousTestCase):
             )
 
     def renew(self) -> None:
-        """Have the version that is installed, which is the same one, take over."""
+        """Make the service re-execute the installed version, which here is the same one."""
         begun = self.service.log().count("is ready: HTTP")
         answer = self.ask()
         self.assertEqual(answer.status, 204, answer.body)
         wait_until(lambda: self.service.log().count("is ready: HTTP") > begun, "it took over")
 
     def test_everything(self) -> None:
-        """Apps of every kind keep their processes, and are looked after as before."""
+        """Apps of every kind keep their processes and are still supervised."""
         self.service.add_script("other", SERVER, "--instances", "1")
         self.service.ood("config", "-a", "other", "-s", "handoff", "never")
         mailer = "let count = 0; setInterval(() => console.log(`mail ${++count}`), 100);"
@@ -84,7 +84,7 @@ class RenewalTests(SynchronousTestCase):
             self.assertIn("was killed by SIGKILL", self.service.ood("why", app))
 
     def test_restarted(self) -> None:
-        """What can't go on is exchanged, and is no reason to restart everything."""
+        """Only workers that can't be adopted (cluster channel, spares) are replaced."""
         self.service.add_script("other", SERVER, "--instances", "1")
         self.service.ood("config", "-a", "other", "-s", "handoff", "cluster")
         self.service.ood("restart", "other")
@@ -99,12 +99,12 @@ class RenewalTests(SynchronousTestCase):
         self.assertNotIn(site[2], self.pids())
 
     def online(self, app: str) -> int:
-        """Return how many workers answer, and that there are no others."""
+        """Return the number of workers if all are online, else 0."""
         workers = self.service.json("status", app)["workers"]
         return len(workers) if {one["state"] for one in workers} == {"online"} else 0
 
     def test_stopped_soon(self) -> None:
-        """An edge of before that still has a client ends with the service."""
+        """An old edge that still has a client exits when the service stops."""
         self.service.add_script("talk", UPGRADES)
         context = unverified()
         with (
@@ -119,10 +119,10 @@ class RenewalTests(SynchronousTestCase):
             client.sendall(b"hello")
             self.assertEqual(client.recv(5), b"hello")
             self.assertTrue(any(one.is_running() for one in edges))
-            self.service.stop()  # it looks that nothing is left
+            self.service.stop()  # asserts that nothing is left
 
     def test_installed(self) -> None:
-        """What ``ood install`` does after an update: it returns when the new version answers."""
+        """After an update, ``ood install`` renews the service and waits until it answers."""
         before, begun = self.pids(), self.service.log().count("is ready: HTTP")
         script = (
             "import sys; from ood.cli.switchover import bring_up;"
@@ -138,11 +138,11 @@ class RenewalTests(SynchronousTestCase):
         self.assertGreater(self.service.log().count("is ready: HTTP"), begun)
 
     def sent(self) -> int:
-        """Return how many mails there were, by the log."""
+        """Return the last mail number in the mailer's log."""
         return int(self.service.ood("log", "mailer").rpartition("mail ")[2].split()[0])
 
     def test_no_helper(self) -> None:
-        """Without one, workers would end when the service is killed: it becomes one that has it."""
+        """If the helper dies, the service renews itself, so that workers still survive a kill."""
         before, ready = self.pids(), "is ready: HTTP"
         (helper,) = (one for one in self.service.processes() if one.name() == HELPER)
         helper.kill()
@@ -154,7 +154,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertEqual(self.pids(), before)
 
     def test_bad_version(self) -> None:
-        """A version that does not start is refused, with the reason, and nothing happens."""
+        """A version that can't start is refused with the reason, and the workers are untouched."""
         before = self.pids()
         (self.service.home / "config.json").write_text("{ broken")
         answer = self.ask()
@@ -163,7 +163,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertEqual(self.pids(), before)
 
     def test_under_load(self) -> None:
-        """Mixed clients on kept and new connections, with TLS and without: none fails."""
+        """No request fails during renewal, on keep-alive or new connections, plain or TLS."""
         context = unverified()
         plain = Load(self.service.http_port, KEEP_ALIVE, SHORT)
         secure = Load(self.service.https_port, KEEP_ALIVE, SHORT, tls=context)
@@ -181,7 +181,7 @@ class RenewalTests(SynchronousTestCase):
                 load.stop()
         self.assertEqual(self.pids(), before)
         self.assertEqual((plain.failures[:5], plain.closes), ([], 0), plain.requests)
-        # What ood encrypts ends with an answer that says so; the client's next request is new.
+        # TLS connections may close, but only after a response that says so; the client reconnects.
         self.assertEqual(secure.failures[:5], [], secure.requests)
         self.service.ood("restart", "site")
         self.assertTrue(set(before).isdisjoint(self.pids()))

@@ -1,4 +1,4 @@
-"""Workers that are replaced before they fail, or at once when they do: with real Nodes."""
+"""Real Node workers are replaced before they fail, or immediately when they do."""
 
 from __future__ import annotations
 
@@ -18,14 +18,12 @@ from tests.procmon.support import (
 
 
 class MemoryTests(MonitorTestCase):
-    """A limit of memory."""
-
     if not node_runtimes():
         skip = "there is no node"
 
     @run
     async def test_replaced_gently(self) -> None:
-        """A worker above maxMemoryRestart is replaced; its connection goes on elsewhere."""
+        """A worker above maxMemoryRestart is replaced, and its connection moves to the new one."""
         self.write(
             "server.js",
             "const kept = [];\nrequire('http').createServer((q, r) => {\n"
@@ -44,8 +42,6 @@ class MemoryTests(MonitorTestCase):
 
 
 class SpareTests(MonitorTestCase):
-    """A hot spare."""
-
     if not node_runtimes():
         skip = "there is no node"
 

@@ -15,10 +15,10 @@ from tests.support.load import SERVER, Load
 from tests.support.ood import RunningOod, wait_until
 
 FULL = bool(os.environ.get("OOD_TEST_ROLL_FULL"))
-"""All that issue 3 asks for: every Node with and without npm, some minutes."""
+"""Run the full matrix: every Node with and without npm. Takes a few minutes."""
 KEEP_ALIVE, SHORT, RESTARTS = (200, 16, 3) if FULL else (48, 4, 1)
 RELEASES = (20, 22, 24)
-"""Nodes to roll on, as far as they are there."""
+"""Node versions to test, where available."""
 
 
 def site(service: RunningOod, text: str = SERVER) -> Path:
@@ -35,7 +35,7 @@ class LoadTests(SynchronousTestCase):
     """Two workers are replaced under clients of every style."""
 
     def roll(self, node: str, *options: str) -> None:
-        """Restart under load; look that new processes serve, and that nobody noticed."""
+        """Restart under load; assert that new processes serve and that no client noticed."""
         with RunningOod(node=node) as service:
             service.add("site", site(service), "--instances", "2", *options)
             load = Load(service.http_port, KEEP_ALIVE, SHORT)
@@ -62,26 +62,26 @@ class LoadTests(SynchronousTestCase):
         return {one["pid"] for one in workers if one["state"] == "online"}
 
     def chosen(self) -> list[str]:
-        """Return the Nodes that are here, at least one."""
+        """Return the available Nodes, at least one."""
         found = nodes()
         if not found:
             self.skipTest("there is no node")
         return [found[one] for one in RELEASES if one in found] or list(found.values())[-1:]
 
     def test_node(self) -> None:
-        """Run by node itself."""
+        """Clients don't notice the restart of an app that Node runs directly."""
         for node in self.chosen():
             self.roll(node)
 
     def test_npm(self) -> None:
-        """Run by npm start."""
+        """Clients don't notice the restart of an app that runs by ``npm start``."""
         every = self.chosen()
         for node in every if FULL else every[-1:]:
             self.roll(node, "--interpreter", "npm", "--script", "start")
 
 
 MANY = 5
-"""Workers: more than are watched or started one by one."""
+"""Enough workers that they are not all started and watched one by one."""
 NO_MORE_THAN_THREE = """
 if (process.env.NODE_APP_INSTANCE > 2) { console.log('there are three already'); process.exit(1); }
 """
@@ -100,13 +100,13 @@ class TogetherTests(SynchronousTestCase):
         self.service.ood("init", "site", "--cwd", str(self.site), "--instances", str(MANY))
 
     def serving(self) -> dict[int, str]:
-        """Return the workers, and the directory that each runs in."""
+        """Return each worker's working directory by pid."""
         workers = self.service.json("status", "site")["workers"][:MANY]
         self.assertEqual([one["state"] for one in workers], ["online"] * MANY)
         return {one["pid"]: os.readlink(f"/proc/{one['pid']}/cwd") for one in workers}
 
     def under_load(self, *command: str) -> subprocess.CompletedProcess[str]:
-        """Run a command while clients ask; look that none of them noticed."""
+        """Run a command under load, and assert that no client noticed."""
         load = Load(self.service.http_port, KEEP_ALIVE, SHORT)
         load.start()
         try:
@@ -120,7 +120,7 @@ class TogetherTests(SynchronousTestCase):
         return done
 
     def test_restart(self) -> None:
-        """Each worker is another one afterwards, and nobody noticed."""
+        """A restart replaces every worker without clients noticing."""
         self.service.ood("start", "site")
         before = self.serving()
         done = self.under_load("restart", "site")
@@ -128,7 +128,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertEqual(before.keys() & self.serving().keys(), set())
 
     def test_half_way(self) -> None:
-        """Two of a release's workers die when others serve already: all run the one before."""
+        """If a release fails after some of its workers are serving, all return to the old one."""
         self.service.ood("deploy", "site")
         self.service.ood("start", "site")
         before = self.serving()
@@ -141,7 +141,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertEqual(len(before.keys() & after.keys()), 2, "these were never touched")
 
     def test_dies_of_a_request(self) -> None:
-        """A release that comes up and can't answer gets no further than to its first worker."""
+        """A release that starts but crashes on a request gets no further than its first worker."""
         self.service.ood("deploy", "site")
         self.service.ood("start", "site")
         before = self.serving()
@@ -174,19 +174,19 @@ BAD_RELEASES = {
         "GET /up returned 500",
     ),
 }
-"""Text of the script, and what the command's error has to say."""
+"""Each bad script, and the text that the command's error must contain."""
 SHORT_LIMITS = {
     "never listens": "listenTimeout 3s",
     "is not healthy": "listenTimeout 60s healthTimeout 3s",
 }
-"""Where a limit has to run out. Elsewhere it must not, however slow the machine is."""
+"""Cases in which a timeout must expire. In the others it must not, however slow the machine is."""
 
 
 class BadReleaseTests(SynchronousTestCase):
     """A release that does not work changes nothing."""
 
     def test_bad_releases(self) -> None:
-        """The command fails with the reason; the old workers continue one connection throughout."""
+        """The restart fails with the reason, and the old worker keeps serving its connection."""
         if not nodes():
             self.skipTest("there is no node")
         with RunningOod() as service:

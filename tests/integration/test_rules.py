@@ -1,4 +1,4 @@
-"""Rules of sites as their owners set them and their visitors meet them: real service, real Node."""
+"""Site rules as owners configure them and clients experience them, with the real service."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ V2 = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\x00\x0c" + bytes((203, 0, 113, 8, 10, 0, 0, 
 
 
 class RulesTestCase(SynchronousTestCase):
-    """Each test has a service of its own with one app."""
+    """Each test has its own service with one app."""
 
     def setUp(self) -> None:
         found = nodes()
@@ -49,13 +49,13 @@ class RulesTestCase(SynchronousTestCase):
         self.service.add_script(name, ECHO)
 
     def set(self, *pairs: str, app: str | None = "site.example") -> None:
-        """Set keys by the command."""
+        """Set configuration from alternating keys and values, with ``ood config``."""
         which = ("-a", app) if app else ()
         both = zip(pairs[::2], pairs[1::2], strict=True)
         self.service.ood("config", *which, *(word for pair in both for word in ("-s", *pair)))
 
     def status(self) -> Any:
-        """Return the app's state; the command's exit status tells whether anything is wrong."""
+        """Return the app's status, ignoring the exit status that signals trouble."""
         return json.loads(self.service.run("--json", "status", "site.example").stdout)
 
     def get(self, path: str = "/", host: str = "site.example", **headers: str) -> Answer:
@@ -67,7 +67,7 @@ class RulesTestCase(SynchronousTestCase):
         return answer.json()
 
     def send(self, data: bytes) -> bytes:
-        """Send bytes on a connection and return all that comes until its end."""
+        """Send bytes on a new connection; return everything received until it closes."""
         with socket.create_connection(
             ("127.0.0.1", self.service.http_port), ANSWER_SECONDS
         ) as sock:
@@ -77,7 +77,7 @@ class RulesTestCase(SynchronousTestCase):
 
 class PlaceTests(RulesTestCase):
     def test_routes(self) -> None:
-        """A path belongs to another app, with and without the path."""
+        """A path can be routed to another app, with or without stripping the prefix."""
         self.add("api")
         self.set("routes./api", "api", "routes./raw", "api strip")
         self.assertEqual("site.example", self.echo("/apiary")["app"])
@@ -114,7 +114,7 @@ class PlaceTests(RulesTestCase):
         self.assertRegex(seen["traceparent"], "^00-[0-9a-f]{32}-[0-9a-f]{16}-01$")
 
     def test_what_is_wrong_is_said(self) -> None:
-        """A user who mistypes is told what would be right."""
+        """An invalid rule is refused with a message that says how to correct it."""
         for key, value, words in (
             ("routes./api", "apj", "there is no app apj"),
             ("headers.X", "a\nb", "a line break"),
@@ -134,7 +134,7 @@ class PlaceTests(RulesTestCase):
 
 class GateTests(RulesTestCase):
     def test_passwords(self) -> None:
-        """401 without, 200 with the password, which no command line and no file ever had."""
+        """Basic auth protects the configured paths, and the password isn't stored in clear."""
         self.set_password("s3cret")
         self.assertEqual(401, self.get("/").status)
         self.set("basicAuthPaths", "/admin")
@@ -177,7 +177,7 @@ class GateTests(RulesTestCase):
         self.assertEqual(200, self.get().status)
 
     def test_connections_from_before(self) -> None:
-        """A connection that a worker has already obeys rules that came later."""
+        """A connection that was already handed off obeys rules added later."""
         with Client(self.service.http_port, "site.example", IPV4) as client:
             self.assertEqual(200, client.ask("/").status)
             self.set("deny", "127.0.0.0/8")
@@ -189,7 +189,7 @@ class GateTests(RulesTestCase):
         self.assertGreater(int(self.get().headers["Retry-After"]), 1000)
 
     def test_a_large_body(self) -> None:
-        """A client that has sent only a part of too much still gets the answer."""
+        """A client gets the 413 even if ood has read only part of its oversized body."""
         self.set("bodyLimit", "1M")
         body = bytes(2 * MEGABYTE)
         head = b"POST / HTTP/1.1\r\nHost: site.example\r\n"
@@ -203,7 +203,7 @@ class GateTests(RulesTestCase):
             self.assertEqual(MEGABYTE, answer.json()["size"])
 
     def test_status(self) -> None:
-        """It is seen which keys keep connections from being handed off."""
+        """Status lists the keys that prevent hand-off."""
         self.assertEqual([], self.status()["proxiedBecause"])
         self.set("headers.A", "b", "rateLimit", "1000")
         self.assertEqual(["headers", "rateLimit"], self.status()["proxiedBecause"])
@@ -215,7 +215,7 @@ class MaintenanceTests(RulesTestCase):
         return self.service.ood("maintenance", "site.example", *words)
 
     def test_on_and_off(self) -> None:
-        """503 with a page of one's own and the message, and back."""
+        """Maintenance serves 503 with the message or a custom page, until it is turned off."""
         page = self.service.directory / "site.example" / "away.html"
         page.write_text("<h1>away</h1>")
         self.assertIn(
@@ -237,7 +237,7 @@ class MaintenanceTests(RulesTestCase):
         self.assertEqual(200, self.get().status)
 
     def test_hold(self) -> None:
-        """Requests wait, with their bodies, and go on when it ends."""
+        """Held requests wait with their bodies and proceed when maintenance ends."""
         self.maintain("on", "--hold", "60s")
         answers: list[Answer] = []
 
@@ -258,7 +258,7 @@ class MaintenanceTests(RulesTestCase):
         self.assertEqual(503, self.get().status)
 
     def test_error_pages(self) -> None:
-        """A page of one's own for an app that does not run; a missing one is told."""
+        """A stopped app serves its custom error page, and status reports a missing page."""
         page = self.service.directory / "site.example" / "503.html"
         page.write_text("<h1>sorry</h1>")
         self.set("errorPages", '{"503": "503.html", "502": "nowhere.html"}')
@@ -273,7 +273,7 @@ class MaintenanceTests(RulesTestCase):
 
 class ProxyTests(RulesTestCase):
     def test_trusted_proxies(self) -> None:
-        """The app sees the client's address, scheme and host as the trusted proxy tells them."""
+        """The app sees the client's address, scheme and host as a trusted proxy reports them."""
         told = {
             "X_Forwarded_For": "6.6.6.6, 203.0.113.7",
             "X_Forwarded_Proto": "https",
@@ -298,7 +298,7 @@ class ProxyTests(RulesTestCase):
         self.assertEqual("203.0.113.7", seen["ip"])
 
     def test_proxy_protocol(self) -> None:
-        """Both versions, in pieces, and several requests; without it the connection is closed."""
+        """PROXY v1 and v2 work, even byte by byte; a connection without a header is closed."""
         self.set("proxyProtocol", "127.0.0.0/8", app=None)
         ask = b"GET / HTTP/1.1\r\nHost: site.example\r\n"
         for greeting, address in (
@@ -319,7 +319,7 @@ class ProxyTests(RulesTestCase):
         self.assertIn("does not begin with the PROXY protocol", self.service.log())
 
     def test_before_tls(self) -> None:
-        """The header stands before the handshake, and what comes in it holds for the rules."""
+        """The PROXY header precedes the TLS handshake, and rules use the address in it."""
         self.set("proxyProtocol", "127.0.0.0/8", app=None)
         self.set("allow", "203.0.113.0/24")
         context = unverified()

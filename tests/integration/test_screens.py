@@ -1,4 +1,4 @@
-"""``ood monit`` and ``ood status`` as people see them: on a terminal, of the real service."""
+"""``ood monit`` and ``ood status`` on a terminal, against the real service."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DOWN, RIGHT = "\x1b[B", "\x1b[C"
 
 
 class ScreenTests(SynchronousTestCase):
-    """One service with two apps; a third one fails where a test needs that."""
+    """One service with two apps; some tests add a third that fails."""
 
     if not nodes():
         skip = "there is no node"
@@ -40,7 +40,7 @@ class ScreenTests(SynchronousTestCase):
             client.ask(path)
 
     def test_monit(self) -> None:
-        """Workers, their log, the arrows, another size, and the way out."""
+        """monit shows workers and logs, follows arrow keys and resizes, and quits cleanly."""
         pids = [self.ood.json("status", name)["workers"][0]["pid"] for name in ("api", "shop")]
         with self.terminal("monit") as screen:
             screen.until("2 of 2 apps OK")
@@ -69,7 +69,7 @@ class ScreenTests(SynchronousTestCase):
             self.assertTrue(screen.restored())
 
     def test_monit_of_a_failure(self) -> None:
-        """An app that dies again and again is seen to do so."""
+        """monit shows an app that is in a crash loop."""
         with self.terminal("monit", NO_COLOR="1") as screen:
             screen.until("2 of 2 apps OK")
             bad = self.failing()
@@ -89,7 +89,7 @@ class ScreenTests(SynchronousTestCase):
         return "bad"
 
     def test_watch(self) -> None:
-        """``ood status --watch`` shows a stop when it happens, of all and of one."""
+        """``ood status --watch`` shows a stop as it happens, for all apps and for one."""
         with (
             self.terminal("status", "--watch") as screen,
             self.terminal("status", "shop", "--watch") as one,
@@ -105,7 +105,7 @@ class ScreenTests(SynchronousTestCase):
                 self.assertTrue(each.restored())
 
     def test_status(self) -> None:
-        """Colours for people only; status 3 as soon as one app is not as it should be."""
+        """Colour is used only on a terminal; the exit status is 3 if any app is in trouble."""
         with self.terminal("status") as screen:
             self.assertEqual(screen.ended(), 0)
             self.assertRegex(screen.seen, COLOUR)

@@ -1,4 +1,4 @@
-"""ood itself is started anew, as by an update: who comes meanwhile waits, and is served."""
+"""Clients that connect while ood restarts, as in an update, wait and are then served."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PATIENCE_SECONDS = 60
 
 
 class ServiceRestartTests(SynchronousTestCase):
-    """The service below a systemd of the test's."""
+    """The service under a fake systemd."""
 
     def setUp(self) -> None:
         if not nodes():
@@ -50,7 +50,7 @@ class ServiceRestartTests(SynchronousTestCase):
             self.assertTrue(self.answer(sock).endswith(b"hello"))
 
     def test_stopped_and_started(self) -> None:
-        """Between the end and the next start nobody is refused."""
+        """No connection is refused between a stop and the next start."""
         lines = self.systemd.hear_until("READY=1")
         self.assertIn(f"FDNAME=ood-ipv4-{self.service.http_port}", lines)
         self.assertIn(f"FDNAME=ood-ipv4-{self.service.https_port}", lines)
@@ -61,7 +61,7 @@ class ServiceRestartTests(SynchronousTestCase):
         self.visited_between()
 
     def test_killed_and_started(self) -> None:
-        """Nor if it was killed."""
+        """No connection is refused between a kill and the next start."""
         self.systemd.hear_until("READY=1")
         self.add()
         self.service.kill()

@@ -1,4 +1,4 @@
-"""Apps that listen to nothing, and those that must be alone, by the command line."""
+"""Apps that don't listen, and apps whose workers can't overlap, through the command line."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.ports import free_ports
 
 
 class SilentAppsTests(SynchronousTestCase):
-    """One service runs all."""
+    """One service runs all the apps."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
@@ -23,7 +23,7 @@ class SilentAppsTests(SynchronousTestCase):
         self.service.start()
 
     def test_all(self) -> None:
-        """Each is run in its own way, without a visitor or a job that is lost."""
+        """A queue worker, a scheduled job and a UDP app all run without losing work."""
         self.check_worker()
         self.check_job()
         self.check_alone()
@@ -42,7 +42,7 @@ class SilentAppsTests(SynchronousTestCase):
         self.assertEqual(self.service.json("status", "blank")["trouble"], [])
 
     def check_worker(self) -> None:
-        """A queue worker stays, and finishes what it has when its successor is to come."""
+        """A queue worker stays online, and finishes its job before its successor starts."""
         service = self.service
         directory = service.directory / "queue"
         shutil.copytree(SOURCES / "queue", directory)
@@ -57,7 +57,7 @@ class SilentAppsTests(SynchronousTestCase):
         self.assertLess(log.index("done"), log.rindex("worker up"))
 
     def check_job(self) -> None:
-        """A job tells how it went, and when it runs next."""
+        """A job's status shows its last outcome and its next run."""
         service = self.service
         (service.directory / "job.js").write_text("console.log('written')")
         times = ("--schedule", "0 4 * * *", "--timezone", "UTC")
@@ -71,12 +71,12 @@ class SilentAppsTests(SynchronousTestCase):
         self.assertIn("T04:00:00+00:00", told["job"]["nextRun"])
 
     def check_alone(self) -> None:
-        """An app with a UDP port is restarted: no request is lost, none waits for a stream."""
+        """An app with a UDP port restarts without losing requests or waiting for a stream."""
         service, answers, over = self.service, [], threading.Event()
         (port,) = free_ports(1)
         shutil.copytree(SOURCES / "udp", service.directory / "udp")
         service.add("udp", service.directory / "udp", "--env", f"UDP_PORT={port}")
-        service.ood("config", "-a", "udp", "-s", "killTimeout", "10m")  # nothing may need it
+        service.ood("config", "-a", "udp", "-s", "killTimeout", "10m")  # must never be reached
         stream = socket.create_connection(("127.0.0.1", service.http_port))
         self.addCleanup(stream.close)
         stream.sendall(b"GET /events HTTP/1.1\r\nHost: udp.localhost\r\n\r\n")

@@ -1,4 +1,4 @@
-"""Whatever a site's user puts into its directories, root neither tells nor changes other files."""
+"""Nothing that a site's user puts in its directories makes root reveal or change other files."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.ood import RunningOod
 
 SEEDS = range(4)
 OWNER = "daemon"
-"""Whose the site's directory is; the app has a user of its own."""
+"""Owner of the site's directory; the app runs as a different user."""
 SECRET = "only-root-knows-this"
 SERVER = "require('http').createServer((_, r) => r.end('ok')).listen(process.env.PORT)"
 FILES = ("package.json", ".env", ".nvmrc", "ood.json", "site.tar", "ecosystem.config.js")
@@ -30,7 +30,7 @@ SWAP = "while :; do ln -sfn real swapped; ln -sfn '{}' swapped; sleep 0.01; done
 
 
 def snapshot(top: Path) -> dict[str, tuple[object, ...]]:
-    """Return all that a command could change below a directory."""
+    """Return the metadata of everything below a directory, to detect changes."""
     found = {}
     for path in (top, *top.rglob("*")):
         status = path.lstat()
@@ -41,7 +41,7 @@ def snapshot(top: Path) -> dict[str, tuple[object, ...]]:
 
 def make_socket(path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as sock:
-        sock.bind(str(path.parent / "s"))  # a socket's path is short
+        sock.bind(str(path.parent / "s"))  # socket paths must be short
     (path.parent / "s").rename(path)
 
 
@@ -71,7 +71,7 @@ class SiteTreeTests(SynchronousTestCase):
         self.hidden.chmod(0o700)
 
     def fill(self, directory: Path, chance: random.Random) -> None:
-        """Put things of random kinds into a directory, for its owner, in place of those before."""
+        """Replace a directory's entries with files of random types, owned by its owner."""
         kinds: tuple[Callable[[Path], object], ...] = (
             lambda path: path.write_text("{}"),
             Path.mkdir,
@@ -95,18 +95,18 @@ class SiteTreeTests(SynchronousTestCase):
                 continue
             chance.choice(kinds)(path)
             made = path.lstat()
-            if stat.S_ISDIR(made.st_mode) or made.st_nlink == 1:  # else it is root's, too
+            if stat.S_ISDIR(made.st_mode) or made.st_nlink == 1:  # not root's hard links
                 os.chown(path, owner, owner, follow_symlinks=False)
 
     def run_all(self, *commands: tuple[str, ...]) -> None:
-        """Run commands that may fail; they end, and tell no secret."""
+        """Run commands that may fail, but must finish without a traceback or the secret."""
         for command in commands:
             done = self.service.run(*command)
             self.assertNotIn("Traceback", done.stderr + self.service.log(), command)
             self.assertNotIn(SECRET, done.stdout + done.stderr, command)
 
     def test_generated(self) -> None:
-        """Commands end, with an error or without, and nothing of root's comes out or changes."""
+        """With random hostile trees, commands finish and neither leak nor change root's files."""
         site, clean = self.service.directory / "site", self.service.directory / "clean"
         for directory in (site, clean):
             (directory / "real").mkdir(parents=True)
@@ -148,7 +148,7 @@ class SiteTreeTests(SynchronousTestCase):
 
 
 class FewRights(RunningOod):
-    """A service of root's that may do no more with others' files than anybody, as on NFS."""
+    """A root service that can't override file permissions, as on NFS."""
 
     def command(self) -> list[str]:
         rights = ("--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all")
@@ -158,7 +158,7 @@ class FewRights(RunningOod):
 @as_root
 class OrdinaryTreeTests(SynchronousTestCase):
     def test_links_and_closed_homes(self) -> None:
-        """Root's link leads to a user's own, in a home that is closed to others; all is served."""
+        """Sites are served through root's symlink to a user's symlink in a private home."""
         service = FewRights()
         home = service.directory / "ann"
         release = home / "releases/5"

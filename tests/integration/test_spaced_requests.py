@@ -1,4 +1,4 @@
-"""Requests as far apart as Node keeps an idle connection: none of them may fail."""
+"""No request fails when requests are spaced at Node's keep-alive timeout."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT);
 """
 PAUSES = [4.90 + 0.02 * number for number in range(12)]
-"""Around the 5 s after which Node ends an idle connection."""
+"""Around the 5 s after which Node closes an idle connection."""
 
 
 class SpacedRequestsTests(SynchronousTestCase):
-    """The service before a Node with its own defaults, which it keeps in no way but by HTTP."""
+    """The service in front of a Node with default settings, reached only over HTTP."""
 
     if shutil.which("node") is None:
         skip = "there is no node"
@@ -34,7 +34,7 @@ class SpacedRequestsTests(SynchronousTestCase):
         self.addCleanup(self.service.close)
 
     def asked(self, host: str, pause: float) -> list[int]:
-        """Ask three times with pauses, by a method that must not be repeated."""
+        """Send three POSTs, which can't be retried, with pauses between them."""
         statuses = []
         with Client(self.service.http_port, host) as client:
             for number in range(3):
@@ -44,7 +44,7 @@ class SpacedRequestsTests(SynchronousTestCase):
         return statuses
 
     def test_around_five_seconds(self) -> None:
-        """An upstream of type proxy, and a worker that only gets requests: not one 502."""
+        """Neither a proxy upstream nor a worker without hand-off causes a 502."""
         self.service.add_script("local", LOCAL)
         self.service.ood("config", "-a", "local", "-s", "handoff", "never")
         self.service.ood("restart", "local")

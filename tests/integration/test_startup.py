@@ -1,4 +1,4 @@
-"""Starts that can't be: one clear line, exit status 1, nothing changed."""
+"""Service start and stop. A failed start prints one line, exits 1 and changes nothing."""
 
 import os
 import resource
@@ -17,7 +17,7 @@ END_SECONDS = 90
 
 
 class Refused(SynchronousTestCase):
-    """Each case starts a real ``twistd ood`` that must end by itself."""
+    """Each test starts a real ``twistd ood`` that must exit by itself."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
@@ -50,20 +50,20 @@ class Refused(SynchronousTestCase):
         return path
 
     def test_second_service(self) -> None:
-        """The second service on a home names the first one; the first goes on."""
+        """A second service on the same home names the first one, which keeps running."""
         self.service.start()
         line = self.refused()
         self.assertIn(f"process {self.service.pid}", line)
         self.assertEqual(self.service.json("status")["apps"], [])
 
     def test_log(self) -> None:
-        """Whoever starts ood reads that it is ready, and nothing about objects in memory."""
+        """The log says that the service is ready, and contains no object reprs."""
         self.service.start()
         wait_until(lambda: "is ready: HTTP on port" in self.service.log(), "it says so")
         self.assertNotIn(" object at 0x", self.service.log())
 
     def test_occupied_port(self) -> None:
-        """Each port is named with what to do, and the others are not kept."""
+        """The error names the occupied port, and the other ports are released."""
         for port in (self.service.http_port, self.service.api_port):
             with socket.create_server(("127.0.0.1", port)):
                 line = self.refused()
@@ -71,12 +71,12 @@ class Refused(SynchronousTestCase):
         self.service.start()
 
     def test_occupied_port_as_daemon(self) -> None:
-        """The same before the service goes into the background."""
+        """An occupied port is reported before the service daemonizes."""
         with socket.create_server(("127.0.0.1", self.service.http_port)):
             self.assertIn(str(self.service.http_port), self.refused(daemon=True))
 
     def test_unwritable_home(self) -> None:
-        """A home that can't be made: named, with what to do."""
+        """The error names a home that can't be created, and suggests ``--home``."""
         (self.service.directory / "file").write_text("")
         self.service.home = self.service.directory / "file" / "home"
         line = self.refused()
@@ -99,7 +99,7 @@ class Refused(SynchronousTestCase):
                     file.unlink()
                 (self.home / directory).rmdir()
             self.home.rmdir()
-        # every fault at once
+        # All errors are reported at once.
         self.write_document('{"apps": {"x": {"cwd": 1}}, "settings": {"z": 1}}')
         line = self.refused()
         for word in ("apps.x.cwd", "apps.x.port", "settings.z"):
@@ -107,10 +107,10 @@ class Refused(SynchronousTestCase):
 
 
 class FallingBack(SynchronousTestCase):
-    """A start with a document that can't be."""
+    """Starting with an invalid document."""
 
     def test_last_that_worked(self) -> None:
-        """Sites are served with the last configuration that worked, until the file is mended."""
+        """Sites are served with the last working configuration until the file is fixed."""
         with RunningOod() as service:
             site = service.directory / "site"
             site.mkdir()
@@ -142,7 +142,7 @@ class Ending(SynchronousTestCase):
         skip = "there is no node"
 
     def test_apps_run_again(self) -> None:
-        """What ran when the service ended runs again when it starts; what was stopped does not."""
+        """After a service restart, a running app comes up again and a stopped one doesn't."""
         with RunningOod() as service:
             site = service.directory / "site"
             site.mkdir()
@@ -159,14 +159,14 @@ class Ending(SynchronousTestCase):
 
 
 class Started(SynchronousTestCase):
-    """What a start and an end do beside the obvious."""
+    """Side effects of starting and stopping."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
         self.addCleanup(self.service.close)
 
     def test_open_files(self) -> None:
-        """A low limit of open files is raised as far as it may be: each visitor needs one."""
+        """A low limit on open files is raised as far as allowed: each client needs a file."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(1024, hard), hard))
@@ -175,7 +175,7 @@ class Started(SynchronousTestCase):
         self.assertEqual(found, min(65_536, hard))
 
     def test_told_to_stop_twice(self) -> None:
-        """A second SIGTERM or Ctrl-C changes nothing, and is no fault in the log."""
+        """A second SIGTERM or Ctrl-C neither interrupts the shutdown nor logs a traceback."""
         if shutil.which("node") is None:
             self.skipTest("there is no node")
         self.service.start()

@@ -1,4 +1,4 @@
-"""A site that is just files, from ``ood init`` to its roll-back."""
+"""A static site, from ``ood init`` to rollback."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ HOST = "docs.example"
 
 
 class StaticSiteTests(SynchronousTestCase):
-    """The real service; nothing but files behind it."""
+    """The real service, serving only files."""
 
     def setUp(self) -> None:
         self.service = RunningOod()
@@ -32,7 +32,7 @@ class StaticSiteTests(SynchronousTestCase):
         return get(self.service.http_port, HOST).body.decode()
 
     def test_releases(self) -> None:
-        """Deployments and roll-backs change what is shown; its state tells so."""
+        """Deployments and rollbacks change the files served; the site needs no workers."""
         self.assertEqual(self.page(), "one")
         self.service.ood("deploy", HOST)
         (self.site / "index.html").write_text("two")
@@ -46,10 +46,10 @@ class StaticSiteTests(SynchronousTestCase):
         self.assertEqual((status["state"], status["workers"]), ("online", []))
         self.service.ood("stop", HOST)
         self.assertEqual(get(self.service.http_port, HOST).status, 503)
-        self.service.ood("delete", HOST, "--purge")  # with the user that builds it
+        self.service.ood("delete", HOST, "--purge")  # also removes the build user
 
     def test_no_directory(self) -> None:
-        """A site whose directory is gone is not online, and says why no page comes."""
+        """A site whose directory is missing is errored, and its status says why."""
         self.site.rename(self.site.with_name("away"))
         status = json.loads(self.service.run("--json", "status", HOST).stdout)
         self.assertEqual(status["state"], "errored")
@@ -59,7 +59,7 @@ class StaticSiteTests(SynchronousTestCase):
         self.assertEqual(self.page(), "one")
 
     def test_keys(self) -> None:
-        """What has no meaning is refused with a reason; the log knows the way."""
+        """Worker settings are refused with a reason; the access log shows how pages are served."""
         refused = self.service.run("config", "-a", HOST, "-s", "instances", "2")
         self.assertIn("can't be used for an app of type static", refused.stderr)
         self.assertNotEqual(self.service.run("scale", HOST, "2").returncode, 0)

@@ -20,7 +20,7 @@ HOST = "chat.example"
 CLIENTS = 6
 LAST_SECONDS = 120
 ANSWERS = 20
-"""What each client has to get before it ends."""
+"""Responses that each client must get before it exits."""
 SESSIONS = """
 const known = new Set();
 require('http').createServer((q, r) => {
@@ -33,15 +33,15 @@ require('http').createServer((q, r) => {
   r.end();
 }).listen(process.env.PORT);
 """
-"""A site whose sessions are in its memory."""
+"""A site that keeps its sessions in memory."""
 
 
 class Polling:
-    """Real clients of socket.io that poll, in a process of their own.
+    """Real socket.io polling clients, in a separate process.
 
-    They go on until somebody asks what they saw.
+    They run until :meth:`seen` is called.
 
-    :param options: ``trouble`` ends them by the first trouble that one of them is in.
+    :param options: with ``trouble``, they exit as soon as any client has a problem.
     """
 
     def __init__(self, directory: Path, port: int, *options: str) -> None:
@@ -56,7 +56,7 @@ class Polling:
         self._said = self._process.stdout.readline()
 
     def seen(self) -> list[dict[str, Any]]:
-        """Let them come to their end; return what each client saw."""
+        """Let the clients finish; return what each one saw."""
         out, _ = self._process.communicate(timeout=LAST_SECONDS)
         *connected, last = (self._said + out).splitlines()
         assert connected in (["connected"], []), connected
@@ -64,7 +64,6 @@ class Polling:
         return seen
 
     def stop(self) -> None:
-        """End it if it still runs."""
         self._process.kill()
         self._process.communicate()
 
@@ -96,17 +95,17 @@ class StickyTests(SynchronousTestCase):
             self.assertEqual(1, len(one["pids"]), seen)
 
     def test_off(self) -> None:
-        """What this is for: without it clients that poll do not get far."""
+        """Without sticky sessions, polling clients get errors or are disconnected."""
         seen = self.polling(self.chat("off"), "trouble").seen()
         self.assertTrue(any(one["errors"] or one["disconnects"] for one in seen), seen)
 
     def test_lost_sessions(self) -> None:
-        """Cookies that only one worker knows are noticed, and what ood advises ends that."""
+        """ood notices cookies that only one worker knows, and its advice fixes the problem."""
         self.service.add_script(HOST, SESSIONS, "--instances", "2")
         port, visitors = self.service.http_port, [""] * 12
 
         def visit() -> int:
-            """Have every visitor come on a new connection; return how many were unknown."""
+            """Send each client's request on a new connection; return how many lost a session."""
             unknown = 0
             with ExitStack() as open_ones:
                 for number, cookie in enumerate(visitors):
@@ -139,9 +138,7 @@ class StickyTests(SynchronousTestCase):
         self.assertEqual(2, len({one["pids"][0] for one in seen}))
 
     def test_cookie_across_a_restart(self) -> None:
-        """During a rolling restart the old workers finish their sessions; new clients don't
-        come to them.
-        """
+        """In a rolling restart, old workers finish their sessions but get no new clients."""
         directory = self.chat("cookie")
         clients = self.polling(directory)
         self.service.ood("restart", HOST)
@@ -153,7 +150,7 @@ class StickyTests(SynchronousTestCase):
         self.assertFalse(pids & {one["pids"][0] for one in new})
 
     def test_ip(self) -> None:
-        """All clients of one address are with one worker; after a restart they come back."""
+        """All clients of one address share a worker, and they reconnect after a restart."""
         directory = self.chat("ip")
         seen = self.polling(directory).seen()
         self.assert_undisturbed(seen)
@@ -165,7 +162,7 @@ class StickyTests(SynchronousTestCase):
             self.assertGreaterEqual(one["answers"], ANSWERS)
 
     def test_addresses(self) -> None:
-        """Handed off or proxied, an address has one worker; several addresses have both."""
+        """Each address sticks to one worker, handed off or proxied, and both workers are used."""
         directory = self.service.directory / "site"
         directory.mkdir()
         script = say("x").replace("text,", "text: process.pid,", 1)

@@ -1,4 +1,4 @@
-"""Access logs and measures of requests, on both ways, through the real service."""
+"""Access logs and metrics for handed-off and proxied requests, through the real service."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ HOST = "shop.example"
 
 
 class TrafficTests(SynchronousTestCase):
-    """One app that workers answer for themselves, or that is only proxied."""
+    """One app, whose requests are either handed off or proxied."""
 
     def setUp(self) -> None:
         if shutil.which("node") is None:
@@ -66,7 +66,7 @@ class TrafficTests(SynchronousTestCase):
         return self.metrics().get((name, tuple(sorted({"app": HOST, **labels}.items()))), 0.0)
 
     def test_both_ways(self) -> None:
-        """Each request is one line, whoever answered it; strange targets stay on theirs."""
+        """Each request logs exactly one line, handed off or proxied, even with odd characters."""
         self.service.ood("config", "-s", "accessLog", "json")
         self.started()
         with Client(self.service.http_port, HOST, IPV4) as client:
@@ -81,7 +81,7 @@ class TrafficTests(SynchronousTestCase):
             {"method": "GET", "target": "/x?a=%0a", "protocol": "HTTP/1.1", "status": 200}
             | {"bytes": handed["bytes"]},
         )
-        self.assertIn(handed["bytes"], range(5, 30))  # chunks have frames
+        self.assertIn(handed["bytes"], range(5, 30))  # includes chunk framing
         names = ("via", "worker", "host", "app", "client", "userAgent", "referer", "requestId")
         self.assertEqual(
             [handed[name] for name in names],
@@ -96,7 +96,7 @@ class TrafficTests(SynchronousTestCase):
         self.assertEqual(mode & 0o027, 0)
 
     def test_off_and_on(self) -> None:
-        """It can be switched while workers run; without it nothing is written."""
+        """The access log can be switched on and off while workers run."""
         self.started()
         directory = self.service.home / "logs" / HOST / "access"
         with Client(self.service.http_port, HOST, IPV4) as client:
@@ -114,7 +114,7 @@ class TrafficTests(SynchronousTestCase):
         )
 
     def test_a_client_that_leaves(self) -> None:
-        """Who went without an answer is in the log with 499, on both ways."""
+        """A client that leaves before the response is logged with 499, handed off or proxied."""
         self.service.ood("config", "-s", "accessLog", "json")
         self.started()
         for connection in ("keep-alive", "close"):
@@ -133,7 +133,7 @@ class TrafficTests(SynchronousTestCase):
         )
 
     def test_metrics(self) -> None:
-        """Counts, durations and percentiles of both ways, also after the worker has gone."""
+        """Counts, durations and percentiles cover both paths, and counts survive a restart."""
         self.started()
         with Client(self.service.http_port, HOST) as client:
             for path in ("/", "/slow", "/slow", "/boom"):
@@ -156,7 +156,7 @@ class TrafficTests(SynchronousTestCase):
         self.assertEqual(ok(), before + self.answers)
 
     def told(self) -> bool:
-        """Ask; tell whether the status knows of it: it forgets all after ten seconds."""
+        """Send requests; return whether status reflects them within its ten-second window."""
         with Client(self.service.http_port, HOST) as client:
             for path in ("/slow", "/", "/", "/", "/boom"):
                 self.answers += client.ask(path).status == 200
@@ -171,7 +171,7 @@ class TrafficTests(SynchronousTestCase):
         )
 
     def test_over_tcp(self) -> None:
-        """Where no guard counts, the proxy does so for each worker."""
+        """Without the guard, the proxy measures each worker's requests."""
         self.service.ood("config", "-s", "accessLog", "json")
         port = self.started()
         self.service.ood("config", "-a", HOST, "-s", "handoff", "never")
@@ -188,7 +188,7 @@ class TrafficTests(SynchronousTestCase):
         wait_until(told, "the status tells of the last seconds")
 
     def test_followed(self) -> None:
-        """Lines of the access log come as they are written, and only those."""
+        """``ood log --access`` shows requests, and plain ``ood log`` doesn't."""
         self.service.ood("config", "-s", "accessLog", "common")
         self.started()
         get(self.service.http_port, HOST, "/one")

@@ -1,4 +1,4 @@
-"""The unit that ``ood install`` writes, below a real systemd."""
+"""The unit that ``ood install`` writes, under a real systemd."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.ood import PROGRAMS
 
 class UnitTests(SynchronousTestCase):
     def test_killed(self) -> None:
-        """Workers outlive the service, and end when it is stopped."""
+        """Workers survive a kill of the service, but exit when the unit is stopped."""
         if missing := container.lacks():
             self.skipTest(missing)
         node = shutil.which("node")

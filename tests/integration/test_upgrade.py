@@ -1,4 +1,4 @@
-"""From what was released to today's package, below a real systemd: no site needs a command."""
+"""Upgrading earlier releases to the current package under systemd needs no manual step."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ ROOT = container.ROOT
 FIRST = "574ef39"
 """The release that was installed with pip."""
 PACKAGED = "34c36461"
-"""The first one that was a package."""
+"""The first release that was a Debian package."""
 BUILT = ROOT / ".venv-test" / "released"
-"""Keeps its package, which takes minutes to make."""
+"""Caches that release's package, which takes minutes to build."""
 BUILD_SECONDS_MAX = 1200
 
 
@@ -31,13 +31,13 @@ def run(*command: str | Path, cwd: Path = ROOT) -> None:
 
 
 def check_out(commit: str, target: Path) -> None:
-    """Write the source of a release, with its history, which says its version."""
+    """Check out a release, with the history that determines its version."""
     run("git", "clone", "-q", "--shared", ROOT, target)
     run("git", "checkout", "-q", commit, cwd=target)
 
 
 def build(source: Path, target: Path) -> Path:
-    """Return the package of a source, which is in ``target`` alone."""
+    """Build the package into ``target``, unless one is already there; return its path."""
     if not list(target.glob("ood_*.deb")):
         run("sh", "scripts/build", target, cwd=source)
     (package,) = target.glob("ood_*.deb")
@@ -51,11 +51,11 @@ class UpgradeTests(SynchronousTestCase):
         if subprocess.run(["git", "cat-file", "-e", FIRST], cwd=ROOT, check=False).returncode:
             self.skipTest("the history has no releases")
         self.given = Path(tempfile.mkdtemp(prefix="ood-upgrade-", dir="/tmp"))
-        self.given.chmod(0o755)  # who downloads Node there is not root
+        self.given.chmod(0o755)  # Node is downloaded as a non-root user
         self.addCleanup(shutil.rmtree, self.given)
 
     def test_releases(self) -> None:
-        """Every app answers after ``apt install``, and visitors were only ever kept waiting."""
+        """Every app answers after the upgrade, and clients at most had to wait."""
         check_out(FIRST, self.given / "release")
         run("/usr/bin/python3", "-m", "venv", self.given / "pip")
         wanted = (f"{self.given}/release[node]", "setuptools>=68", "wheel")

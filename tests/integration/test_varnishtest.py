@@ -1,4 +1,4 @@
-"""Scripts for Varnish's tester, in tests/vtc: a client and an opinion on HTTP that are not ours."""
+"""Run the varnishtest scripts in tests/vtc, as an independent client and reading of HTTP."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ server.listen(process.env.PORT);
 
 
 class VarnishTests(SynchronousTestCase):
-    """Both ways to an app answer each script alike."""
+    """Every script passes both with and without hand-off."""
 
     if shutil.which("varnishtest") is None:
         skip = "varnishtest (Debian: varnish) is not installed"
@@ -75,11 +75,9 @@ class VarnishTests(SynchronousTestCase):
             self.assertEqual(0, done.returncode, done.stdout[-4000:] + done.stderr)
 
     def test_handed_off(self) -> None:
-        """The app itself answers."""
         self.run_scripts()
 
     def test_proxied(self) -> None:
-        """Every message passes through ood."""
         self.service.ood("config", "-a", "site", "-s", "handoff", "never")
         self.service.ood("restart", "site")
         self.run_scripts()

@@ -1,4 +1,4 @@
-"""``watch`` through the whole service: files change, and what runs follows."""
+"""``watch`` through the whole service: workers restart when files change."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ const http = require('http');
 http.createServer((q, r) => r.end('TEXT')).listen(process.env.PORT);
 """
 ROLL_SECONDS = 120
-"""A roll watches its first new worker for some seconds; and the machine may be busy."""
+"""A rolling restart watches its first new worker for a few seconds, and the machine may be busy."""
 
 
 def put(path: Path, text: str) -> Path:
-    """Write a file at once, as an editor does: nobody ever sees a half of it."""
+    """Write a file atomically, as an editor does."""
     new = path.with_suffix(".tmp")
     new.write_text(text)
     return new.replace(path)
@@ -50,19 +50,19 @@ class WatchTests(SynchronousTestCase):
         return get(self.service.http_port, "site.localhost").body.decode()
 
     def says(self, text: str) -> None:
-        """Wait until every worker says ``text``."""
+        """Wait until every worker responds with ``text``."""
         wait_until(lambda: {self.said() for _ in range(6)} == {text}, text, ROLL_SECONDS)
 
     def logged(self, text: str) -> bool:
         return text in self.service.ood("log", "site", "-n", "200")
 
     def status(self) -> dict[str, Any]:
-        done = self.service.run("--json", "status", "site")  # 3: there is something to know
+        done = self.service.run("--json", "status", "site")  # may exit with 3 (trouble)
         value: dict[str, Any] = json.loads(done.stdout)
         return value
 
     def test_watch(self) -> None:
-        """On and off while it runs; bad files change nothing and the log tells why."""
+        """Watching can be toggled at run time; a broken file changes nothing and is logged."""
         self.service.add("site", self.site, "--instances", "2")
         self.service.ood("config", "-a", "site", "-s", "watch", "true", "-s", "ignoreWatch", "tmp2")
         before = {worker["pid"] for worker in self.status()["workers"]}
@@ -86,7 +86,7 @@ class WatchTests(SynchronousTestCase):
 
         self.service.ood("config", "-a", "site", "-s", "watch", "false")
         self.write("server.js", "fourth")
-        self.service.ood("restart", "site")  # takes longer than a watch would
+        self.service.ood("restart", "site")  # slower than a watch would react
         self.write("server.js", "fifth")
         self.service.ood("config", "-a", "site", "-s", "watch", "nothere")
         self.assertIn("doesn't exist", " ".join(self.status()["trouble"]))
@@ -95,7 +95,7 @@ class WatchTests(SynchronousTestCase):
         self.assertEqual(self.status()["trouble"], [])
 
     def test_release(self) -> None:
-        """With a release, the release's own directory is what is watched."""
+        """With a release, the release's directory is watched instead of the source."""
         (self.site / "package.json").write_text('{"name": "site", "version": "1.0.0"}')
         self.service.add("site", self.site)
         self.service.ood("config", "-a", "site", "-s", "watch", "true")

@@ -1,4 +1,4 @@
-"""The web page in Chromium, against the real service with real apps: every action."""
+"""Every action of the web page, in Chromium against the real service with real apps."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class WebPageTests(
     """Every action of the page does what it says."""
 
     def test_stop_start_restart(self) -> None:
-        """An app is stopped after a question, started, and its workers are replaced."""
+        """An app can be stopped after a confirmation, started, and restarted."""
         self.show("#/apps/shop")
         self.button("Stop").click()
         self.button("Cancel", self.dialog()).click()
@@ -61,7 +61,7 @@ class WebPageTests(
         self.said("shop stopped")
         self.assertEqual(self.status()["state"], "stopped")
         self.page.locator("h1 + .badge", has_text="stopped").wait_for()
-        # How many workers it will have is not 0: that is not said, nor to be changed, from here.
+        # A stopped app's worker count is not 0, so it is neither shown nor editable here.
         self.assertFalse(self.button("Add a worker").is_visible())
         self.assertEqual(self.page.locator(".summary", has_text="0 of 0").count(), 0)
         self.button("Start").click()
@@ -73,7 +73,7 @@ class WebPageTests(
         self.assertNotEqual(self.status()["workers"][0]["pid"], before)
 
     def test_scale(self) -> None:
-        """Workers are added and taken away, one at a time; the last one stays."""
+        """Workers can be added and removed one at a time, except for the last one."""
         self.show("#/apps/shop/workers")
         self.button("Add a worker").click()
         self.said("shop scaled")
@@ -85,7 +85,7 @@ class WebPageTests(
         self.assertTrue(self.button("Remove a worker").is_disabled())
 
     def test_maintenance(self) -> None:
-        """Visitors get the message until it ends; a hold that is none is refused at its field."""
+        """Clients get the maintenance message; an invalid hold time is flagged at its field."""
         self.show("#/apps/shop")
         self.button("Maintenance").click()
         self.dialog().get_by_label("Message for visitors").fill("Back at noon")
@@ -102,7 +102,7 @@ class WebPageTests(
         self.assertEqual(self.ask("/"), "first")
 
     def test_settings(self) -> None:
-        """What is wrong is said at its field and nothing is changed; then it is; and reset."""
+        """Invalid settings are flagged at their fields; valid ones can be saved and reset."""
         self.show("#/apps/shop/all")
         self.page.get_by_label("killTimeout", exact=True).fill("forever")
         self.page.get_by_label("env", exact=True).fill('{"COLOUR": ')
@@ -132,7 +132,7 @@ class WebPageTests(
         self.assertEqual(self.page.locator(".setting:visible").count(), 1)
 
     def test_usual_settings(self) -> None:
-        """Who knows no key's name sets variables, a password and the like, and finds the rest."""
+        """Variables, redirects, logins and memory can be set without knowing key names."""
         self.show("#/apps/shop/settings")
         self.button("Add a variable").click()
         self.page.evaluate(PASTE, "export A='x #y'\nB=1 # one\nKEY=\"BEGIN\nEND\"\n")
@@ -164,7 +164,7 @@ class WebPageTests(
         self.page.get_by_label("Find a setting").wait_for()
 
     def test_database(self) -> None:
-        """An app gets a database by two clicks."""
+        """A database can be added to an app from its settings."""
         if NO_REDIS:
             raise SkipTest(NO_REDIS)
         self.addCleanup(self.service.run, "database", "remove", "shop", "--yes")
@@ -179,7 +179,7 @@ class WebPageTests(
         return self.api("/apps/shop/config")
 
     def test_log(self) -> None:
-        """Lines come as they are written, and are filtered by text, stream and worker."""
+        """Log lines appear live and can be filtered by text, stream and worker."""
         self.show("#/apps/shop/log")
         lines = self.page.locator(".log .l")
         lines.filter(has_text="shop listens").first.wait_for()
@@ -206,7 +206,7 @@ class WebPageTests(
         self.assertEqual(lines.filter(has_text="/unseen").count(), 0)
         self.button("Resume").click()
         lines.filter(has_text="/unseen").first.wait_for()
-        # What is further back than is shown is found all the same.
+        # Lines older than those shown can still be found.
         self.ask("/needle")
         self.ask("/many")
         self.show("#/")
@@ -225,7 +225,7 @@ class WebPageTests(
         self.page.get_by_label("Search the log").fill("")
 
     def test_access_log(self) -> None:
-        """Requests from before those that are shown are found, saved, and come with Older lines."""
+        """Older requests can be loaded with "Older lines", searched and downloaded."""
         request = '127.0.0.1 - - [02/Jan/2026:03:04:05 +0000] "GET /{} HTTP/1.1" 200 5'
         requests = [request.format(path) for path in ("needle", *["hay"] * 510, "end")]
         written = self.service.home / "logs/shop/access/current.log"
@@ -247,7 +247,7 @@ class WebPageTests(
         self.show("#/apps/shop")
 
     def test_deploy(self) -> None:
-        """A release is made with progress, one that takes long is cancelled; and back again."""
+        """A deployment shows progress, can be cancelled, and can be rolled back."""
         second = write_app(self.service.directory / "second", "second")
         for command in (["init", "-q"], ["add", "."], ["commit", "-qm", "Say second"]):
             identity = ["-c", "user.name=Ann", "-c", "user.email=ann@shop.example"]
@@ -270,7 +270,7 @@ class WebPageTests(
         form.get_by_label("Run the package's build script").check()
         self.button("Deploy", form).click()
         self.page.locator(".job .output", has_text="building it").wait_for()
-        # The deployment goes on while another view is looked at.
+        # The deployment continues while another view is open.
         self.show("#/about")
         self.show("#/apps/shop/releases")
         self.page.locator(".job .output", has_text="building it").wait_for()
@@ -296,7 +296,7 @@ class WebPageTests(
         self.assertEqual(self.ask("/"), "first")
 
     def test_deaths(self) -> None:
-        """A death is shown with what is known of it, as it happens."""
+        """A death appears live with its error, and links to the log at that time."""
         self.show("#/apps/shop/deaths")
         with contextlib.suppress(OSError):
             self.ask("/die")
@@ -309,14 +309,14 @@ class WebPageTests(
         self.page.locator(".log .l", has_text="asked for /later").first.wait_for()
 
     def test_add_and_delete(self) -> None:
-        """An app is added and started; it is deleted by who types its name."""
+        """An app can be added and started; deleting it requires typing its name."""
         other = write_app(self.service.directory / "other", "other")
         self.show("#/add")
         self.button("Add from this server").click()
         self.dialog().get_by_label("Name").fill("not a name")
         self.dialog().get_by_label("Directory").fill(str(other))
         self.dialog().get_by_label("Script").fill("server.js")
-        # Not the port that ood assigns: several services run on a machine that tests.
+        # Don't let ood assign the port: several services run on a test machine at once.
         self.dialog().get_by_label("Port").fill(str(free_ports(1)[0]))
         self.button("Add", self.dialog()).click()
         self.dialog().locator(".error:visible").first.wait_for()
@@ -338,7 +338,7 @@ class WebPageTests(
         self.assertNotIn("other", self.service.ood("status"))
 
     def test_add_archive(self) -> None:
-        """An archive from somebody's computer becomes an app that answers; a gap is said."""
+        """An uploaded archive becomes a running app; a missing source is flagged."""
         source = write_app(self.service.directory / "sent", "sent")
         archive = shutil.make_archive(str(self.service.directory / "site"), "zip", source)
         self.show("#/add")
@@ -361,7 +361,7 @@ class WebPageTests(
         self.service.ood("delete", "sent", "--purge")
 
     def test_add_of_several(self) -> None:
-        """What only the person knows is asked, and an app that doesn't start is not online."""
+        """The page asks which project to use, and reports an app that doesn't start."""
         source = self.service.directory / "several"
         for name, script in (("good", "node s.js"), ("bad", "node -e 'process.exit(3)'")):
             (source / name).mkdir(parents=True)
@@ -379,7 +379,7 @@ class WebPageTests(
         self.service.ood("delete", "several", "--purge")
 
     def test_history(self) -> None:
-        """The charts show what the service has kept, as far back as one asks."""
+        """The charts show the stored history for the selected time range."""
         now = datetime.now(timezone.utc).timestamp() // 60 * 60
         with closing(sqlite3.connect(self.service.home / "history.sqlite")) as database, database:
             database.execute(TABLE)
@@ -392,7 +392,7 @@ class WebPageTests(
         self.assertEqual(self.page.locator(".chart:visible", has_text="lag").count(), 0)
 
     def test_certificates(self) -> None:
-        """A certificate of one's own is added and removed; a wrong path is said at its field."""
+        """Custom certificates can be added and removed; a bad path is flagged at its field."""
         cert, key = write_pair(
             self.service.directory / "pair", ["shop.localhost"], datetime.now(timezone.utc)
         )
@@ -422,7 +422,7 @@ class WebPageTests(
         self.said("shop.localhost removed")
 
     def test_service(self) -> None:
-        """Settings of the service are changed; what happened is told; L4 services are shown."""
+        """Service settings, notifications, events and the services and about views all work."""
         self.show("#/settings")
         self.page.get_by_label("accessLog", exact=True).select_option("json")
         self.button("Save").click()
@@ -454,7 +454,7 @@ class WebPageTests(
         self.page.get_by_text("Twisted").wait_for()
 
     def test_overview(self) -> None:
-        """What is not as wanted is said on top, and again not once it is."""
+        """The overview shows alerts for apps in trouble, and drops them once resolved."""
         bad = self.service.directory / "bad"
         bad.mkdir()
         (bad / "server.js").write_text("setTimeout(() => process.exit(3), 50)")
@@ -489,7 +489,7 @@ class WebPageTests(
 
 
 class RenewTests(WebPageCase):
-    """Certificates of a CA."""
+    """Certificates from an ACME CA."""
 
     if MISSING:
         skip = MISSING
@@ -507,7 +507,7 @@ class RenewTests(WebPageCase):
         cls.ca.stop()
 
     def serial(self) -> str:
-        """Return which certificate ood has of the CA, once it has one."""
+        """Return the fingerprint of the CA's certificate for the shop, or "" if there is none."""
         listed = self.api("/certificates")["certificates"]
         fingerprints: list[str] = [
             one["fingerprint"] for one in listed if (one["name"], one["state"]) == (SHOP, "valid")
@@ -515,7 +515,7 @@ class RenewTests(WebPageCase):
         return (fingerprints or [""])[0]
 
     def test_renew(self) -> None:
-        """From a name without a certificate over the terms to one that is renewed by a click."""
+        """Accepting the CA's terms gets a waiting name its certificate, and a click renews it."""
         row = self.page.locator("tbody tr", has_text=SHOP)
         self.service.ood("config", "-a", "shop", "--set", "domains", SHOP)
         self.show("#/certificates")

@@ -1,4 +1,4 @@
-"""What is known of real workers that died, each in its own way."""
+"""Death reports of real workers that die in various ways."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ function fail() {
 
 
 class WhyTestCase(WorkersTestCase):
-    """An app that dies as it is asked to."""
+    """An app that dies on request."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -59,7 +59,7 @@ class WhyTestCase(WorkersTestCase):
         return super().tearDown()
 
     def send(self, path: str) -> Client:
-        """Send a request; nobody waits for its answer."""
+        """Send a request without waiting for its response."""
         client = Client(self.edge.port)
         self.clients.append(client)
         client.send(path)
@@ -69,7 +69,7 @@ class WhyTestCase(WorkersTestCase):
         return self.node_app.deaths().deaths
 
     async def died(self, count: int = 1) -> DeathReport:
-        """Wait for the death of that number; return it once somebody serves again."""
+        """Wait for ``count`` deaths and a new online worker; return the latest death."""
         await until(lambda: len(self.deaths()) == count)
         await until(lambda: self.node_app.status().workers[0].state == "online")
         return self.deaths()[0]
@@ -83,7 +83,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_exception(self) -> None:
-        """An exception is named with its place, and the requests in flight without secrets."""
+        """The report has the exception, its location, and open requests without their queries."""
         await self.run_app(instances=1, release="r1")
         self.send("/waits/for?token=secret")
         await self.answers(1)
@@ -101,7 +101,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_other_ends(self) -> None:
-        """A rejection, an own handler, a plain exit: each is told apart."""
+        """Rejections, errors that the app handles, plain exits and signals are distinguished."""
         await self.run_app()
         seen = []
         for number, path in enumerate(("/reject", "/own", "/exit", "/end"), 1):
@@ -121,7 +121,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_pattern(self) -> None:
-        """What was being served in several crashes in a row is named."""
+        """A request that was in flight in several consecutive crashes is pointed out."""
         await self.run_app()
         for number in (1, 2, 3):
             self.send(f"/throw?attempt={number}")
@@ -131,7 +131,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_heap(self) -> None:
-        """V8 without memory is recognised, and its memory is known."""
+        """V8 heap exhaustion is recognised, and the advice mentions ``nodeArgs``."""
         await self.run_app(node_args=("--max-old-space-size=30",))
         self.send("/heap")
         death = await self.died()
@@ -140,7 +140,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_oom(self) -> None:
-        """A worker that the kernel kills for memory is told from one that somebody kills."""
+        """A kill by the kernel's OOM killer is reported as such."""
         self.context.oom = OomKills()
         group = MemoryLimit(MEMORY_BYTES)
         self.addCleanup(group.remove)
@@ -156,7 +156,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_watch(self) -> None:
-        """After a death that says nothing requests are written down, and the next one is known."""
+        """After a death without details, requests are recorded, so the next report has them."""
         await self.run_app()
         self.send("/abort")
         first = await self.died(1)
@@ -167,7 +167,7 @@ class CrashTests(WhyTestCase):
         self.assertEqual([one.path for one in second.requests], ["/abort"])
 
     async def answers(self, count: int = 8) -> list[dict[str, Any]]:
-        """Ask for what is answered with ok."""
+        """Send requests that the app answers with "ok"."""
         client = Client(self.edge.port)
         try:
             return [{"body": await in_thread(client.get)} for _ in range(count)]
@@ -176,7 +176,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_killed(self) -> None:
-        """Of a worker that is killed at least the requests that took long are known."""
+        """The report of a killed worker includes at least its slow requests."""
         await self.run_app()
         self.send("/takes/long?secret")
         (worker,) = self.node_app.launcher.workers
@@ -192,7 +192,7 @@ class CrashTests(WhyTestCase):
 
     @run
     async def test_below_npm(self) -> None:
-        """The process below a launcher is asked, too."""
+        """The report has the error and requests of the Node process under npm."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.run_app(interpreter="npm", script=None)
         self.send("/throw")
@@ -208,8 +208,8 @@ class StopTests(WhyTestCase):
         skip = "there is no node"
 
     async def stopped(self, handler: str) -> None:
-        """Run and stop an app that takes SIGTERM so."""
-        # Something is open still once its servers are closed, as a database's connection is.
+        """Run and stop an app with this SIGTERM handler."""
+        # Keep the event loop alive after the servers close, as a database connection would.
         kept = "setInterval(() => {}, 1000);"
         self.write("server.js", f"{CRASHING}{kept}process.on('SIGTERM', () => {{ {handler} }});")
         await self.run_app()
@@ -218,7 +218,7 @@ class StopTests(WhyTestCase):
 
     @run
     async def test_exception(self) -> None:
-        """A clean-up that throws is a death: what it had to save is lost."""
+        """A shutdown handler that throws counts as a death, since unsaved data is lost."""
         await self.stopped("throw new Error('disk full');")
         (death,) = self.deaths()
         self.assertEqual(death.reason, "exited with status 1 while it was being stopped")
@@ -226,19 +226,19 @@ class StopTests(WhyTestCase):
 
     @run
     async def test_status(self) -> None:
-        """An app that ends as it likes once it was asked to is none."""
+        """A non-zero exit after a stop request is not a death."""
         await self.stopped("process.exit(1);")
         self.assertEqual(self.deaths(), ())
 
 
 class StartTests(WhyTestCase):
-    """Deaths before anybody could ask anything."""
+    """Deaths during startup."""
 
     if not node_runtimes():
         skip = "there is no node"
 
     async def fails(self, source: str, **changes: Any) -> DeathReport:
-        """Try to run an app; return why it died first."""
+        """Start an app that fails; return its first death."""
         self.write("server.js", source)
         try:
             await self.run_app(**{"listen_timeout": 60_000, **changes})
@@ -256,7 +256,7 @@ class StartTests(WhyTestCase):
 
     @run
     async def test_es_module(self) -> None:
-        """The same of an ES module."""
+        """A package missing from an ES module's imports is named."""
         self.write("server.mjs", "import 'not-installed';")
         death = await self.fails("", script="server.mjs")
         self.assertEqual(death.cause, "module-not-found")
@@ -273,7 +273,7 @@ class StartTests(WhyTestCase):
 
     @run
     async def test_syntax(self) -> None:
-        """A syntax error is one."""
+        """A syntax error is recognised."""
         death = await self.fails("const = 1;")
         self.assertEqual(death.cause, "syntax")
         self.assertIn("SyntaxError: Unexpected token", death.error)
@@ -287,13 +287,13 @@ class StartTests(WhyTestCase):
 
     @run
     async def test_silent(self) -> None:
-        """So is an app that opens no port."""
+        """An app that never listens is reported as silent."""
         death = await self.fails("setInterval(() => {}, 1000);", listen_timeout=1500)
         self.assertEqual((death.cause, death.exit_code), ("silent", None))
 
     @run
     async def test_refused(self) -> None:
-        """A service that it needs and that is not there is named."""
+        """The address of a dependency that refuses connections is named."""
         with socket.socket() as sock:
             sock.bind(("127.0.0.1", 0))
             port = sock.getsockname()[1]
@@ -303,14 +303,14 @@ class StartTests(WhyTestCase):
 
     @run
     async def test_program(self) -> None:
-        """A program in another language is told by its exception, too."""
+        """The exception of a Python program is reported too."""
         self.write("server.py", "raise ValueError('no such table')")
         death = await self.fails("", script="server.py", interpreter=sys.executable)
         self.assertEqual(death.error, "ValueError: no such table")
 
 
 class KeptTests(WhyTestCase):
-    """Deaths outlive the service."""
+    """Death reports outlive the service."""
 
     if not node_runtimes():
         skip = "there is no node"
@@ -322,13 +322,13 @@ class KeptTests(WhyTestCase):
 
     @run
     async def test_kept(self) -> None:
-        """They are read again, by the service alone; not when the file is damaged."""
+        """Reports are reloaded from a private file, and a damaged file is ignored."""
         await self.run_app()
         self.send("/exit")
         before = await self.died()
         self.assertEqual(self.file.stat().st_mode & 0o777, 0o600)
         app = self.node_app
-        app.crashes = CrashHistory(app.name, self.file)  # as another service has it
+        app.crashes = CrashHistory(app.name, self.file)  # as a new service would
         self.assertEqual(self.deaths(), (before,))
         self.file.write_text("[{")
         app.crashes = CrashHistory(app.name, self.file)
@@ -339,7 +339,7 @@ class KeptTests(WhyTestCase):
 
     @run
     async def test_deleted(self) -> None:
-        """A stop of the service keeps the file, the end of the app does not."""
+        """Deleting the app removes its file of reports."""
         from ood.model.document import Document
 
         await self.run_app()

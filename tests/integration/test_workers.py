@@ -17,7 +17,7 @@ from tests.support.ports import free_port
 
 
 class HandOffTests(WorkersTestCase):
-    """Connections reach workers in each of the ways."""
+    """Connections reach workers through each kind of endpoint."""
 
     if not node_runtimes():
         skip = "there is no node"
@@ -32,19 +32,19 @@ class HandOffTests(WorkersTestCase):
 
     @run
     async def test_guard(self) -> None:
-        """Workers join and answer, both get their share, and PORT is bound by none."""
+        """Both workers join and get requests, and neither binds PORT."""
         await self.check("guard")
         with socket.socket() as sock:
             self.assertNotEqual(sock.connect_ex(("127.0.0.1", self.app.port)), 0)
 
     @run
     async def test_cluster_channel(self) -> None:
-        """Workers without our code take part by Node's own channel."""
+        """Workers without the guard get connections over Node's cluster channel."""
         await self.check("cluster", handoff="cluster")
 
     @run
     async def test_npm(self) -> None:
-        """A worker below npm start joins, too, and its whole tree ends with it."""
+        """A worker under ``npm start`` joins too, and its whole process tree stops with it."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.check("guard", interpreter="npm", script=None)
         pids = [one["pid"] for one in await self.answers()]
@@ -53,14 +53,14 @@ class HandOffTests(WorkersTestCase):
 
     @run
     async def test_unfit(self) -> None:
-        """Where the guard can't work (the permission model), the channel is used unasked."""
+        """Under the permission model the guard can't work, so the cluster channel is used."""
         known = subprocess.run(["node", "--help"], capture_output=True, text=True, check=True)
         flag = "--permission" if " --permission" in known.stdout else "--experimental-permission"
         await self.check("cluster", node_args=(flag, "--allow-fs-read=*"))
 
     @run
     async def test_permission_in_guard(self) -> None:
-        """A guard that says it is unfit gets its worker replaced by one on the channel."""
+        """If the guard reports that it can't work, the cluster channel is used instead."""
         self.write("break.cjs", "process.binding = () => { throw new Error('no bindings'); };")
         options = f"--require {self.cwd}/break.cjs"
         await self.check("cluster", env={"NODE_OPTIONS": options})
@@ -68,7 +68,7 @@ class HandOffTests(WorkersTestCase):
 
     @run
     async def test_pipes(self) -> None:
-        """A pipe into a joined worker carries requests, with the client's address."""
+        """A pipe to a joined worker carries requests."""
         await self.run_app()
         upstream = self.node_app.connect()
         assert upstream is not None
@@ -116,7 +116,7 @@ class HandOffTests(WorkersTestCase):
 
     @run
     async def test_other_protocol(self) -> None:
-        """Visitors wait for the server that is for them; the other one can be opened to all."""
+        """HTTP clients wait for the HTTP server; ``openPorts`` exposes the app's other server."""
         port = free_port()
         self.write(
             "mail.js",
@@ -176,7 +176,7 @@ class HandOffTests(WorkersTestCase):
 
     @run
     async def test_symbolic_link(self) -> None:
-        """Where a linked directory leads is found out at each start."""
+        """A symlinked directory is resolved again at each start."""
         for name in ("one", "two"):
             (self.cwd / name).mkdir()
             self.write(f"{name}/server.js", f"console.log('release {name}');" + SERVER)
@@ -190,14 +190,14 @@ class HandOffTests(WorkersTestCase):
 
 
 class EveryNodeTests(WorkersTestCase):
-    """The ways of the connections in each Node that is there."""
+    """Endpoints on every available Node."""
 
     if not node_runtimes():
         skip = "there is no node"
 
     @run
     async def test_every_node(self) -> None:
-        """Guard, channel and a rolling restart work in each Node."""
+        """The guard, the cluster channel and a rolling restart work on each Node."""
         for runtime in node_runtimes():
             self.context.runtime = runtime
             for handoff, via in (("auto", "guard"), ("cluster", "cluster")):
@@ -224,7 +224,7 @@ class StartTests(WorkersTestCase):
 
     @run
     async def test_syntax_error(self) -> None:
-        """A syntax error fails at once, with exit status and the lines that name the place."""
+        """A syntax error fails the start at once, with the exit status and the log lines."""
         self.write("server.js", "const a = ;\n")
         error = await self.failure()
         self.assertIn("exited with status 1", str(error))
@@ -248,7 +248,7 @@ class StartTests(WorkersTestCase):
 
     @run
     async def test_ready(self) -> None:
-        """process.send('ready') counts from a direct child and from one below npm."""
+        """process.send('ready') works from a direct child and from one under npm."""
         self.write("server.js", SERVER + "setTimeout(() => process.send('ready'), 100);")
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.run_app(wait_ready=True)
@@ -257,14 +257,14 @@ class StartTests(WorkersTestCase):
 
     @run
     async def test_missing_script(self) -> None:
-        """A script that is not there is named."""
+        """A missing script is named in the error."""
         error = await self.failure(script="nothing.js")
         self.assertIn("nothing.js", str(error))
         self.assertIn("No such file", str(error))
 
     @run
     async def test_bad_release(self) -> None:
-        """A restart with a broken app fails with the reason; the old workers go on serving."""
+        """A restart with a broken app fails with the reason; the old workers keep serving."""
         await self.run_app(instances=2)
         before = self.pids()
         self.write("server.js", "throw new Error('broken release');")
@@ -279,7 +279,7 @@ class StartTests(WorkersTestCase):
 
     @run
     async def test_roll_keeps_connections(self) -> None:
-        """A restart moves idle keep-alive connections to the new workers, none is closed."""
+        """A restart moves idle keep-alive connections to the new workers without closing any."""
         patient = "createServer({ keepAliveTimeout: 600_000 }, "  # Node closes them after 5 s
         self.write("server.js", SERVER.replace("createServer(", patient))
         await self.run_app(instances=2)
@@ -294,7 +294,7 @@ class StartTests(WorkersTestCase):
 
     @run
     async def test_roll_finishes_requests(self) -> None:
-        """A request that is being answered when its worker is replaced gets its answer."""
+        """A request in flight when its worker is replaced still gets its response."""
         await self.run_app()
         client = await in_thread(Client, self.edge.port)
         await in_thread(client.get)
@@ -305,7 +305,7 @@ class StartTests(WorkersTestCase):
 
     @run
     async def test_scale(self) -> None:
-        """Scaling keeps the workers that stay, and lets the newest go."""
+        """Scaling down stops the newest workers and leaves the others running."""
         await self.run_app(instances=3)
         before = self.pids()
         await self.run_app(instances=1)
@@ -315,7 +315,7 @@ class StartTests(WorkersTestCase):
 
 
 class UserTests(WorkersTestCase):
-    """Workers of other users."""
+    """Workers that run as another user."""
 
     if not node_runtimes():
         skip = "there is no node"
@@ -331,7 +331,7 @@ class UserTests(WorkersTestCase):
 
     @run
     async def test_user(self) -> None:
-        """The worker has the user's id and just that user's groups, and joins all the same."""
+        """The worker has the user's ids and only that user's groups, and can still join."""
         user = self.somebody()
         await self.run_app(user=user.pw_name)
         (pid,) = self.pids()
@@ -356,7 +356,7 @@ class UserTests(WorkersTestCase):
 
     @run
     async def test_sockets_belong_to_user(self) -> None:
-        """Nobody but the app's user can reach its sockets."""
+        """Only the app's user can reach its sockets."""
         await self.run_app(user="nobody")
         (directory,) = (self.home / "run").glob("app.*")
         status = directory.stat()
@@ -364,7 +364,7 @@ class UserTests(WorkersTestCase):
 
 
 class WebSocketTests(WorkersTestCase):
-    """Connections that end only by themselves."""
+    """Long-lived connections, which can't be drained."""
 
     if not node_runtimes():
         skip = "there is no node"
@@ -375,7 +375,7 @@ class WebSocketTests(WorkersTestCase):
     )
 
     async def connect(self) -> socket.socket:
-        """Start an app that upgrades connections; return one."""
+        """Start an app that upgrades connections; return an upgraded connection."""
         self.write(
             "server.js",
             "const http = require('http');\n"
@@ -394,7 +394,7 @@ class WebSocketTests(WorkersTestCase):
 
     @run
     async def test_stays(self) -> None:
-        """A restart leaves a WebSocket where it is until the time is up."""
+        """In a restart, a WebSocket stays with its old worker until killTimeout."""
         sock = await self.connect()
         done = self.node_app.restart()
         await until(lambda: "draining" in {one.state for one in self.node_app.status().workers})
@@ -405,7 +405,7 @@ class WebSocketTests(WorkersTestCase):
 
     @run
     async def test_stop(self) -> None:
-        """A stop does not wait for it: there is nobody who would go on serving it."""
+        """A stop closes a WebSocket without waiting, since no worker will take over."""
         sock = await self.connect()
         self.converge(kill_timeout=60_000)
         await self.run_app(running=False)

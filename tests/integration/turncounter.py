@@ -1,9 +1,9 @@
-"""``twistd`` that counts the work of each turn of its reactor: function calls, not time.
+"""Run ``twistd`` and count the function calls in each reactor iteration.
 
 python turncounter.py FILE [twistd's arguments]
 
-The most that one turn has called, and which functions these were, are in FILE.  Counting
-begins with the first signal USR2, and anew with each further one.
+FILE gets the highest count of any iteration, and that iteration's most frequent functions.
+Counting starts with the first SIGUSR2, and each further one resets it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ reactor: Any = installed
 
 
 class CountingPoller:
-    """What the reactor polls with: between two polls is a turn."""
+    """Wraps the reactor's poller; the work between two polls is one iteration."""
 
     def __init__(self, poller: Any, file: Path) -> None:
         self._poller = poller
@@ -37,12 +37,12 @@ class CountingPoller:
         return getattr(self._poller, name)
 
     def begin(self) -> None:
-        """Count from the next turn on."""
+        """Reset the count and start counting with the next iteration."""
         self._counts, self._most = True, 0
         self._file.write_text(json.dumps({"calls": 0, "functions": []}))
 
     def poll(self, *arguments: Any) -> Any:
-        """End a turn, wait, and begin the next."""
+        """Finish counting one iteration, poll, and start counting the next."""
         sys.setprofile(None)
         calls = self._calls.total()
         if calls > self._most:
@@ -64,7 +64,6 @@ class CountingPoller:
 
 
 def main() -> None:
-    """Run twistd."""
     counting = reactor._poller = CountingPoller(reactor._poller, Path(sys.argv.pop(1)))
     signal.signal(signal.SIGUSR2, lambda _number, _frame: counting.begin())
     twistd.run()

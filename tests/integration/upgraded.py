@@ -1,6 +1,6 @@
-"""Runs below a real systemd: ood as it was released becomes the package of today, under visitors.
+"""Upgrade earlier releases of ood to the current package, under load and a real systemd.
 
-``test_upgrade.py`` starts it.
+``test_upgrade.py`` runs this.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ APPS = {
     "files": ("--static", "/srv/files"),
     "elsewhere": ("--upstream", "http://127.0.0.1:3001"),
 }
-"""One of each type; ``site`` gets port 3001."""
+"""One app of each type; ``site`` gets port 3001."""
 KEEP_ALIVE, SHORT = 0, 4
 DPKG = "/var/lib/dpkg"
-"""What is installed."""
+"""dpkg's database of installed packages."""
 
 
 def run(*command: str) -> str:
-    """Return what a command prints; end if it fails."""
+    """Run a command and return its output; fail with the journal if it fails."""
     done = subprocess.run(command, check=False, capture_output=True, text=True, cwd="/")
     if done.returncode != 0:
         journal = run("journalctl", "-n", "40", "-o", "cat")
@@ -41,13 +41,12 @@ def run(*command: str) -> str:
 
 
 def apt(*arguments: str) -> str:
-    """Run apt-get, which asks nothing."""
+    """Run apt-get non-interactively."""
     os.environ["DEBIAN_FRONTEND"] = "noninteractive"
     return run("apt-get", "-y", "-o", "Dpkg::Use-Pty=0", *arguments)
 
 
 def write_sites() -> None:
-    """Write what the apps run."""
     for name in ("site", "npm", "files"):
         Path("/srv", name).mkdir(parents=True)
     Path("/srv/site/server.js").write_text(SERVER)
@@ -71,13 +70,13 @@ def from_package() -> None:
 
 
 def purge() -> None:
-    """Leave nothing of ood."""
+    """Remove ood completely."""
     apt("purge", "ood")
     Path("/usr/local/bin/ood").unlink(missing_ok=True)
 
 
 def answering() -> list[str]:
-    """Return the apps that answer visitors."""
+    """Return the names of the apps that respond with 200."""
     found = []
     for name in APPS:
         with suppress(OSError):
@@ -86,13 +85,13 @@ def answering() -> list[str]:
 
 
 def own_files() -> str:
-    """Return what the running service finds where its own files are."""
+    """List ood's source files as the running service sees them."""
     pid = run("systemctl", "show", "--property=MainPID", "--value", "ood").strip()
     return run("find", f"/proc/{pid}/root/opt/ood/lib", "-name", "*.py", "-printf", "%P %s %T@\n")
 
 
 def upgrade(install: Callable[[], None]) -> dict[str, object]:
-    """Install an earlier ood with apps, then today's; return what came of it."""
+    """Install an earlier ood with apps, upgrade it, and return the outcome."""
     install()
     for name, options in APPS.items():
         run("ood", "init", name, *options)
@@ -115,17 +114,17 @@ def upgrade(install: Callable[[], None]) -> dict[str, object]:
 
 
 def main() -> None:
-    """Print what became of each release."""
+    """Print the outcome of each release's upgrade."""
     os.environ["PATH"] = SYSTEM_PATH
     del os.environ["PYTHONPATH"]
-    for program in ("node", "npm"):  # what this machine has is no part of it
+    for program in ("node", "npm"):  # don't use the host's Node
         while place := shutil.which(program):
             Path(place).unlink()
-    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images forbid services to start
+    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images block service starts
     for place in ("/etc/pip.conf", "/root/.config/pip/pip.conf", "/root/.pip/pip.conf"):
         Path(place).parent.mkdir(parents=True, exist_ok=True)
         Path(place).write_text(f"[global]\nno-index = 1\nfind-links = {GIVEN}/wheels\n")
-    # What another installation on this machine writes meanwhile would be seen.
+    # Copy dpkg's database, or concurrent installations on the host would show through.
     run("sh", "-ec", f"cp -a {DPKG} {DPKG}.own; rm -r {DPKG}; mv {DPKG}.own {DPKG}")
     write_sites()
     for install in (from_pip, from_package):

@@ -1,4 +1,4 @@
-"""Who may use the web page, and how: log-in, keyboard, small screens, screen readers."""
+"""Access to the web page: login, keyboard use, small screens and screen readers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NO_WIDER = "document.documentElement.scrollWidth <= document.documentElement.cli
 
 
 class LogIn(WebPageCase):
-    """The ways in and out."""
+    """Logging in and out."""
 
     def guest(self) -> Page:
         page = self.browser.page()
@@ -35,7 +35,7 @@ class LogIn(WebPageCase):
         page.get_by_role("navigation", name="Pages", exact=True).wait_for()
 
     def test_link(self) -> None:
-        """A link logs in one browser, once; it leaves no key in the address."""
+        """A login link works once, and leaves no key in the address bar."""
         url = self.service.json("web")["url"]
         page = self.guest()
         page.goto(url)
@@ -46,7 +46,7 @@ class LogIn(WebPageCase):
         again.get_by_text("This link has expired or was already used").wait_for()
 
     def test_token(self) -> None:
-        """The token logs in, another one does not; logging out ends the session."""
+        """Only the right token logs in, and logging out ends the session."""
         page = self.guest()
         page.goto(self.base + "#/apps/shop/workers")
         page.get_by_label("Token").fill("wrong")
@@ -61,7 +61,7 @@ class LogIn(WebPageCase):
         self.assertEqual(self.browser.refused(page), [])
 
     def test_by_name(self) -> None:
-        """Who has a name logs in by it; who may only look finds nothing to press."""
+        """A named user can log in with a password, and a read-only user sees no buttons."""
         self.show("#/users")
         self.button("Add user").click()
         self.dialog().get_by_label("Name").fill("bob")
@@ -89,7 +89,7 @@ class LogIn(WebPageCase):
         page.get_by_text("Your session has ended").wait_for()
 
     def test_session_ends(self) -> None:
-        """Who is not known any more logs in again and is where he was."""
+        """After the session ends, logging in again returns to the same view."""
         page = self.guest()
         page.goto(self.base + "#/apps/shop/workers")
         self.log_in(page)
@@ -100,7 +100,7 @@ class LogIn(WebPageCase):
         self.log_in(page)
         page.get_by_role("cell", name="online").wait_for()
         self.assertTrue(page.url.endswith("#/apps/shop/workers"), page.url)
-        # What was typed for a new app is still there.
+        # Input for a new app is preserved.
         self.show("#/add", page)
         page.get_by_label("Name").fill("typed")
         page.context.clear_cookies()
@@ -111,7 +111,7 @@ class LogIn(WebPageCase):
         self.assertEqual(page.get_by_label("Name").input_value(), "typed")
 
     def test_two_pages(self) -> None:
-        """Who logs out or in has done so on every page that the browser shows."""
+        """Logging in or out applies to all of the browser's tabs."""
         first = self.guest()
         first.goto(self.base)
         self.log_in(first)
@@ -124,7 +124,7 @@ class LogIn(WebPageCase):
         second.get_by_role("heading", name="Events", exact=True).wait_for()
 
     def test_away(self) -> None:
-        """It is said that ood does not answer; once it does, one logs in again, and hears more."""
+        """The page reports a lost connection; after a new login, live updates resume."""
         self.show("#/apps/shop")
         self.page.get_by_role("heading", name="shop", exact=True).wait_for()
         self.service.stop()
@@ -142,10 +142,10 @@ class LogIn(WebPageCase):
 
 
 class Access(WebPageCase):
-    """Every view, for everybody."""
+    """Accessibility of every view."""
 
     def test_axe(self) -> None:
-        """axe-core finds nothing on any view or dialog, in light and in dark."""
+        """axe-core finds no violations in any view, light or dark, or in a dialog."""
         found = {}
         self.addCleanup(self.page.emulate_media, color_scheme="light")
         for view in VIEWS:
@@ -171,7 +171,7 @@ class Access(WebPageCase):
         self.assertTrue(self.page.evaluate(NAV_FITS), "entries of the menu are out of sight")
 
     def test_tablet(self) -> None:
-        """At 768 pixels no table is wider than its place, with a long name, too."""
+        """At 768 pixels no table overflows its container, even with a long app name."""
         self.service.ood("init", LONG_NAME, "--cwd", str(self.shop), "--script", "server.js")
         self.addCleanup(self.service.ood, "delete", LONG_NAME)
         self.page.set_viewport_size({"width": 768, "height": 1024})
@@ -184,7 +184,7 @@ class Access(WebPageCase):
         self.assertEqual(wide, [])
 
     def test_keyboard(self) -> None:
-        """From the first tab stop to a stopped app, without a mouse."""
+        """An app can be stopped and started with the keyboard alone."""
         keyboard = self.page.keyboard
         self.page.goto(self.base + "#/about")
         self.page.reload()
@@ -212,7 +212,7 @@ class Access(WebPageCase):
         self.said("shop started")
 
     def test_keyboard_goes_on(self) -> None:
-        """Where a button or its row is gone, the keyboard is still beside it."""
+        """When a button or its row disappears, the focus stays nearby."""
         self.show("#/apps/shop/all")
         for value, name in (("12s", "Discard"), ("13s", "Save"), ("30s", "Save")):
             self.page.get_by_label("killTimeout", exact=True).fill(value)
@@ -239,7 +239,7 @@ class Access(WebPageCase):
         self.fail(f"no tab stop {text}")
 
     def test_colours(self) -> None:
-        """The colours are the system's until others are chosen, which are kept."""
+        """The theme follows the system until another is chosen, and the choice persists."""
         button = self.page.get_by_role("button", name="Theme")
         for word in ("light", "dark"):
             button.click()

@@ -1,4 +1,4 @@
-"""What the command can do, the page can do."""
+"""The web page can do what the command line can."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ PLACES = {
     "lb set-server": (SERVICES, "Weight of 10.0.0.2:5432"),
     "lb remove-server": (SERVICES, "Remove 10.0.0.2:5432"),
 }
-"""The view for each command, and a name or text in it."""
+"""The view for each command, and a label or text to find in it."""
 ELSEWHERE = {
     "cache clear": "for scripts that change what a site shows",
     "database shell": "for the server's terminal, as the next ones",
@@ -92,7 +92,7 @@ ELSEWHERE = {
     "completion": "for shells",
     "help": "for terminals",
 }
-"""Why a command isn't on the page."""
+"""Commands that aren't on the page, and why."""
 
 CERTIFICATE = {
     "name": "shop.example",
@@ -122,7 +122,7 @@ ANSWERS: dict[str, Any] = {
     "**/cluster/addresses": {"addresses": []},
     "**/services?statistics=true": [{**SERVICE, "servers": [SERVER]}],
 }
-"""What a service says that has one of each."""
+"""Stubbed API responses with one item of each kind."""
 MACHINE = """
 import("/ui/js/live.js").then(({ cluster, live }) => {
   cluster.machines = [{ name: "server2", address: "10.0.0.2", answers: false }];
@@ -147,10 +147,8 @@ def _answer(value: Any) -> Callable[[Route], None]:
 
 
 class Commands(WebPageCase):
-    """Each command's place on the page."""
-
     def test_commands(self) -> None:
-        """Each is found by its name there, or is known not to be."""
+        """Every command has a control on the page or is listed as an exception."""
         self.assertEqual(sorted(_commands()), sorted([*PLACES, *ELSEWHERE]))
         self.service.ood("init", "asleep", "--cwd", str(self.shop), "--script", "server.js")
         self.addCleanup(self.service.ood, "delete", "asleep")

@@ -1,4 +1,4 @@
-"""A page that is open for long: ood is away for a while, others change things, one goes back."""
+"""A page that stays open through outages, other users' changes and navigation."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ ENDLESS = "node -e \"console.log('building it'); setTimeout(() => {}, 60000)\""
 
 
 class Lasting(WebPageCase):
-    """What is shown is right again, and nothing that one has begun is lost without a word."""
+    """The page becomes correct again, and never silently loses the user's work."""
 
     def test_unreachable_views(self) -> None:
-        """What can't be loaded says why and offers to try again; then it is there."""
+        """A view that can't load says why and offers a retry, which then works."""
         page = self.browser.page()
         self.addCleanup(page.context.close)
         page.goto(self.service.json("web")["url"])
@@ -36,9 +36,9 @@ class Lasting(WebPageCase):
             page.get_by_text("ood isn't responding. Is it running?").wait_for()
             page.get_by_role("button", name="Try again").wait_for()
             page.context.set_offline(False)
-            page.evaluate(TRY_AGAIN)  # it may be gone already: the page tries by itself, too
+            page.evaluate(TRY_AGAIN)  # the page may already have retried
             then.wait_for()
-        # What takes long leaves nothing of the view before to press.
+        # A slow view leaves no buttons of the previous view to press.
         self.show("#/", page)
         page.get_by_role("button", name="Stop shop").wait_for()
         held: list[Route] = []
@@ -49,7 +49,7 @@ class Lasting(WebPageCase):
         for one in held:
             one.continue_()
         page.get_by_role("heading", name="Certificates").wait_for()
-        # That there is nothing is said only once ood has answered.
+        # The empty state appears only after ood has answered.
         for tab, path, nothing in (
             ("releases", "**/apps/shop/releases", "No releases yet"),
             ("deaths", "**/apps/shop/deaths", "No worker has crashed"),
@@ -63,7 +63,7 @@ class Lasting(WebPageCase):
                 one.continue_()
 
     def test_no_address(self) -> None:
-        """An address that is none leads to the apps; a question does not outlive its view."""
+        """An invalid URL leads to the app list, and a dialog closes with its view."""
         self.show("#/apps/shop")
         self.button("Stop").click()
         self.dialog().wait_for()
@@ -72,7 +72,7 @@ class Lasting(WebPageCase):
         self.assertEqual(self.dialog().count(), 0)
 
     def test_changed_elsewhere(self) -> None:
-        """What others set is shown; where one edits the same, that is said and the edit stays."""
+        """Others' changes appear; a conflict with an edit is flagged and the edit is kept."""
         self.show("#/apps/shop")
         self.show("#/apps/shop/all")
         mine = self.page.get_by_label("killTimeout", exact=True)
@@ -92,7 +92,7 @@ class Lasting(WebPageCase):
         )
 
     def test_object_changed_elsewhere(self) -> None:
-        """The other value of a setting that is an object is shown as JSON."""
+        """A conflicting value of an object setting is shown as JSON."""
         self.show("#/apps/shop")
         self.show("#/apps/shop/all")
         self.page.get_by_label("env", exact=True).fill('{"A": "mine"}')
@@ -103,13 +103,13 @@ class Lasting(WebPageCase):
         self.assertIn('"A":"theirs"', fault)
 
     def test_fault_without_field(self) -> None:
-        """A fault that the form has no field for names its key once."""
+        """An error for which the form has no field names its key exactly once."""
         script = "async (faults) => (await import('/ui/js/ui.js')).showFaults([], faults)"
         left = self.page.evaluate(script, [{"key": "cwd", "problem": "is missing"}])
         self.assertEqual(left, ["cwd: is missing"])
 
     def test_unsaved(self) -> None:
-        """What one has edited is there again after another view, and after a new log-in."""
+        """Unsaved edits survive a change of view and a new login."""
         page = self.browser.page()
         self.addCleanup(page.context.close)
         page.goto(self.service.json("web")["url"])
@@ -118,7 +118,7 @@ class Lasting(WebPageCase):
         edited = page.get_by_label("killTimeout", exact=True)
         edited.fill("12s")
         self.show("#/apps/shop/log", page)
-        page.locator(".log .l").first.wait_for()  # so the button is the next to be refused
+        page.locator(".log .l").first.wait_for()  # so that the click is refused first
         page.context.clear_cookies()
         page.get_by_role("button", name="Restart").click()
         page.get_by_text("Your session has ended").wait_for()
@@ -134,7 +134,7 @@ class Lasting(WebPageCase):
         self.assertNotEqual(edited.input_value(), "12s")
 
     def test_silent(self) -> None:
-        """A connection that looks open and tells nothing is noticed; then all goes on."""
+        """The page notices a connection that is open but silent, and recovers afterwards."""
         self.show("#/apps/shop/log")
         lines = self.page.locator(".log .l")
         lines.first.wait_for()
@@ -151,7 +151,7 @@ class Lasting(WebPageCase):
         lines.filter(has_text="/after-the-silence").first.wait_for()
 
     def test_paused_log(self) -> None:
-        """The lines of a log that one has paused stay, whatever becomes of the connection."""
+        """A paused log keeps its lines across a reconnection."""
         self.show("#/apps/shop/log")
         lines = self.page.locator(".log .l")
         self.ask("/the-clue")
@@ -169,7 +169,7 @@ class Lasting(WebPageCase):
         lines.filter(has_text="/later").first.wait_for()
 
     def test_build_goes_on(self) -> None:
-        """A build doesn't need the page that began it: another one shows its output and ends it."""
+        """A build outlives the page that started it; another page can watch and cancel it."""
         source = write_app(self.service.directory / "long", "long", {"preinstall": ENDLESS})
         page = self.browser.page()
         self.addCleanup(page.context.close)
@@ -191,7 +191,7 @@ class Lasting(WebPageCase):
         self.assertEqual(build["state"], "cancelled")
 
     def test_lost_deployment(self) -> None:
-        """A deployment whose ood ended says so in words, as do the ways out and in."""
+        """If ood stops during a deployment, the job and the login form both say so."""
         source = write_app(
             self.service.directory / "endless",
             "endless",

@@ -1,4 +1,4 @@
-"""The page's view of the balancer's services, over a relay that carries connections."""
+"""The page's view of balancer services, with real connections through the userspace relay."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ CONNECTIONS = 3
 
 
 class Services(WebPageCase):
-    """Services are made and changed here, and seen with what they carry."""
+    """Services can be created and changed on the page, which shows their traffic."""
 
     def listener(self) -> int:
-        """Return the port of a server that takes connections and says nothing."""
+        """Return the port of a server that accepts connections but never responds."""
         (port,) = free_ports(1)
         self.addCleanup(socket.create_server(("127.0.0.1", port)).close)
         return port
@@ -28,7 +28,7 @@ class Services(WebPageCase):
         return section.locator("tbody tr", has_text=text)
 
     def test_l4_services(self) -> None:
-        """A service appears with its servers, their connections and who is down; and goes."""
+        """A service can be added, edited and removed, and shows server health and connections."""
         up, (down, self.l4_port) = self.listener(), free_ports(2)
         self.show("#/services")
         self.page.get_by_text("No load-balanced services yet").wait_for()

@@ -1,4 +1,4 @@
-"""What tests of real workers share."""
+"""Shared helpers for tests of real workers."""
 
 from __future__ import annotations
 
@@ -28,6 +28,6 @@ class WorkersTestCase(MonitorTestCase):
     """A monitor and an edge in front of it."""
 
     async def answers(self, count: int = 8) -> list[dict[str, Any]]:
-        """Ask on connections of their own; return what the workers said."""
+        """Send requests on separate connections; return the workers' JSON responses."""
         texts = [await in_thread(get, self.edge.port) for _ in range(count)]
         return [json.loads(text) for text in texts]
