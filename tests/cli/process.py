@@ -46,7 +46,7 @@ class Command(ProcessProtocol):
         self.err += data
 
     def until(self, text: bytes) -> Deferred[None]:
-        """Fire when ``text`` was written."""
+        """Return a Deferred that fires once ``text`` appears on stdout."""
         written: Deferred[None] = Deferred()
         self._waiting.append((text, written))
         self.outReceived(b"")
@@ -57,7 +57,7 @@ class Command(ProcessProtocol):
 
 
 class ProcessCase(TestCase):
-    """Commands as processes, with a controller that knows one app."""
+    """Base for tests that run commands as processes, against a controller with one app."""
 
     timeout = 60
 

@@ -1,4 +1,4 @@
-"""The command line against an API in memory."""
+"""Helpers for running commands against an in-memory API."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ TOKEN = "test-token-0123456789"
 
 
 class Terminal(io.StringIO):
-    """Somebody looks at it."""
+    """A stream that claims to be a terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 def piped(text: str, encoding: str = "utf-8") -> io.TextIOWrapper:
-    """Return a standard input that a program or a file gives, as it is encoded there."""
+    """Return a non-terminal stdin that yields ``text`` in the given encoding."""
     return io.TextIOWrapper(io.BytesIO(text.encode(encoding)), "ascii")
 
 
 class Result:
-    """What a command did."""
+    """A command's exit status and output."""
 
     def __init__(self, status: int, out: str, err: str) -> None:
         self.status = status
@@ -56,7 +56,7 @@ class Result:
 
 
 class CliCase(SynchronousTestCase):
-    """Commands run as functions, with a controller that knows one app."""
+    """Base for tests that run commands in-process, against a controller with one app."""
 
     def setUp(self) -> None:
         self.controller = MemoryController()
@@ -83,13 +83,13 @@ class CliCase(SynchronousTestCase):
         return Deferred.fromCoroutine(work(CommandContext(client, invocation)))
 
     def patch_environment(self, name: str, value: str) -> None:
-        """Set a variable for this test."""
+        """Set an environment variable for this test."""
         patched = mock.patch.dict(os.environ, {name: value})
         patched.start()
         self.addCleanup(patched.stop)
 
     def meanwhile(self, done: Deferred[None]) -> None:
-        """What happens while a command waits."""
+        """Hook that is called while a command is waiting."""
 
     def ood(self, *arguments: str, terminal: bool = False) -> Result:
         out = Terminal() if terminal else io.StringIO()
@@ -114,10 +114,10 @@ class CliCase(SynchronousTestCase):
 
 
 class WaitingCase(CliCase):
-    """Commands that wait for a controller that holds them: for a second, if nothing is told."""
+    """Base for tests in which the controller delays a command, by default for about a second."""
 
     def pass_time(self) -> None:
-        """Let time pass before the controller goes on."""
+        """Advance the clock before the controller finishes."""
         for _ in range(12):
             self.clock.advance(0.1)
 
@@ -130,9 +130,9 @@ class WaitingCase(CliCase):
 
 
 class PackageCase(CliCase):
-    """Programs that stand for Debian's.
+    """Base for tests that fake Debian's package tools with shell scripts.
 
-    :ivar called: the file with the commands that were run.
+    :ivar called: file that logs the commands that were run.
     """
 
     def setUp(self) -> None:

@@ -1,4 +1,4 @@
-"""The way to the service: only where it is safe, and with advice where there is none."""
+"""Locating the service, sending the token only to it, and the hints when that fails."""
 
 from __future__ import annotations
 
@@ -45,18 +45,18 @@ class AccessTests(SynchronousTestCase):
         return str(error)
 
     def test_default_port(self) -> None:
-        """Without anything written down, the port is the usual one."""
+        """Without configuration, the default port is used."""
         access = find_access(self.home, self.sockets)
         self.assertEqual((access.port, access.token), (DEFAULT_PORT, "secret-token"))
 
     def test_configured_port(self) -> None:
-        """The configured port is taken where no service announced one."""
+        """The configured port is used if the service has announced none."""
         (self.home / "config.json").write_text(json.dumps({"settings": {"apiPort": 2100}}))
         self.listen(row("0100007F", 2100, os.geteuid()))
         self.assertEqual(find_access(self.home, self.sockets).port, 2100)
 
     def test_announced_port(self) -> None:
-        """What the running service announced comes first."""
+        """The port announced by the running service overrides the configured one."""
         (self.home / "config.json").write_text(json.dumps({"settings": {"apiPort": 2100}}))
         (self.home / "run").mkdir()
         (self.home / "run" / "api.json").write_text(json.dumps({"port": 2200, "pid": 1}))
@@ -64,7 +64,7 @@ class AccessTests(SynchronousTestCase):
         self.assertEqual(find_access(self.home, self.sockets).port, 2200)
 
     def test_damaged_files(self) -> None:
-        """Files that hold nonsense do not stop it."""
+        """Invalid config.json and api.json files fall back to the default port."""
         for text in ("", "{", "[]", '{"settings": 1, "port": "x"}', '{"port": 99999}', "null"):
             (self.home / "config.json").write_text(text)
             (self.home / "run").mkdir(exist_ok=True)
@@ -78,53 +78,55 @@ class AccessTests(SynchronousTestCase):
         self.assertIn("is held by a program of", self.refused())
 
     def test_taken(self) -> None:
-        """It is noticed later, too: a command may go on while the service restarts."""
+        """``is_taken`` detects another user's listener, as needed when a command outlives a
+        restart.
+        """
         stranger = os.geteuid() + 12345
         for user, taken in ((stranger, True), (os.geteuid(), False)):
             self.listen(row("0100007F", DEFAULT_PORT, user))
             self.assertIs(is_taken(self.home, DEFAULT_PORT, self.sockets), taken)
 
     def test_wildcard_listener(self) -> None:
-        """Nor to a program that listens everywhere: the service listens on 127.0.0.1."""
+        """A wildcard listener is not taken for the service, which listens on 127.0.0.1."""
         self.listen(row("00000000", DEFAULT_PORT, os.geteuid()))
         self.assertIn("not running", self.refused())
 
     def test_not_running(self) -> None:
-        """If nobody listens, it names the home and the way to start."""
+        """Without a listener, the error names the home and the command to start the service."""
         self.listen(row("0100007F", DEFAULT_PORT, os.geteuid(), "01"))
         text = self.refused()
         self.assertIn(f"not running for the home {self.home}", text)
         self.assertIn(f"twistd -n ood --home {self.home}", text)
 
     def test_kernel_that_does_not_tell(self) -> None:
-        """Where sockets can't be listed, the check is left out."""
+        """The listener check is skipped if the socket table is unavailable."""
         self.assertEqual(listening_user(1, self.sockets / "missing"), ANY_USER)
         self.assertEqual(find_access(self.home, self.sockets / "missing").token, "secret-token")
 
     def test_no_home(self) -> None:
-        """A home that does not exist has no running service."""
+        """A missing home is reported as a service that isn't running."""
         self.assertIn("not running", self.refused(self.home / "missing"))
 
     def test_system_home(self) -> None:
-        """A user without an ood is told of the machine's."""
+        """A user without a home of their own is pointed to the system home."""
         self.system_home.mkdir()
         self.assertIn(f"there is one in {self.system_home}", self.refused(self.home / "missing"))
 
     def test_other_directory(self) -> None:
-        """A directory that is something else is no home."""
+        """A directory with unrelated content is not accepted as a home."""
         other = Path(self.mktemp()).absolute()
         other.mkdir()
         (other / "letters").mkdir()
         self.assertIn("is not a home of ood", self.refused(other))
 
     def test_forbidden(self) -> None:
-        """A token that may not be read says whose it is, and what to do."""
+        """An unreadable token causes an error that says who can read it and suggests sudo."""
         home = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, home)
         home.chmod(0o755)
         (home / "api-token").touch(0o000)
         if os.geteuid() == 0:
-            os.seteuid(NOBODY)  # root reads everything
+            os.seteuid(NOBODY)  # root could read the file
             self.addCleanup(os.seteuid, 0)
         text = self.refused(home)
         self.assertIn(f"can read {home}/api-token", text)
@@ -133,12 +135,12 @@ class AccessTests(SynchronousTestCase):
 
 class HomeTests(SynchronousTestCase):
     def test_named(self) -> None:
-        """A named home is taken as it is, from here or from the user's own."""
+        """An explicit home can be absolute, relative, or start with ``~``."""
         self.assertEqual(resolve_home("/a/b"), Path("/a/b"))
         self.assertEqual(resolve_home("x"), Path.cwd() / "x")
         self.assertEqual(resolve_home("~/x"), Path.home() / "x")
 
     def test_default(self) -> None:
-        """Without a name it is the one of the service this user would run."""
+        """The default home is /var/lib/ood for root and ~/.ood for other users."""
         root = Path("/var/lib/ood")
         self.assertEqual(resolve_home(None), root if os.geteuid() == 0 else Path.home() / ".ood")

@@ -1,4 +1,4 @@
-"""Questions at a terminal."""
+"""Interactive prompts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.cli.asking import choose, confirm
 
 
 class Interrupted(io.StringIO):
-    """Somebody presses Ctrl-C instead of answering."""
+    """A stdin on which the user presses Ctrl-C instead of answering."""
 
     def readline(self, size: int | None = -1, /) -> str:
         os.kill(os.getpid(), signal.SIGINT)
@@ -23,7 +23,7 @@ class Interrupted(io.StringIO):
 
 class AnsweringTests(SynchronousTestCase):
     def test_interrupted(self) -> None:
-        """Ctrl-C ends a question, although the reactor has its own handler for it."""
+        """Ctrl-C aborts a prompt, even though the reactor has its own SIGINT handler."""
         noted: list[int] = []
         handler = lambda number, _: noted.append(number)  # noqa: E731 - compared below
         before = signal.signal(signal.SIGINT, handler)

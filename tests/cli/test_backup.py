@@ -1,4 +1,4 @@
-"""What ``ood status`` says about backups."""
+"""The backup line of ``ood status``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NIGHT, LONG_AGO = "2026-03-04T02:00:00.000Z", "2026-02-28T12:00:00.000Z"
 
 class SentenceTests(SynchronousTestCase):
     def test_sentences(self) -> None:
-        """Each state has its words, and only what somebody has asked for is a trouble."""
+        """Each state has its own message. Failures only count if backups were explicitly wanted."""
         for expected, trouble, values in (
             (
                 "the last good one is 10h 0m old, and passed a test",

@@ -1,4 +1,4 @@
-"""``ood cert``, and the question for the CA's terms."""
+"""``ood cert``, and the prompt to accept the CA's terms."""
 
 from __future__ import annotations
 
@@ -25,10 +25,8 @@ from tests.cli.support import CliCase, Terminal
 
 
 class CertTests(CliCase):
-    """Each verb shows what came of it."""
-
     def test_list(self) -> None:
-        """A row each, then what is wrong, and JSON for programs."""
+        """The list has a row per certificate, followed by any problems, and supports JSON."""
         self.assertIn("no certificates", self.ood("cert", "list").out)
         self.certificate_admin.put("shop.example", apps=("shop.example",))
         again = "2026-11-21T12:00:00Z"
@@ -44,7 +42,7 @@ class CertTests(CliCase):
         self.assertEqual([one["name"] for one in listed], ["shop.example", "bad.example"])
 
     def test_narrow(self) -> None:
-        """At 80 columns nothing is lost of long names, many apps and a long-winded CA."""
+        """At 80 columns, long names, many apps and a long issuer cause no truncation."""
         self.patch_environment("COLUMNS", "80")
         apps = tuple(f"app{number}.shop.example" for number in range(5))
         issuer = "DigiCert Global G2 TLS RSA SHA256 2020 CA1"
@@ -55,7 +53,7 @@ class CertTests(CliCase):
         self.assertNotIn("…", out)
 
     def test_show(self) -> None:
-        """In depth; an unknown one is an error with advice."""
+        """``show`` prints details. An unknown name is an error with a hint."""
         self.certificate_admin.put("shop.example", fingerprint="ab12")
         shown = self.ood("cert", "show", "shop.example").out
         self.assertIn("shop.example is valid; it expires 2027-01-31", shown)
@@ -65,14 +63,14 @@ class CertTests(CliCase):
         self.assertIn("ood cert list", missing.err)
 
     def test_add(self) -> None:
-        """Paths are sent as absolute ones, since the service stands elsewhere."""
+        """Paths are made absolute, because the service has another working directory."""
         self.ood("cert", "add", "x.example.pem", "/etc/x.key", "--chain", "ca.pem")
         files = self.certificate_admin.kept["x.example"].files
         here = Path.cwd()
         self.assertEqual(files, (f"{here}/x.example.pem", "/etc/x.key", f"{here}/ca.pem"))
 
     def test_add_locked(self) -> None:
-        """Of a file whose password was typed a copy is served; else the service reads both."""
+        """A password file is passed to the service. A typed password creates a decrypted copy."""
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
         _, pem = make_pair(["shop.example"], wall_time())
@@ -99,7 +97,7 @@ class CertTests(CliCase):
         self.assertEqual(next(iter(self.certificate_admin.kept.values())).files[0], str(copy))
 
     def test_add_one_file(self) -> None:
-        """A locked key behind its certificate is found, too; the copy has the same owner."""
+        """An encrypted key after the certificate is found, and the copy keeps the file's owner."""
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
         cert, key = make_pair(["shop.example"], wall_time())
@@ -116,7 +114,7 @@ class CertTests(CliCase):
         self.assertEqual((copy.read_bytes(), copy.stat().st_uid), (key + cert, owner))
 
     def test_renew_and_remove(self) -> None:
-        """Both say what they did."""
+        """``renew``, ``revoke`` and ``remove`` each report their result."""
         self.certificate_admin.put("shop.example")
         self.assertIn("2027-04-30", self.ood("cert", "renew", "shop.example").out)
         self.assertIn("2027-04-30", self.ood("cert", "revoke", "shop.example").out)
@@ -124,13 +122,13 @@ class CertTests(CliCase):
         self.assertEqual(self.certificate_admin.kept, {})
 
     def test_help(self) -> None:
-        """Every verb has help with an example."""
+        """Every subcommand's help mentions its command line."""
         for verb in ("list", "show", "add", "renew", "revoke", "remove"):
             self.assertIn(f"ood cert {verb}", self.ood("cert", verb, "--help").out)
 
 
 class TermsTests(CliCase):
-    """Whoever starts an app with a public name is asked once."""
+    """Starting an app with a public name prompts once for the CA's terms."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -151,7 +149,7 @@ class TermsTests(CliCase):
         return self.controller.document.settings.acme_agree_tos
 
     def test_yes(self) -> None:
-        """The answer is kept, and the next start does not ask."""
+        """Acceptance is stored, and the next start doesn't prompt."""
         asked = self.start("y\n")
         self.assertIn("Its terms: https://ca.example/terms\n", asked)
         self.assertIn("do you accept them?", asked)
@@ -159,13 +157,13 @@ class TermsTests(CliCase):
         self.assertNotIn("accept", self.start(""))
 
     def test_no(self) -> None:
-        """So is the other answer."""
+        """Refusal is stored, and the next start doesn't prompt."""
         self.assertIn("acmeAgreeTos true", self.start("n\n"))
         self.assertIs(self.agreed(), False)
         self.assertNotIn("accept", self.start(""))
 
     def test_nobody_there(self) -> None:
-        """A script is not asked, nor is anybody whose app needs none."""
+        """There is no prompt without a terminal, or if the app needs no certificate."""
         self.patch(sys, "stdin", io.StringIO(""))
         self.assertNotIn("accept them", self.ood("start", "shop.example", terminal=True).out)
         self.patch(sys, "stdin", Terminal(""))
@@ -175,7 +173,7 @@ class TermsTests(CliCase):
         self.assertIsNone(self.agreed())
 
     def test_status(self) -> None:
-        """ood status APP shows how HTTPS stands."""
+        """``ood status`` shows the state of an app's certificates."""
         status = self.controller.status
         good = AppCertificate(
             state="partial",

@@ -1,4 +1,4 @@
-"""The API's client on a real socket: what it says of a service that says nothing."""
+"""The API client on a real socket."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.errors import UnavailableError
 
 
 class SilentTests(TestCase):
-    """A service that is there and does not answer."""
+    """A service that accepts connections but never responds."""
 
     async def ask(self) -> str:
         with socket.create_server(("127.0.0.1", 0)) as sock:
@@ -30,5 +30,5 @@ class SilentTests(TestCase):
         self.assertEqual(await self.ask(), "ood doesn't respond in time")
 
     def test_silent(self) -> Deferred[None]:
-        """It is told from one that breaks off."""
+        """The error reports a timeout, not a lost connection."""
         return Deferred.fromCoroutine(self.check())

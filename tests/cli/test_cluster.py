@@ -23,16 +23,14 @@ class NoEtcdError(OodError):
 
 
 class StatusTests(CliCase):
-    """What somebody sees who wants to know whether all is well."""
-
     def test_alone(self) -> None:
-        """Without a cluster, the way to one is shown."""
+        """On a standalone machine, the error suggests ``ood cluster create``."""
         result = self.ood("cluster")
         self.assertEqual(result.status, 1)
         self.assertIn("ood cluster create", result.err)
 
     def test_all_well(self) -> None:
-        """How many machines may fail is what counts."""
+        """A healthy cluster reports how many machines can fail."""
         self.cluster.machines = (
             HERE,
             OTHER,
@@ -44,7 +42,7 @@ class StatusTests(CliCase):
         self.assertIn("1 machine can fail", result.out)
 
     def test_one_away(self) -> None:
-        """Who it is, and what to do if it does not come back; scripts see it, too."""
+        """An unreachable machine is named with the command to remove it. The exit status is 3."""
         self.cluster.machines = (HERE, OTHER, AWAY)
         result = self.ood("cluster", "status")
         self.assertEqual(result.status, 3)
@@ -53,7 +51,7 @@ class StatusTests(CliCase):
         self.assertIn("If one more fails", result.out)
 
     def test_no_majority(self) -> None:
-        """Nothing is said of machines that nobody knows of."""
+        """Without a majority, the other machines' states are shown as unknown."""
         self.cluster.machines, self.cluster.majority = (HERE, OTHER, AWAY), False
         result = self.ood("cluster")
         self.assertEqual(result.status, 3)
@@ -62,7 +60,7 @@ class StatusTests(CliCase):
         self.assertIn("ood cluster leave --force", result.out)
 
     def test_removed(self) -> None:
-        """A machine that the others have removed says so, and how it gets out."""
+        """A machine that the others have removed reports that and suggests ``leave --force``."""
         self.cluster.machines, self.cluster.removed = (AWAY_HERE, OTHER), True
         for majority in (True, False):
             self.cluster.majority = majority
@@ -73,7 +71,7 @@ class StatusTests(CliCase):
             self.assertNotIn("ood cluster remove", result.out)
 
     def test_too_few(self) -> None:
-        """Two machines are no better than one, and that is said."""
+        """With fewer than three machines, the status suggests adding more."""
         self.cluster.machines = (HERE, OTHER)
         self.assertIn("add a third one", self.ood("cluster").out)
         self.cluster.machines = (HERE,)
@@ -81,17 +79,17 @@ class StatusTests(CliCase):
 
 
 class FormingTests(CliCase):
-    """Getting into a cluster, and out of it."""
+    """Creating, joining and leaving a cluster."""
 
     def test_create(self) -> None:
-        """The next machine's command is there to be copied."""
+        """``create`` prints the join command for the next machine."""
         result = self.ood("cluster", "create", "--name", "server1")
         self.assertEqual(result.status, 0, result.err)
         self.assertIn("  sudo ood cluster join 10.0.0.1 --token a-token\n", result.out)
         self.assertEqual(self.cluster.orders[0].name, "server1")
 
     def test_join(self) -> None:
-        """The token may come from a file, where nobody sees it among the processes."""
+        """The token can be read from stdin, which keeps it out of the process list."""
         self.patch(sys, "stdin", piped("a-token\n"))
         result = self.ood("cluster", "join", "10.0.0.1", "--token", "-", "--witness")
         self.assertEqual(result.status, 0, result.err)
@@ -100,7 +98,7 @@ class FormingTests(CliCase):
         self.assertEqual((order.host, order.token, order.witness), ("10.0.0.1", "a-token", True))
 
     def test_question(self) -> None:
-        """Where nobody can be asked, the question says how to answer it."""
+        """Without a terminal, a question becomes an error that names the option to pass."""
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
         result = self.ood("cluster", "create")
@@ -108,7 +106,7 @@ class FormingTests(CliCase):
         self.assertIn("--address 10.0.0.1 or 192.0.2.1", result.err)
 
     def test_question_answered(self) -> None:
-        """On a terminal it is asked."""
+        """On a terminal, a question becomes a prompt."""
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
         with (
@@ -119,14 +117,14 @@ class FormingTests(CliCase):
         self.assertEqual(self.cluster.orders[-1].address, "192.0.2.1")
 
     def test_not_renewed(self) -> None:
-        """A service that can't load itself anew has to be restarted, and that is said."""
+        """If the service can't reload itself, the user is told to restart it."""
         self.cluster.renewed = False
         result = self.ood("cluster", "create")
         self.assertEqual(result.status, 1)
         self.assertIn("restart", result.err)
 
     def test_leave(self) -> None:
-        """The sites go on."""
+        """``leave`` reports that the sites keep running."""
         self.cluster.machines = (HERE, OTHER)
         result = self.ood("cluster", "leave")
         self.assertEqual(result.status, 0, result.err)
@@ -134,7 +132,7 @@ class FormingTests(CliCase):
         self.assertNotIn("cluster address", result.out)
 
     def test_leave_by_force(self) -> None:
-        """Who starts anew is told how the floating address comes along."""
+        """``leave --force`` prints the command to set up the floating address again."""
         self.cluster.machines = (HERE, OTHER)
         self.api.address_handlers.addresses = MemoryAddresses()
         self.api.address_handlers.addresses.add_address("203.0.113.10")
@@ -142,7 +140,7 @@ class FormingTests(CliCase):
         self.assertIn("ood cluster address 203.0.113.10", result.out)
 
     def test_remove(self) -> None:
-        """A machine that runs leaves by itself."""
+        """Only unreachable machines can be removed. A running one must leave by itself."""
         self.cluster.machines = (HERE, OTHER, AWAY)
         self.assertIn("ood cluster leave", self.ood("cluster", "remove", "server2").err)
         self.assertEqual(self.ood("cluster", "remove", "server3").status, 0)
@@ -150,10 +148,8 @@ class FormingTests(CliCase):
 
 
 class BackupTests(CliCase):
-    """The file of a backup."""
-
     def test_there_and_back(self) -> None:
-        """Only its owner can read it; it has all that the next cluster needs."""
+        """The backup file has mode 0600 and can be restored as a new cluster."""
         self.cluster.machines = (HERE,)
         path = Path(self.mktemp()).absolute()
         result = self.ood("cluster", "backup", str(path))
@@ -165,7 +161,7 @@ class BackupTests(CliCase):
         self.assertEqual(backup.values, {"certs/shop.example": b"a key"})
 
     def test_floating_address(self) -> None:
-        """It stays where it is, and how it comes here is told."""
+        """``restore`` prints the command to take over the backup's floating address."""
         values = {"addresses/at/10.0.0.9": ""}
         backup = {"version": "1", "made": "", "document": {}, "values": values}
         path = Path(self.mktemp())
@@ -174,7 +170,7 @@ class BackupTests(CliCase):
         self.assertIn("ood cluster address 10.0.0.9", result.out, result.err)
 
     def test_refused(self) -> None:
-        """What is no backup is not sent; nor is one written where that can't be."""
+        """An unwritable target is an error, and an invalid backup is not sent to the service."""
         self.cluster.machines = (HERE,)
         self.assertIn("can't write", self.ood("cluster", "backup", "/proc/none").err)
         path = Path(self.mktemp())
@@ -194,7 +190,7 @@ class PackageTests(PackageCase):
         )
 
     def test_installed(self) -> None:
-        """It is installed, its own service is stopped, and the cluster is made after all."""
+        """etcd is installed, its system service is disabled, and the cluster is then created."""
         self.program(
             "apt-get", f"printf '' >{self.programs}/etcd; /bin/chmod 755 {self.programs}/etcd"
         )
@@ -210,7 +206,7 @@ class PackageTests(PackageCase):
         )
 
     def test_can_not_be_installed(self) -> None:
-        """Debian's own words say why, after its lists were fetched anew."""
+        """If installation still fails after ``apt-get update``, apt's error is shown."""
         self.program("apt-get", "echo 'E: Unable to locate package etcd-server' >&2; exit 100")
         result = self.ood("cluster", "create")
         self.assertEqual(result.status, 1)
@@ -218,5 +214,5 @@ class PackageTests(PackageCase):
         self.assertIn("apt-get update", self.called.read_text())
 
     def test_not_debian(self) -> None:
-        """Elsewhere what is missing is named."""
+        """Without apt, the error names the missing program."""
         self.assertIn("etcd is not installed", self.ood("cluster", "create").err)

@@ -19,14 +19,14 @@ class NoKeepalivedError(OodError):
 
 
 class AddressTests(CliCase):
-    """Addresses that float."""
+    """Floating addresses."""
 
     def setUp(self) -> None:
         super().setUp()
         self.addresses = self.api.address_handlers.addresses = MemoryAddresses()
 
     def test_alone(self) -> None:
-        """A machine that stands alone says what is missing."""
+        """On a standalone machine, the error suggests ``ood cluster create``."""
         self.api.address_handlers.addresses = None
         for arguments in ((), (ADDRESS,), ("--off", ADDRESS)):
             result = self.ood("cluster", "address", *arguments)
@@ -34,13 +34,13 @@ class AddressTests(CliCase):
             self.assertIn("ood cluster create", result.err)
 
     def test_none(self) -> None:
-        """How one begins to float is shown where none does."""
+        """Without addresses, the output shows how to add one."""
         result = self.ood("cluster", "address")
         self.assertEqual(result.status, 0)
         self.assertIn("ood cluster address IP", result.out)
 
     def test_several(self) -> None:
-        """They are added, shown and removed, with a prefix or without."""
+        """Addresses can be added with or without a prefix length, listed and removed."""
         result = self.ood("cluster", "address", f"{ADDRESS}/24", "2001:db8::10")
         self.assertEqual(result.status, 0, result.err)
         self.assertIn(f"{ADDRESS}  server1", result.out)
@@ -49,14 +49,14 @@ class AddressTests(CliCase):
         self.assertEqual(self.ood("cluster", "address", "--off", "2001:db8::10").status, 1)
 
     def test_misuse(self) -> None:
-        """What is wrong is named."""
+        """Invalid addresses and missing arguments are reported."""
         self.assertIn("is not an IP address", self.ood("cluster", "address", "shop.example").err)
         self.assertEqual(self.ood("cluster", "address", "--off").status, 2)
         answer = self.ood("--json", "cluster", "address", "127.0.0.1")
         self.assertIn("127.0.0.1", answer.out + answer.err)
 
     def test_trouble(self) -> None:
-        """Which machines can't take it is told once for all addresses, and scripts see nowhere."""
+        """A machine that can't hold addresses is reported once. An unheld address exits with 3."""
         self.ood("cluster", "address", ADDRESS, "203.0.113.11")
         trouble = Trouble(code=NO_KEEPALIVED, reason="there is no program keepalived", hint=HINT)
         for address in self.addresses.known:
@@ -71,7 +71,7 @@ class AddressTests(CliCase):
         self.assertIn(f"{ADDRESS}  nowhere", result.out)
 
     def test_installed(self) -> None:
-        """keepalived is installed where it is missing, and the address floats after all."""
+        """A missing keepalived is installed, and the address is then added."""
         self.addresses.failures.append(NoKeepalivedError("there is no program keepalived", HINT))
         installed = []
 

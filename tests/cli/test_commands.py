@@ -1,4 +1,4 @@
-"""Every command does what it says, says what it did, and exits as it should."""
+"""Effects, output and exit status of the basic commands."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class SeedTests(CliCase):
     """The examples that ood's help has always shown."""
 
     def test_every_example(self) -> None:
-        """Each of them is understood, and does something."""
+        """Every example succeeds, and its changes are stored."""
         self.ood("init", "testapp", "--cwd", "/", "--script", "x.js")
         self.ood("init", "example.com", "--cwd", "/", "--script", "x.js")
         for line in (
@@ -49,15 +49,13 @@ class SeedTests(CliCase):
 
 
 class VerbTests(CliCase):
-    """Verbs carry out one thing each."""
-
     def test_start_and_stop(self) -> None:
-        """What is said afterwards is what is."""
+        """``start`` and ``stop`` report the resulting state."""
         self.assertIn("shop.example is online, 1 worker", self.ood("start", "shop.example").out)
         self.assertIn("shop.example is stopped.", self.ood("stop", "shop.example").out)
 
     def test_several(self) -> None:
-        """Several apps are one command, and so are all; one that fails holds up no other."""
+        """Commands accept several apps or ``all``, and one failure doesn't stop the rest."""
         self.ood("init", "blog", "--cwd", "/", "--script", "x")
         result = self.ood("start", "blog", "lost", "shop.example")
         self.assertEqual((result.status, result.out.count("is online")), (1, 2))
@@ -69,13 +67,13 @@ class VerbTests(CliCase):
         self.assertEqual(self.ood("start", "all").out.count("is online"), 2)
 
     def test_scale(self) -> None:
-        """A number that begins with a sign is a number, not an option."""
+        """A count with a leading sign is parsed as a number, not as an option."""
         for wanted, workers in (("3", 3), ("+2", 5), ("-1", 4)):
             result = self.ood("scale", "shop.example", wanted, "--json")
             self.assertEqual(result.value["wanted"], workers)
 
     def test_sleep_proposed(self) -> None:
-        """``ood init`` says so if a new site should sleep while nobody visits it."""
+        """``ood init`` shows the service's advice to let a new site sleep when idle."""
         status = self.controller.status
         advice = Advice(text="only 200 MB are free", key="instances", value="0-1")
         self.controller.status = lambda name: [replace(status(name)[0], advice=(advice,))]
@@ -83,7 +81,7 @@ class VerbTests(CliCase):
         self.assertIn("only 200 MB are free: ood config -a blog -s instances 0-1", said)
 
     def test_scale_advice(self) -> None:
-        """What an app with several workers needs is offered, with the command for it."""
+        """``ood scale`` shows the service's advice, with the command that applies it."""
         scale = self.controller.scale
         advice = Advice(text="it uses socket.io", key="sticky", value="cookie")
 
@@ -95,12 +93,11 @@ class VerbTests(CliCase):
         self.assertIn("socket.io: ood config -a shop.example -s sticky cookie\n", said)
 
     def test_delete(self) -> None:
-        """A deleted app is gone."""
         self.assertEqual(self.ood("delete", "shop.example").status, 0)
         self.assertEqual(self.controller.document.apps, {})
 
     def test_json_everywhere(self) -> None:
-        """Before or after the command, what comes is JSON."""
+        """``--json`` works with every command, before or after the command name."""
         for line in (
             "--json status",
             "status --json",
@@ -119,13 +116,13 @@ class VerbTests(CliCase):
             self.assertIsNotNone(result.value)
 
     def test_url_for_a_name(self) -> None:
-        """The host in it is offered, also for an app that there is to be."""
+        """A URL given as an app name is rejected, with its host as a suggestion."""
         for command in ("start https://Shop.Example/", "init https://Shop.Example/ a.zip"):
             error = self.ood(*command.split()).err
             self.assertIn("is a URL, not a name (did you mean shop.example?)", error)
 
     def test_names_are_quoted(self) -> None:
-        """An app's name is data, not part of a path."""
+        """App names are escaped in the request path."""
         for name in ("../settings?x=/", "..", "", "a b?c#d%2f", "ü"):
             result = self.ood("stop", name)
             self.assertEqual(result.status, 1)
@@ -134,7 +131,7 @@ class VerbTests(CliCase):
 
 
 class InitTests(CliCase):
-    """Init looks at the directory."""
+    """``ood init`` for an existing directory."""
 
     def app(self, **files: str) -> str:
         directory = Path(self.mktemp())
@@ -144,7 +141,7 @@ class InitTests(CliCase):
         return str(directory)
 
     def test_detects(self) -> None:
-        """It finds out what to run, says so, and says what is next."""
+        """``init`` detects the start command, reports it and suggests the next step."""
         where = self.app(package_json='{"scripts": {"start": "node main.js 1"}}', main_js="")
         result = self.ood("init", "blog", "--cwd", where)
         self.assertEqual(result.status, 0, result.err)
@@ -155,12 +152,12 @@ class InitTests(CliCase):
         self.assertEqual(app.cwd, str(Path(where).absolute()))
 
     def test_current_directory(self) -> None:
-        """Without options it takes the directory it is called in."""
-        self.assertEqual(self.ood("init", "x").status, 1)  # this one has nothing to run
+        """Without options, ``init`` inspects the current directory."""
+        self.assertEqual(self.ood("init", "x").status, 1)  # the test directory has nothing to run
         self.assertEqual(list(self.controller.document.apps), ["shop.example"])
 
     def test_home(self) -> None:
-        """A program in somebody's home directory is said to have all that is in there."""
+        """An app in the user's home directory gets a warning that backups include all of it."""
         home = Path(self.mktemp()).absolute()
         home.mkdir()
         self.patch(os, "environ", {**os.environ, "HOME": str(home)})
@@ -186,35 +183,33 @@ class InitTests(CliCase):
         self.assertEqual((app.env, app.node), ({"A": "1", "B": "x=y"}, "system"))
 
     def test_nothing_found(self) -> None:
-        """Where there is nothing to run, it says what to do."""
+        """If nothing runnable is found, the error suggests ``--script``."""
         result = self.ood("init", "blog", "--cwd", self.app())
         self.assertEqual(result.status, 1)
         self.assertIn("--script FILE", result.err)
         self.assertEqual(result.err.count("\n"), 1)
 
     def test_bad_directory(self) -> None:
-        """A directory that is none is named."""
+        """A missing directory is named in the error."""
         result = self.ood("init", "blog", "--cwd", "/nowhere/at/all")
         self.assertEqual(result.status, 1)
         self.assertIn("/nowhere/at/all is not a directory", result.err)
 
     def test_usage(self) -> None:
-        """What can't be meant is a usage error."""
+        """Malformed options are usage errors."""
         for line in ("--env A", "--env =x", "--interpreter python3"):
             self.assertEqual(self.ood("init", "blog", "--cwd", "/", *line.split()).status, 2, line)
 
     def test_dependencies(self) -> None:
-        """It says when something is still to be installed."""
+        """If dependencies aren't installed, ``init`` suggests ``ood deploy``."""
         where = self.app(package_json='{"dependencies": {"socket.io": "4"}}', server_js="")
         said = self.ood("init", "blog", "--cwd", where).out
         self.assertIn("ood deploy blog", said)
 
 
 class ConfigTests(CliCase):
-    """Configuration is shown and changed."""
-
     def test_twice(self) -> None:
-        """Programs learn whether anything is different; the second time nothing is."""
+        """In JSON output, ``changed`` is true at first and false when a command is repeated."""
         for line in (
             "config -a shop.example -s instances 2",
             "config -s accessLog json",
@@ -228,7 +223,7 @@ class ConfigTests(CliCase):
             self.assertEqual(changed, [True, False], line)
 
     def test_waiting_for_a_restart(self) -> None:
-        """A change that workers know only after a restart says so; others don't speak of it."""
+        """The restart hint is shown only for the change that first makes a restart necessary."""
         status = self.controller.status
         for before, after, said in ((False, True, True), (True, True, False), (False,) * 3):
             pending = iter((before, after))
@@ -243,7 +238,7 @@ class ConfigTests(CliCase):
             self.assertEqual("ood restart shop.example" in done.err, said, done.err)
 
     def test_export(self) -> None:
-        """An app's own file has what was set, and what was there before is kept."""
+        """``--export`` writes non-default settings without secrets, and backs up the old file."""
         file = Path(self.mktemp())
         self.ood("config", "-a", "shop.example", "-s", "instances", "2", "-s", "env.API_KEY", "x")
         export = ("config", "-a", "shop.example", "--export", str(file))
@@ -256,7 +251,7 @@ class ConfigTests(CliCase):
         self.assertEqual(json.loads(self.ood(*export[:-1], "-").out), {"instances": 3})
 
     def test_get(self) -> None:
-        """All keys, or the one that is asked for and nothing else."""
+        """``config`` prints all keys, and ``-g`` prints only the requested value."""
         self.assertRegex(self.ood("config").out, r"(?m)^httpPort +8080$")
         self.assertEqual(self.ood("config", "-g", "httpPort").out, "8080\n")
         self.assertEqual(self.ood("config", "-a", "shop.example", "-g", "cwd").out, "/srv/shop\n")
@@ -264,7 +259,7 @@ class ConfigTests(CliCase):
         self.assertEqual(self.ood("config", "-a", "shop.example", "-g", "user").out, "\n")
 
     def test_set_and_unset(self) -> None:
-        """Several keys are changed at once, a variable among them."""
+        """Several keys, including an environment variable, can be changed at once."""
         line = "-a shop.example -s instances 2 -s env.MODE a=b --unset user -s nodeArgs --inspect"
         result = self.ood("config", *line.split())
         self.assertEqual(result.status, 0, result.err)
@@ -274,7 +269,7 @@ class ConfigTests(CliCase):
         self.assertEqual(self.ood("config", "-a", "shop.example", "-g", "env.MODE").out, "a=b\n")
 
     def test_set_stands_out(self) -> None:
-        """Of all the keys, a person sees first which ones are not as they always are."""
+        """On a terminal, keys with default values are dimmed."""
         self.patch_environment("NO_COLOR", "")
         self.patch_environment("TERM", "xterm")
         self.ood("config", "-a", "shop.example", "-s", "instances", "3")
@@ -283,7 +278,7 @@ class ConfigTests(CliCase):
         self.assertEqual([line.split()[0] for line in lines], ["cwd", "port", "instances"])
 
     def test_env_file(self) -> None:
-        """A file's variables are set without being shown, all or none."""
+        """``--env-file`` sets all variables or none, and doesn't print their values."""
         file = Path(self.mktemp())
         file.write_text("# the shop's\nDB=postgres://a:b@db/shop\nexport KEY='s3 #cret'\n")
         result = self.ood("config", "-a", "shop.example", "--env-file", str(file))
@@ -297,7 +292,7 @@ class ConfigTests(CliCase):
         self.assertIn("requires --app", self.ood("config", "--env-file", str(file)).err)
 
     def test_set_with_a_sign(self) -> None:
-        """KEY=VALUE is taken apart, but not a path that has such a sign."""
+        """KEY=VALUE is split, but a key that is a path containing ``=`` is not."""
         line = "-a shop.example -s env.MODE=a=b --set instances=3 -s redirects./a=b /c"
         result = self.ood("config", *line.split())
         self.assertEqual(result.status, 0, result.err)
@@ -309,7 +304,7 @@ class ConfigTests(CliCase):
         self.assertEqual((app.instances, app.env), (1, {}))
 
     def test_all_or_nothing(self) -> None:
-        """One wrong value, and nothing is changed; every fault is named, on one line."""
+        """One invalid value rejects the whole change, and all faults are reported on one line."""
         line = "-a shop.example -s instances 2 -s port many -s colour red"
         result = self.ood("config", *line.split())
         self.assertEqual(result.status, 1)
@@ -319,7 +314,7 @@ class ConfigTests(CliCase):
         self.assertEqual(self.controller.document.apps["shop.example"].instances, 1)
 
     def test_units(self) -> None:
-        """A bare number is shown with its unit; one that was surely meant otherwise is doubted."""
+        """A bare number is echoed with its unit, and an implausible one causes a warning."""
         for key, text, shown, doubt in (
             ("killTimeout", "30", "30 ms", "for seconds write 30s"),
             ("killTimeout", "30s", "30000 ms (30s)", ""),
@@ -332,32 +327,30 @@ class ConfigTests(CliCase):
             self.assertEqual(result.out, f"{key}  {shown}\n")
             self.assertIn(doubt, result.err)
             self.assertEqual(bool(doubt), bool(result.err))
-        # scripts read one value as a plain number
+        # -g prints a plain number, for scripts.
         self.assertEqual(self.ood("config", "-a", "shop.example", "-g", "hsts").out, "365\n")
 
     def test_name_as_typed(self) -> None:
-        """An app is found in capitals and with the final dot of the DNS."""
+        """App names ignore case and a trailing dot."""
         self.assertEqual(self.ood("start", "Shop.Example.").status, 0)
 
     def test_unknown_key(self) -> None:
-        """A mistyped key is guessed at, read or written."""
+        """A mistyped key gets a suggestion, with both ``-g`` and ``-s``."""
         for option in (("-g", "htpPort"), ("-s", "htpPort", "1")):
             result = self.ood("config", *option)
             self.assertEqual(result.status, 1)
             self.assertIn("did you mean httpPort?", result.err)
 
     def test_usage(self) -> None:
-        """What can't be meant is refused before anything is asked."""
+        """Conflicting or incomplete options are rejected before any request is sent."""
         for line in ("-g a -s b c", "-s a", "-s a 1 -s a 2", "-s a 1 --unset a", "--unset"):
             self.assertEqual(self.ood("config", *line.split()).status, 2, line)
         self.assertEqual(self.controller.calls, [])
 
 
 class StatusTests(CliCase):
-    """What runs is shown."""
-
     def test_plain(self) -> None:
-        """Piped, every row stands for itself and can be cut by columns."""
+        """In piped output, each row repeats the app's name and can be split into columns."""
         self.ood("scale", "shop.example", "2")
         self.ood("start", "shop.example")
         head, *rows = self.ood("status").out.splitlines()
@@ -368,19 +361,19 @@ class StatusTests(CliCase):
         self.assertEqual(rows[1].split()[0], "shop.example")
 
     def test_stopped(self) -> None:
-        """An app without workers has a row, too."""
+        """An app without workers still has a row."""
         [_, row] = self.ood("status").out.splitlines()
         self.assertEqual(row.split()[:5], ["shop.example", "1.2.3", "-", "-", "stopped"])
 
     def test_one(self) -> None:
-        """One app is shown in depth."""
+        """A single app is shown in detail."""
         self.ood("start", "shop.example")
         out = self.ood("status", "shop.example").out
         for text in ("/srv/shop", "http://127.0.0.1:3001/", "4001", "guard"):
             self.assertIn(text, out)
 
     def test_several(self) -> None:
-        """Some apps are shown in the order in which they were named."""
+        """Several apps are listed in the order of the arguments."""
         for name in ("blog", "api"):
             self.ood("init", name, "--cwd", "/", "--script", "x")
         lines = self.ood("status", "shop.example", "api").out.splitlines()
@@ -393,12 +386,12 @@ class StatusTests(CliCase):
         self.assertIn("there is no app blgo (did you mean blog?)", result.err)
 
     def test_none(self) -> None:
-        """Without apps it says how to add one."""
+        """Without apps, the output shows how to add one."""
         self.ood("delete", "shop.example")
         self.assertIn("ood init shop.example https:", self.ood("status").out)
 
     def test_delete_asks(self) -> None:
-        """Whoever is at a terminal is asked, but not about an app that there isn't."""
+        """On a terminal, ``delete`` asks for confirmation unless the app doesn't exist."""
         self.patch(sys, "stdin", Terminal("n\n"))
         self.assertIn("Nothing was changed", self.ood("delete", "shop.example", terminal=True).err)
         mistyped = self.ood("delete", "shpo.example", terminal=True)
@@ -408,7 +401,7 @@ class StatusTests(CliCase):
         self.assertIn("shop.example", self.controller.document.apps)
 
     def test_rm_in_scripts(self) -> None:
-        """What people type from habit deletes nothing unless it says that it is meant."""
+        """Without a terminal, the aliases of ``delete`` require ``--yes``."""
         for name in ("rm", "remove", "destroy"):
             refused = self.ood(name, "shop.example")
             self.assertEqual(refused.status, 1)
@@ -418,7 +411,7 @@ class StatusTests(CliCase):
         self.assertEqual(self.controller.document.apps, {})
 
     def test_terminal(self) -> None:
-        """Colours are for terminals, and for those who want them."""
+        """Colours are used only on terminals, and not with NO_COLOR."""
         self.ood("start", "shop.example")
         self.assertIn("\x1b[", self.ood("status", terminal=True).out)
         self.assertNotIn("\x1b[", self.ood("status").out)
@@ -426,7 +419,7 @@ class StatusTests(CliCase):
         self.assertNotIn("\x1b[3", self.ood("status", terminal=True).out)
 
     def test_narrow_terminal(self) -> None:
-        """On a narrow terminal whole columns go, none is cut."""
+        """On a narrow terminal, whole columns are dropped instead of truncated."""
         self.ood("start", "shop.example")
         self.patch_environment("COLUMNS", "60")
         out = self.ood("status", terminal=True).out
@@ -437,8 +430,6 @@ class StatusTests(CliCase):
 
 
 class LogTests(CliCase):
-    """Logs are shown."""
-
     def setUp(self) -> None:
         super().setUp()
         self.successResultOf(self.controller.init("blog", {"cwd": "/srv/blog"}))
@@ -447,7 +438,7 @@ class LogTests(CliCase):
             self.controller.log("blog", f"blog {number}")
 
     def test_all(self) -> None:
-        """Without a name all apps' lines come together, in the order of time."""
+        """Without an app name, the lines of all apps are merged in time order."""
         lines = self.ood("log", "-n", "3").out.splitlines()
         self.assertEqual(
             [line.split(maxsplit=4)[1:] for line in lines],
@@ -459,7 +450,7 @@ class LogTests(CliCase):
         )
 
     def test_one(self) -> None:
-        """With a name, that app's, of the stream that is asked for."""
+        """Lines can be filtered by app and stream."""
         lines = self.ood("log", "shop.example", "--err").out.splitlines()
         self.assertEqual(
             lines,
@@ -467,7 +458,7 @@ class LogTests(CliCase):
         )
 
     def test_json(self) -> None:
-        """One object a line, with the app's name."""
+        """``--json`` prints one object per line, including the app's name."""
         lines = self.ood("log", "shop.example", "-n", "1", "--json").out.splitlines()
         self.assertEqual(
             [json.loads(line)["app"] + " " + json.loads(line)["text"] for line in lines],
@@ -475,7 +466,7 @@ class LogTests(CliCase):
         )
 
     def test_control_characters(self) -> None:
-        """What an app writes can't do anything to a terminal, or look like another line."""
+        """Control characters are escaped, so an app can't control the terminal or forge lines."""
         self.controller.log("blog", "\x1b]0;title\x07\x9b2J\r\x1b[31mred\x1b[0m\nfake\u202e")
         for terminal in (False, True):
             out = self.ood("log", "blog", "-n", "1", terminal=terminal).out
@@ -484,15 +475,13 @@ class LogTests(CliCase):
             self.assertFalse({"\x1b", "\x07", "\x9b", "\r"} & set(out), out)
 
     def test_lines(self) -> None:
-        """How many is bounded, and none is none."""
+        """``-n 0`` prints nothing, and values out of range are usage errors."""
         self.assertEqual(self.ood("log", "-n", "0").out, "")
         for wrong in ("-1", "10001", "x"):
             self.assertEqual(self.ood("log", "-n", wrong).status, 2)
 
 
 class FollowTests(CliCase):
-    """Logs are followed."""
-
     def meanwhile(self, done: Deferred[None]) -> None:
         for number in range(3):
             self.controller.log("shop.example", f"new {number}")
@@ -502,7 +491,7 @@ class FollowTests(CliCase):
             self.stub.flush()
 
     def test_follow(self) -> None:
-        """Past and new lines come until the service ends, and that is said."""
+        """``-f`` prints past and new lines, and reports when the service ends the stream."""
         self.controller.log("shop.example", "old")
         result = self.ood("log", "shop.example", "-f")
         texts = [line.split(maxsplit=3)[3] for line in result.out.splitlines()]
@@ -511,7 +500,7 @@ class FollowTests(CliCase):
         self.assertIn("the log has ended", result.err)
 
     def test_follow_all(self) -> None:
-        """All apps are followed at once."""
+        """Without an app name, ``-f`` follows all apps."""
         self.successResultOf(self.controller.init("blog", {"cwd": "/srv/blog"}))
         self.controller.log("blog", "old")
         out = self.ood("log", "-f").out
@@ -519,17 +508,17 @@ class FollowTests(CliCase):
         self.assertIn(" shop.example 0 out new 2\n", out)
 
     def test_unknown(self) -> None:
-        """An app that is not there is said at once."""
+        """Following an unknown app fails immediately."""
         result = self.ood("log", "nobody", "-f")
         self.assertEqual(result.status, 1)
         self.assertIn("there is no app nobody", result.err)
 
 
 class WaitTests(WaitingCase):
-    """While a command waits, a terminal shows it."""
+    """The progress line of a waiting command."""
 
     def test_progress(self) -> None:
-        """What is waited for and how long already; nothing of it remains."""
+        """The progress line shows the activity and elapsed time, and is erased at the end."""
         self.controller.held = []
         result = self.ood("start", "shop.example", terminal=True)
         self.assertIn("starting shop.example … 1 s", result.err)
@@ -537,13 +526,13 @@ class WaitTests(WaitingCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_no_terminal(self) -> None:
-        """Where nobody looks, nothing is shown."""
+        """No progress is shown without a terminal."""
         self.controller.held = []
         self.assertEqual(self.ood("start", "shop.example").err, "")
 
 
 class RestartTests(WaitingCase):
-    """A restart says on a terminal what it waits for."""
+    """The progress line of a restart."""
 
     def pass_time(self) -> None:
         for doing, count in (("watching worker 0 for 3 s", 0), ("replacing 7 workers", 1)):
@@ -554,7 +543,7 @@ class RestartTests(WaitingCase):
             self.clock.advance(0.5)
 
     def test_progress(self) -> None:
-        """As the service tells it; the stream of events ends with the command."""
+        """Progress comes from the app's events, and the event stream closes with the command."""
         for _ in range(2):
             self.ood("deploy", "shop.example")
         for command in ("restart", "rollback"):
@@ -568,7 +557,7 @@ class RestartTests(WaitingCase):
             self.assertEqual(len(self.api.streams), 0)
 
     def test_no_events(self) -> None:
-        """A service that tells nothing restarts all the same."""
+        """The restart proceeds even if the event stream is unavailable."""
         self.controller.held = []
         self.patch(ApiClient, "events", lambda *_: fail(UnavailableError("too many readers")))
         result = self.ood("restart", "shop.example", terminal=True)
@@ -576,37 +565,37 @@ class RestartTests(WaitingCase):
 
 
 class ErrorTests(CliCase):
-    """What goes wrong is said in one line, with status 1; misuse with status 2."""
+    """Errors are one line with exit status 1. Usage errors have status 2."""
 
     def test_refused(self) -> None:
-        """The API's reason and hint reach the person."""
+        """The API's message and hint are printed."""
         result = self.ood("start", "nobody")
         self.assertEqual((result.status, result.out), (1, ""))
         self.assertEqual(result.err, "ood: there is no app nobody (apps: shop.example)\n")
 
     def test_json(self) -> None:
-        """Programs get the error as JSON, whole."""
+        """With ``--json``, the complete error is printed as JSON."""
         result = self.ood("start", "nobody", "--json")
         self.assertEqual(json.loads(result.err)["error"]["code"], "not_found")
         result = self.ood("config", "-s", "httpPort", "x", "--json")
         self.assertEqual(json.loads(result.err)["error"]["faults"][0]["key"], "httpPort")
 
     def test_worker_error(self) -> None:
-        """An app's last words come before the reason, harmless."""
+        """The app's last log lines are printed, escaped, before the error."""
         self.controller.failure = WorkerError("it died", "mend it", ("Syntax\x1b[2JError",))
         result = self.ood("start", "shop.example")
         self.assertEqual(result.err, "  | Syntax\\x1b[2JError\nood: it died (mend it)\n")
         self.assertEqual(result.status, 1)
 
     def test_wrong_home(self) -> None:
-        """A token that the service refuses belongs to another home."""
+        """A rejected token is reported as a service that belongs to another home."""
         self.token = "another"
         result = self.ood("status")
         self.assertEqual(result.status, 1)
         self.assertIn("doesn't belong to /home/of/ood", result.err)
 
     def test_mistyped(self) -> None:
-        """A mistyped command is guessed at."""
+        """A mistyped command gets a suggestion."""
         result = self.ood("sttus")
         self.assertEqual(result.status, 2)
         self.assertIn("did you mean: ood status", result.err)
@@ -616,7 +605,7 @@ class ErrorTests(CliCase):
         self.assertEqual(self.ood("start").status, 2)
 
     def test_fault(self) -> None:
-        """A fault of the service is one line, too."""
+        """An internal error of the service is reported with exit status 1."""
         self.controller.failure = RuntimeError("x")
         result = self.ood("start", "shop.example")
         self.assertEqual(result.status, 1)
@@ -625,10 +614,8 @@ class ErrorTests(CliCase):
 
 
 class HelpTests(CliCase):
-    """Help is there."""
-
     def test_overview(self) -> None:
-        """Every command of old is listed, in the order of its use."""
+        """The overview lists the original commands in order of use."""
         names = ["init", "start", "stop", "restart", "scale", "status", "config", "log"]
         for line in ((), ("help",), ("--help",)):
             out = self.ood(*line).out
@@ -643,5 +630,4 @@ class HelpTests(CliCase):
         self.assertIn("killTimeout", out)
 
     def test_version(self) -> None:
-        """The version is told."""
         self.assertEqual(self.ood("--version").out, f"{__version__}\n")

@@ -1,4 +1,4 @@
-"""Shells complete commands, options and names."""
+"""Shell completion of commands, options and names."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.cli.support import CliCase, Result
 
 class CompletionTests(CliCase):
     def complete(self, words: str, position: int, runner: object = None) -> list[str]:
-        """Return what bash is offered for the word at ``position``."""
+        """Return the completions that bash gets for the word at ``position``."""
         environ = {
             "_OOD_COMPLETE": "bash_complete",
             "COMP_WORDS": words,
@@ -32,28 +32,27 @@ class CompletionTests(CliCase):
         return [line.partition(",")[2] for line in out.read().splitlines() if line]
 
     def test_commands(self) -> None:
-        """Commands are completed."""
         self.assertEqual(self.complete("ood sta", 1), ["start", "status"])
 
     def test_names(self) -> None:
-        """Apps are completed, for arguments and for --app."""
+        """App names are completed as arguments and after ``--app``."""
         self.assertEqual(self.complete("ood start sh", 2), ["shop.example"])
         self.assertEqual(self.complete("ood config -a sh", 3), ["shop.example"])
         self.assertEqual(self.complete("ood start x", 2), [])
 
     def test_engines(self) -> None:
-        """Kinds of databases are completed."""
+        """Database engines are completed."""
         self.assertEqual(self.complete("ood database add shop.example p", 4), ["postgres"])
 
     def test_keys(self) -> None:
-        """Keys are completed: of the settings, or of the app that is named."""
+        """Global setting keys are completed, or app keys if an app is named."""
         self.assertEqual(self.complete("ood config -g http", 3), ["httpPort", "httpsPort"])
         self.assertEqual(self.complete("ood config -s apiP", 3), ["apiPort"])
         self.assertEqual(self.complete("ood config -a shop.example -s heal", 5)[0], "healthPath")
         self.assertEqual(self.complete("ood config -a shop.example --unset cw", 5), ["cwd"])
 
     def test_silent(self) -> None:
-        """A service that does not run completes nothing, and says nothing."""
+        """If the service isn't running, there are no completions and no error."""
 
         def refuse(*_: object) -> None:
             raise NoAccessError("no")

@@ -1,4 +1,4 @@
-"""``ood database``, and what ``ood init`` asks."""
+"""``ood database``, and the database prompt of ``ood init``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ from tests.cli.support import TOKEN, PackageCase, piped
 
 @implementer(IDatabaseAdmin)
 class MemoryDatabaseAdmin:
-    """:ivar failures: the next commands fail with these."""
+    """An in-memory database admin.
+
+    :ivar failures: errors for the next calls of ``add`` to raise.
+    """
 
     def __init__(self) -> None:
         self.kept: list[Database] = []
@@ -58,7 +61,7 @@ class AdminCase(PackageCase):
 
 class DatabaseTests(AdminCase):
     def test_installed(self) -> None:
-        """The first package that Debian has is installed, and the request repeated."""
+        """The first package that apt knows is installed, and the request is retried."""
         self.program("apt-cache", 'test "$2" = redis-server')
         self.program("apt-get")
         names = ("valkey-server", "redis-server")
@@ -70,7 +73,7 @@ class DatabaseTests(AdminCase):
         self.assertEqual(last, "apt-get install -y --no-install-recommends redis-server")
 
     def test_url(self) -> None:
-        """A URL can come from where no other user sees it."""
+        """The URL can be read from stdin, which hides it from other users."""
         url = "postgres://me:secret@db.example/shop"
         with mock.patch("sys.stdin", piped(f"{url}\n")):
             self.ood("database", "add", "shop.example", "--url", "-")
@@ -78,7 +81,7 @@ class DatabaseTests(AdminCase):
         self.assertEqual(self.ood("database", "add", "shop.example").status, 2)
 
     def test_dump_and_load(self) -> None:
-        """Programs find their secret, and only files with a dump are there afterwards."""
+        """``dump`` passes the secret by descriptor. ``load`` needs --yes and accepts stdin."""
         self.patch_environment("PATH", "/usr/bin:/bin")
         path = Path(self.mktemp())
         self.assertIn("has no database", self.ood("database", "dump", "shop.example", "x").err)
@@ -96,7 +99,7 @@ class DatabaseTests(AdminCase):
 
 
 class InitTests(AdminCase):
-    """A site that needs PostgreSQL is added where it is."""
+    """``ood init`` for an existing directory whose app needs PostgreSQL."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -111,14 +114,14 @@ class InitTests(AdminCase):
         return result.out
 
     def test_script(self) -> None:
-        """Nobody is asked without a terminal; the command is shown."""
+        """Without a terminal there is no prompt, and the command to add a database is printed."""
         self.assertIn("ood database add wiki postgres", self.init())
         self.assertEqual(self.admin.kept, [])
         self.assertIn("PostgreSQL", self.init("--database", "postgres"))
         self.assertEqual(len(self.admin.kept), 1)
 
     def test_terminal(self) -> None:
-        """A person is asked once."""
+        """On a terminal, the user is prompted once."""
         with (
             mock.patch("ood.cli.database.is_interactive", return_value=True),
             mock.patch("click.prompt", return_value="1") as asked,
@@ -128,7 +131,7 @@ class InitTests(AdminCase):
         self.assertEqual([one.engine for one in self.admin.kept], ["postgres"])
 
     def test_not_wanted(self) -> None:
-        """Who has a database, or wants none, isn't asked."""
+        """No database is offered if DATABASE_URL is set or ``--database none`` is given."""
         self.assertNotIn("ood database", self.init("--env", "DATABASE_URL=mine"))
         self.ood("delete", "wiki")
         self.assertNotIn("ood database", self.init("--database", "none"))

@@ -1,4 +1,4 @@
-"""``ood deploy``, ``rollback`` and ``releases``: what they ask for and what they show."""
+"""``ood deploy``, ``ood rollback`` and ``ood releases``."""
 
 from __future__ import annotations
 
@@ -14,10 +14,8 @@ from tests.cli.support import CliCase, PackageCase, WaitingCase
 
 
 class DeployTests(CliCase):
-    """A deployment is shown as it goes."""
-
     def test_plain(self) -> None:
-        """Piped, each step has a line; then comes what is."""
+        """Piped output has a line per step, followed by the app's status."""
         self.ood("start", "shop.example")
         result = self.ood("deploy", "shop.example", "/srv/new")
         self.assertEqual(result.status, 0)
@@ -27,7 +25,7 @@ class DeployTests(CliCase):
         self.assertIn("20260102-030400-0000", self.ood("status", "shop.example").out)
 
     def test_sources(self) -> None:
-        """A path is made absolute, a URL is left as it is."""
+        """A path is made absolute, and a URL is sent unchanged."""
         for source, ref, sent in (
             ("site", None, os.path.abspath("site")),
             ("../site.tgz", None, os.path.abspath("../site.tgz")),
@@ -41,7 +39,7 @@ class DeployTests(CliCase):
         self.assertEqual(self.controller.calls[-1], ("deploy", "shop.example"))
 
     def test_script(self) -> None:
-        """Another script is passed on with the order."""
+        """``--script`` is passed on with the deployment."""
         orders = []
         deploy = self.controller.deploy
 
@@ -55,7 +53,7 @@ class DeployTests(CliCase):
         self.assertEqual(orders, ["dist/main.js", None])
 
     def test_failure(self) -> None:
-        """The command's last lines, then the reason on one line; status 1."""
+        """A failure prints the build command's last lines and the reason, with exit status 1."""
         self.controller.failure = ReleaseError("npm failed", "look", ("npm error x",))
         result = self.ood("deploy", "shop.example")
         self.assertEqual((result.status, result.out), (1, ""))
@@ -64,13 +62,13 @@ class DeployTests(CliCase):
         self.assertEqual(self.ood("deploy", "none").status, 1)
 
     def test_json(self) -> None:
-        """Programs get the state, and nothing else."""
+        """``--json`` prints the app's status and no progress."""
         result = self.ood("deploy", "shop.example", "--json")
         self.assertEqual(result.value["release"], "20260102-030400-0000")
         self.assertEqual(result.err, "")
 
     def test_rollback_with_data(self) -> None:
-        """It says what is lost, and does nothing before somebody has agreed."""
+        """``rollback --data`` names the copy that it would restore and requires confirmation."""
         nothing = self.ood("rollback", "shop.example", "--data", "--yes")
         self.assertIn("no copy of the data of shop.example from before", nothing.err)
         copies = (("3", "R2", False), ("2", "R1", True), ("1", "R1", False), ("0", "", False))
@@ -91,7 +89,7 @@ class DeployTests(CliCase):
         self.assertIn("there are copies of: R1, cwd, R2", self.ood(*typed[:2], "R9", "--data").err)
 
     def test_rollback(self) -> None:
-        """Back to the one before, or to a named one; releases show which is in use."""
+        """``rollback`` selects the previous or a named release, which is then listed as current."""
         self.assertIn("no releases", self.ood("releases", "shop.example").out)
         self.assertEqual(self.ood("rollback", "shop.example").status, 1)
         for _ in range(2):
@@ -106,16 +104,16 @@ class DeployTests(CliCase):
         )
 
     def test_purge(self) -> None:
-        """``--purge`` is passed on, and said."""
+        """``--purge`` is passed on and mentioned in the output."""
         self.assertIn("its releases", self.ood("delete", "shop.example", "--purge").out)
         self.assertEqual(self.controller.calls, [("delete", "shop.example", "purge")])
 
 
 class TerminalTests(WaitingCase):
-    """On a terminal one line shows the present step."""
+    """On a terminal, one line shows the current step."""
 
     def test_step(self) -> None:
-        """The step, what its command wrote last, and the time; nothing of it remains."""
+        """The line shows the step, its latest output and the time, and is erased at the end."""
         self.controller.held = []
         result = self.ood("deploy", "shop.example", terminal=True)
         self.assertIn("installing: added 3 packages … 1 s", result.err)

@@ -1,4 +1,4 @@
-"""``.env`` files mean what they mean to the app's developers."""
+"""``.env`` files are parsed the way Node developers expect."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class EnvFileTests(SynchronousTestCase):
         return variables_in(str(self.file))
 
     def test_as_node(self) -> None:
-        """Node itself gives the same values."""
+        """The values match those of ``node --env-file``."""
         found = self.read(AS_NODE_DOES)
         self.assertEqual(found["G"], 'He said "it\'s fine"')
         program = "process.stdout.write(JSON.stringify(process.env))"
@@ -50,14 +50,14 @@ class EnvFileTests(SynchronousTestCase):
         self.assertEqual(found, json.loads(said.stdout))
 
     def test_references(self) -> None:
-        """Variables of the same file are put in; other dollars belong to passwords."""
+        """References to variables in the same file are expanded. Other dollar signs are literal."""
         text = "U=shop\nP=a$b\nURL=\"pg://${U}:$P@h/${N:-main}\"\nQ='${U}'\nR=\\$U ${V}\n"
         found = self.read(text)
         self.assertEqual(found["URL"], "pg://shop:a$b@h/main")
         self.assertEqual((found["Q"], found["R"]), ("${U}", "$U ${V}"))
 
     def test_refused(self) -> None:
-        """The line is named, also behind a value of several lines."""
+        """A syntax error has the right line number, even after a multi-line value."""
         for text, line in (("A='1\n2'\nfoo bar\n", 3), ('A="1\n', 1), ("A='b'c\n", 1)):
             with self.assertRaisesRegex(InvalidError, f"line {line}: is not understood"):
                 self.read(text)

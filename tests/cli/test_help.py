@@ -1,4 +1,4 @@
-"""What help lists, and what a misused command says."""
+"""Help output and usage errors."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from ood.cli.commands import ALIASES, ALTERNATIVES, SECTIONS, all_commands
 from tests.cli.support import CliCase
 
 COMMON = {"--home", "--host", "--json"}
-"""Options of every command."""
+"""Options that every command accepts."""
 
 
 def every_command(group: click.Group | None = None) -> Iterator[click.Command]:
-    """Yield all commands, with those of groups."""
+    """Yield all commands, including subcommands."""
     root = group or all_commands()
     context = click.Context(root)
     for name in root.list_commands(context):
@@ -29,8 +29,8 @@ def every_command(group: click.Group | None = None) -> Iterator[click.Command]:
 
 class HelpTests(CliCase):
     def test_sections(self) -> None:
-        """Each command stands below one heading of the help."""
-        _ = [*every_command()]  # they are loaded when they are asked for
+        """Each command is listed in exactly one section of the help."""
+        _ = [*every_command()]  # commands are loaded lazily
         listed = Counter(name for names in SECTIONS.values() for name in names)
         self.assertEqual(listed, Counter(list(all_commands().commands)))
         lines = self.ood("help").out.splitlines()
@@ -40,12 +40,12 @@ class HelpTests(CliCase):
             self.assertEqual(shown, list(names))
 
     def test_nothing_is_cut(self) -> None:
-        """Lists of commands say whole sentences."""
+        """Summaries in command lists are not truncated."""
         for words in ((), ("cert",), ("lb",)):
             self.assertNotIn("...\n", self.ood("help", *words).out, words)
 
     def test_narrow(self) -> None:
-        """No line is wider than 80 columns, which is what a server's console has."""
+        """No line is wider than a server console's 80 columns."""
         self.patch_environment("COLUMNS", "80")
         root = all_commands()
         for one in every_command():
@@ -64,20 +64,20 @@ class HelpTests(CliCase):
             self.assertEqual(wide, [], one.name)
 
     def test_each_has_examples(self) -> None:
-        """Help for each command shows how it is called."""
+        """Every command has usage examples."""
         for one in every_command():
             self.assertTrue(getattr(one, "examples", ()), one.name)
             self.assertIn(one.name, " ".join(one.examples))
 
     def test_of_a_command_of_a_group(self) -> None:
-        """Help finds commands of groups, and says that others have none."""
+        """``help`` finds subcommands, and reports when a command has none."""
         self.assertIn("Usage: ood cert add", self.ood("help", "cert", "add").out)
         result = self.ood("help", "start", "it")
         self.assertEqual(result.status, 2)
         self.assertIn("ood start has no commands of its own", result.err)
 
     def test_names_of_parameters(self) -> None:
-        """No option of a command is taken for one that all commands have, such as --host."""
+        """No command has a parameter whose name collides with a common option such as --host."""
         for one in every_command():
             names = Counter(parameter.name for parameter in one.params)
             for parameter in one.params:
@@ -87,7 +87,7 @@ class HelpTests(CliCase):
 
 class MisuseTests(CliCase):
     def test_one_line(self) -> None:
-        """A mistyped command line gets one line that says where help is."""
+        """A usage error is one line that points to the relevant help."""
         for words, text in (
             ("strat", "there is no command 'strat'; did you mean: ood start (see: ood help)"),
             ("start", "missing argument 'APP...' (see: ood help start)"),
@@ -102,7 +102,7 @@ class MisuseTests(CliCase):
             self.assertEqual(result.err.count("\n"), 1)
 
     def test_words_of_others(self) -> None:
-        """What users of PM2 and systemd type works, or the message names what does."""
+        """PM2 and systemd command names either work or produce a suggestion."""
         for words in ("list", "ls", "ps", "show shop.example", "logs shop.example"):
             self.assertEqual(self.ood(*words.split()).status, 0, words)
         for name in ALTERNATIVES:
@@ -114,7 +114,7 @@ class MisuseTests(CliCase):
         self.assertEqual({*ALIASES.values()} - known, set())
 
     def test_words_with_an_app(self) -> None:
-        """What is suggested has the name that was typed, as a shell wants it."""
+        """A suggested command includes the app name that was typed, quoted for the shell."""
         for words, text in (
             (("kill", "shop"), "; use: ood stop shop ("),
             (("env", "a b"), "; use: ood config -a 'a b' -g env: "),
@@ -124,7 +124,7 @@ class MisuseTests(CliCase):
             self.assertIn(text, self.ood(*words).err)
 
     def test_json(self) -> None:
-        """Programs get it as JSON, wherever --json stands."""
+        """Usage errors are printed as JSON, wherever ``--json`` appears."""
         for words in (("start", "--json"), ("--json", "start"), ("strat", "--json")):
             error = json.loads(self.ood(*words).err)["error"]
             self.assertEqual(error["code"], "usage")

@@ -1,4 +1,4 @@
-"""``ood log`` with filters: which lines, from which files, and how they look."""
+"""``ood log`` with filters, across current and rotated files."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ START = datetime(2026, 1, 2, 3, 0, tzinfo=timezone.utc)
 
 
 class MomentTests(SynchronousTestCase):
-    """What people write for a moment."""
+    """Parsing of ``--since`` and ``--until``."""
 
     def test_moments(self) -> None:
-        """Durations, days, times of day and full stamps, in the zone of who asks."""
+        """Durations, days, times of day and timestamps are parsed in the user's time zone."""
         for text, expected in {
             "10m": "2026-03-04T09:50:05.000Z",
             "2h": "2026-03-04T08:00:05.000Z",
@@ -48,7 +48,7 @@ class MomentTests(SynchronousTestCase):
             self.assertEqual(parse_moment("--since", text, NOON), expected, text)
 
     def test_none(self) -> None:
-        """What is no moment is refused with what would be one."""
+        """Invalid times are rejected with examples of valid ones."""
         for text in (
             "",
             "10",
@@ -66,7 +66,7 @@ class MomentTests(SynchronousTestCase):
 
     @given(st.text(max_size=30))
     def test_anything(self, text: str) -> None:
-        """Nothing else can come of it."""
+        """Arbitrary text either parses or raises ``BadParameter``."""
         try:
             parse_moment("--until", text, NOON)
         except click.BadParameter:
@@ -92,11 +92,11 @@ class FilesCase(CliCase):
         )
 
     def aside(self, minute: int) -> str:
-        """Return the name of a file that was put aside then."""
+        """Return the name of a log file that was rotated at ``minute``."""
         return (START + timedelta(minutes=minute)).strftime("%Y%m%dT%H%M%S.%fZ.log")
 
     def three_files(self) -> None:
-        """Lines of an hour in three files, the oldest compressed."""
+        """Write an hour of lines to three files, the oldest of them compressed."""
         old = self.shop / f"{self.aside(20)}.gz"
         old.write_bytes(gzip.compress(self.lines(0, 20)))
         (self.shop / self.aside(40)).write_bytes(self.lines(20, 40, "err", worker=1))
@@ -116,7 +116,7 @@ class FilterTests(FilesCase):
         self.three_files()
 
     def test_since(self) -> None:
-        """All lines since then are shown, from compressed files, too."""
+        """``--since`` and ``--until`` select lines by time, including from compressed files."""
         self.assertEqual(
             self.numbers("shop.example", "--since", "2026-01-02T03:10Z"), [*range(10, 60)]
         )
@@ -131,14 +131,14 @@ class FilterTests(FilesCase):
         self.assertEqual(self.numbers("shop.example", "--since", "10m"), [])
 
     def test_old_files_are_not_opened(self) -> None:
-        """A file that was put aside before is left alone, whatever is in it."""
+        """Files rotated before ``--since`` are skipped."""
         for path in self.shop.glob("*.gz"):
             path.unlink()
             path.mkdir()
         self.assertEqual(len(self.numbers("shop.example", "--since", "2026-01-02T03:21Z")), 39)
 
     def test_grep(self) -> None:
-        """A regular expression, in capitals or not, found or not."""
+        """``--grep`` takes a regular expression and supports ``-i`` and ``-v``."""
         self.assertEqual(self.numbers("shop.example", "--grep", r"e [15]1$"), [11, 51])
         self.assertEqual(self.numbers("shop.example", "--grep", "LINE 7"), [])
         self.assertEqual(self.numbers("shop.example", "--grep", "LINE 7", "-i"), [7])
@@ -147,7 +147,7 @@ class FilterTests(FilesCase):
         )
 
     def test_worker_and_stream(self) -> None:
-        """Of one worker, of one stream."""
+        """Lines can be filtered by worker and by stream."""
         self.assertEqual(self.numbers("shop.example", "--worker", "1"), [*range(20, 40)])
         self.assertEqual(self.numbers("shop.example", "--worker", "7"), [])
         since = ("--since", "2026-01-02")
@@ -155,7 +155,7 @@ class FilterTests(FilesCase):
         self.assertEqual(len(self.numbers("shop.example", *since, "--out", "--worker", "0")), 40)
 
     def test_access(self) -> None:
-        """The access log has files of its own, which are searched in the same way."""
+        """``--access`` applies the same filters to the access log's files."""
         directory = self.shop / "access"
         directory.mkdir()
         request = '1.2.3.4 - - [02/Jan/2026:03:{:02}:00 +0000] "GET /{} HTTP/1.1" 200 {}\n'
@@ -169,7 +169,7 @@ class FilterTests(FilesCase):
         self.assertEqual(requests("--until", "2026-01-02T03:02Z", "-n", "2"), [1, 2])
 
     def test_json(self) -> None:
-        """Programs get the same objects as without filters."""
+        """JSON output has the same form as without filters."""
         found = self.ood("log", "shop.example", "--json", "--grep", "line 5$").value
         self.assertEqual(found, {
             "app": "shop.example", "time": "2026-01-02T03:05:00.000Z", "instance": 0,
@@ -177,13 +177,13 @@ class FilterTests(FilesCase):
         })  # fmt: skip
 
     def test_terminal(self) -> None:
-        """What is found stands out on a terminal, and nowhere else."""
+        """Matches are highlighted only on a terminal."""
         arguments = ("log", "shop.example", "--grep", r"ne \d", "-n", "1")
         self.assertNotIn("\x1b", self.ood(*arguments).out)
         self.assertIn("li\x1b[1;7mne 5\x1b[22;27m9", self.ood(*arguments, terminal=True).out)
 
     def test_refused(self) -> None:
-        """What makes no sense is refused before anything is read."""
+        """Invalid filters are usage errors."""
         for arguments, reason in (
             (["--since", "soon"], "'soon' is not a time; examples: 10m"),
             (["--grep", "(a"], "'(a' is not a regular expression: missing )"),
@@ -197,7 +197,7 @@ class FilterTests(FilesCase):
             self.assertIn(reason, result.err)
 
     def test_nobody(self) -> None:
-        """An app that there is not has no log; one that wrote nothing has an empty one."""
+        """An unknown app is an error. An app that has logged nothing gives empty output."""
         self.assertEqual(self.ood("log", "nobody", "--since", "1h").status, 1)
         self.assertEqual(self.numbers("api", "--since", "1h"), [])
 
@@ -213,7 +213,7 @@ class AllAppsTests(FilesCase):
     """Lines of several apps."""
 
     def test_interleaved(self) -> None:
-        """They come in the order of time, each with its app's name."""
+        """Lines are merged in time order, each with its app's name."""
         self.three_files()
         api = self.home / "logs" / "api"
         api.mkdir()
@@ -227,7 +227,7 @@ class AllAppsTests(FilesCase):
 
 
 class FollowTests(FilesCase):
-    """New lines with filters."""
+    """Following a log with filters."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -247,7 +247,7 @@ class FollowTests(FilesCase):
             self.stub.flush()
 
     def test_follow(self) -> None:
-        """What was is read from the files, what comes is filtered, and nothing comes twice."""
+        """Past lines come from the files and new lines are filtered, without duplicates."""
         self.three_files()
         self.controller.log("shop.example", "line 100, an old one")
 

@@ -1,4 +1,4 @@
-"""``ood install``, with a systemctl that only writes down what it is told."""
+"""``ood install``, with a fake systemctl that records its arguments."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ class InstallTests(SynchronousTestCase):
         return text.splitlines()
 
     def test_another_version(self) -> None:
-        """The service that runs becomes the new version; one that does not start is refused."""
+        """A running service is upgraded in place. A version that fails to start is rejected."""
         install(self.invocation, self.machine)
         unit = self.machine.unit.read_text()
         package = self.base / "package"
@@ -120,7 +120,7 @@ class InstallTests(SynchronousTestCase):
         self.renews = True
         install(self.invocation, self.machine)
         self.assertNotEqual(self.machine.unit.read_text(), unit)
-        self.assertEqual(self.calls()[-1], "enable ood.service")  # and no restart
+        self.assertEqual(self.calls()[-1], "enable ood.service")  # no restart
         older = [one for one in unit.splitlines() if not one.startswith(AT_NEXT_START)]
         self.machine.unit.write_text("\n".join(older))
         install(self.invocation, self.machine)
@@ -138,7 +138,7 @@ class InstallTests(SynchronousTestCase):
         self.assertRegex(calls.read_text(), f"^useradd --system [^:]* {EDGE_USER}\n$")
 
     def test_port_in_use(self) -> None:
-        """Whoever has a port that the service needs is named, and nothing is changed."""
+        """If a required port is in use, its owner is named and nothing is changed."""
         self.listening = {22: "sshd", 80: "nginx (process 7, user root)"}
         with self.assertRaisesRegex(OodError, r"port 80 \(httpPort\) is in use by nginx"):
             install(self.invocation, self.machine)
@@ -149,7 +149,7 @@ class InstallTests(SynchronousTestCase):
         install(self.invocation, self.machine)
 
     def test_install(self) -> None:
-        """The unit is written, enabled and started, and the service is waited for."""
+        """``install`` writes, enables and starts the unit, then waits for the service."""
         install(self.invocation, self.machine)
         text = self.machine.unit.read_text()
         self.assertIn(" -n --pidfile= ood --home /var/lib/ood\n", text)
@@ -161,7 +161,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual([path.name for path in self.machine.units.iterdir()], ["ood.service"])
 
     def test_again(self) -> None:
-        """Installing again disturbs nothing; with another home the service starts anew."""
+        """Reinstalling doesn't restart the service unless the home has changed."""
         install(self.invocation, self.machine)
         self.calls()
         install(self.invocation, self.machine)
@@ -172,7 +172,7 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("--home /srv/ood", self.machine.unit.read_text())
 
     def test_updated(self) -> None:
-        """Another ood at the same place is another service: it is started anew, once."""
+        """Changed package files cause exactly one restart."""
         self.machine.package = self.base / "package"
         self.machine.package.mkdir()
         file = self.machine.package / "service.py"
@@ -185,10 +185,10 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("of 1970-01-01T00:33:20", self.machine.unit.read_text())
 
     def test_update_that_failed_halfway(self) -> None:
-        """The next try starts the new ood: the one that failed has not left it undone."""
+        """A failed update restores the old unit, so that the next attempt restarts the service."""
         install(self.invocation, self.machine)
         before = self.machine.unit.read_text()
-        self.invocation.home = "/srv/ood"  # stands for another ood, too: another unit
+        self.invocation.home = "/srv/ood"  # changes the unit, as a new version would
         for step in ("daemon-reload", "enable"):
             os.environ["FAIL"] = step
             self.assertRaises(OodError, install, self.invocation, self.machine)
@@ -199,7 +199,7 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("--home /srv/ood", self.machine.unit.read_text())
 
     def test_document_that_the_new_ood_can_not_read(self) -> None:
-        """The ood that runs goes on: nothing is written, and systemd is told nothing."""
+        """If the new version can't read config.json, the unit and the service are left alone."""
         home = self.base / "home"
         self.invocation.home = str(home)
         home.mkdir()
@@ -218,7 +218,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.calls(), [])
 
     def test_uninstall(self) -> None:
-        """The service goes, its data stays, and doing it twice harms nothing."""
+        """Uninstalling removes the service, keeps its data, and is idempotent."""
         install(self.invocation, self.machine)
         self.calls()
         uninstall(self.invocation, self.machine)
@@ -229,7 +229,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.calls(), [])
 
     def package(self, version: str) -> Path:
-        """Install a package with a unit; return what notes which unit was started."""
+        """Fake an installed package with a unit. Return the file that records the started unit."""
         home = self.base / "home"
         self.patch(module, "SYSTEM_HOME", home)
         for directory in (home, self.machine.packaged_units):
@@ -240,7 +240,7 @@ class InstallTests(SynchronousTestCase):
         return home / "ood.service"
 
     def test_packaged(self) -> None:
-        """The package's unit is used as it is; another version of it takes over, once."""
+        """The packaged unit is used unchanged, and a new version of it is activated once."""
         self.machine.unit.write_text(f"{WRITTEN}\nby an ood without a package")
         note = self.package("1")
         install(self.invocation, self.machine)
@@ -256,16 +256,16 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("# For: 2\n", note.read_text())
 
     def earlier(self, path: str) -> Path:
-        """Install another ood's unit; return where that ood was."""
+        """Write the unit of an earlier installation and return that installation's directory."""
         earlier = self.base / "earlier"
         unit = Installation(earlier / "bin/twistd", Path("/"), Path(path) / "node")
-        text = unit_text(unit).replace(SYSTEM_PATH, "/nowhere")  # there may be a Node
+        text = unit_text(unit).replace(SYSTEM_PATH, "/nowhere")  # ignore any system Node
         self.machine.unit.write_text(text)
         self.patch(module, "SYSTEM_PATH", "")
         return earlier
 
     def test_earlier_node(self) -> None:
-        """Apps go on with the Node that the earlier ood brought, where that has been moved."""
+        """The Node bundled with an earlier installation is kept, even if that was moved."""
         note = self.package("1")
         moved = self.earlier("/nowhere").with_name("earlier.before-20260102")
         for text, place in ("other", "earlier.before-20260101"), ("node", moved.name):
@@ -279,7 +279,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(Path(node).read_text(), "node")
 
     def test_earlier_path(self) -> None:
-        """Apps go on with the Node that only the earlier service had in its PATH."""
+        """A Node that was only on the earlier service's PATH stays available."""
         note = self.package("1")
         node = self.base / "bin/node"
         node.touch(0o755)
@@ -289,7 +289,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(Path(found).resolve(), node)
 
     def test_lost(self) -> None:
-        """Apps that don't come back are named, with what brings them back."""
+        """Apps that didn't come back are listed with the command to start them."""
         self.lost = ["shop.example"]
         self.invocation.home = str(self.base)
         apps = {"shop.example": {"type": "static", "cwd": "/srv", "port": 3001}}
@@ -301,7 +301,7 @@ class InstallTests(SynchronousTestCase):
         self.assertNotIn("ood init", self.out.getvalue(), "its administrator knows how")
 
     def test_packaged_and_changed(self) -> None:
-        """What the administrator wrote stays, and another home needs a unit of its own."""
+        """An administrator's own unit is kept. A non-default home gets its own unit."""
         self.package("1")
         self.machine.unit.write_text("[Service]")
         install(self.invocation, self.machine)
@@ -311,7 +311,7 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("--home /srv/ood", self.machine.unit.read_text())
 
     def test_packaged_port_in_use(self) -> None:
-        """At first the ports must be free; later it is the service itself that has them."""
+        """Ports are checked only on first install. Later the service itself holds them."""
         note = self.package("1")
         self.listening = {80: "apache2"}
         self.assertRaises(OodError, install, self.invocation, self.machine)
@@ -322,7 +322,7 @@ class InstallTests(SynchronousTestCase):
         install(self.invocation, self.machine)
 
     def test_packaged_uninstall(self) -> None:
-        """The service stops; the package is apt's."""
+        """Uninstalling stops the service and leaves removing the package to apt."""
         note = self.package("1")
         install(self.invocation, self.machine)
         self.calls()
@@ -333,7 +333,7 @@ class InstallTests(SynchronousTestCase):
         self.assertFalse(note.exists())
 
     def test_not_root(self) -> None:
-        """Without root it says how."""
+        """Without root, the error suggests sudo."""
         self.machine.user = 1000
         for do, hint in ((install, "sudo ood install"), (uninstall, "--uninstall")):
             error = self.assertRaises(OodError, do, self.invocation, self.machine)
@@ -341,7 +341,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.calls(), [])
 
     def test_no_systemd(self) -> None:
-        """Without systemd it says what to run instead."""
+        """Without systemd, the error gives the command to run the service directly."""
         (self.base / "marker").rmdir()
         error = self.assertRaises(OodError, install, self.invocation, self.machine)
         self.assertIn("no systemd", error.message)
@@ -349,14 +349,14 @@ class InstallTests(SynchronousTestCase):
         self.assertFalse(self.machine.unit.exists())
 
     def test_systemctl_fails(self) -> None:
-        """What systemctl says is passed on, with where to look."""
+        """systemctl's error is shown, with a hint to check the journal."""
         self.change("FAIL", "enable")
         error = self.assertRaises(OodError, install, self.invocation, self.machine)
         self.assertIn("Unit is masked.", error.message)
         self.assertIn("journalctl", error.hint)
 
     def test_service_fails(self) -> None:
-        """Why the service didn't start is told, not only that systemctl failed."""
+        """If the service fails to start, the error gives the reason from the journal."""
         journal = self.base / "bin/journalctl"
         journal.write_text("#!/bin/sh\necho 'ood: 0.0.0.0:80 is in use (stop that)'\necho Failed\n")
         journal.chmod(0o755)
@@ -367,14 +367,14 @@ class InstallTests(SynchronousTestCase):
         )
 
     def test_kernel_tls(self) -> None:
-        """The kernel's module for TLS is loaded now and at each boot, until ood goes."""
+        """The kernel's TLS module is configured to load at boot until ood is uninstalled."""
         install(self.invocation, self.machine)
         self.assertEqual(self.machine.modules.read_text().splitlines()[-1], "tls")
         uninstall(self.invocation, self.machine)
         self.assertFalse(self.machine.modules.exists())
 
     def test_no_kernel_tls(self) -> None:
-        """A kernel without it is no reason not to install, and no boot complains of it."""
+        """Without kernel TLS, installation succeeds and doesn't configure the module for boot."""
         self.change("FAIL", "modprobe")
         self.invocation.output.json = True
         install(self.invocation, self.machine)
@@ -382,39 +382,38 @@ class InstallTests(SynchronousTestCase):
         self.assertIn('"kernelTls": false', self.out.getvalue())
 
     def test_unwritable(self) -> None:
-        """A directory that can't be written to is named."""
+        """The error for an unwritable unit file names its path."""
         self.machine.units = self.base / "missing"
         error = self.assertRaises(OodError, install, self.invocation, self.machine)
         self.assertIn("missing/ood.service", error.message)
 
     def test_json(self) -> None:
-        """Programs get JSON."""
         self.invocation.output.json = True
         install(self.invocation, self.machine)
         self.assertIn('"changed": true', self.out.getvalue())
 
 
 class UnitTests(SynchronousTestCase):
-    """The unit file is right."""
+    """Contents of the generated unit file."""
 
     def text(self, **changes: Any) -> str:
         places = {"twistd": Path("/bin/true"), "home": Path("/var/lib/ood"), "node": None}
         return unit_text(Installation(**{**places, **changes}))
 
     def test_odd_paths(self) -> None:
-        """Paths with letters that systemd gives a meaning to stay what they are."""
+        """Characters that are special to systemd are escaped in paths."""
         text = self.text(home=Path('/srv/a b/100%/"$x"'))
         self.assertIn('--home "/srv/a b/100%%/\\"$$x\\""\n', text)
 
     def test_search_path(self) -> None:
-        """Node is found where it was found, and each directory once."""
+        """PATH includes Node's directory and has no duplicates."""
         text = self.text(node=Path("/opt/node/bin/node"), twistd=Path("/usr/bin/twistd"))
         [line] = [line for line in text.splitlines() if line.startswith("Environment=PATH=")]
         self.assertTrue(line.endswith(":/bin:/opt/node/bin"), line)
         self.assertEqual(line.count("/usr/bin"), 1)
 
     def test_apps_survive(self) -> None:
-        """Nothing in it keeps apps from writing to their directories, compiling, or living."""
+        """The unit doesn't block apps' writes or JIT compilation, and doesn't kill the workers."""
         text = self.text()
         for harmful in ("MemoryDenyWriteExecute=yes", "ProtectHome=yes", "ProtectSystem=strict"):
             self.assertNotIn(harmful, text)
@@ -422,7 +421,7 @@ class UnitTests(SynchronousTestCase):
             self.assertIn(needed, text)
 
     def test_systemd_reads_it(self) -> None:
-        """systemd itself finds nothing to complain about."""
+        """``systemd-analyze verify`` accepts the unit."""
         tool = shutil.which("systemd-analyze")
         if tool is None:
             raise SkipTest("no systemd-analyze here")
@@ -439,7 +438,7 @@ class UnitTests(SynchronousTestCase):
 
 class CommandTests(CliCase):
     def test_not_root_or_no_systemd(self) -> None:
-        """The command itself ends with status 1 and one line where it can't be done."""
+        """Without root or systemd, the command exits with status 1 and a one-line error."""
         if os.geteuid() == 0 and Path("/run/systemd/system").is_dir():
             raise SkipTest("it could be done here")
         result = self.ood("install")

@@ -1,4 +1,4 @@
-"""``ood lb``: every verb and flag, against the real routes over services in memory."""
+"""``ood lb``, against the real routes backed by in-memory services."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SERVER = ("-o", "10.0.1.1", "-p", "80")
 
 
 class LbCase(CliCase):
-    """An API whose L4 routes stand over services in memory."""
+    """Base for tests of an API whose L4 routes are backed by in-memory services."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -42,10 +42,8 @@ class LbCase(CliCase):
 
 
 class VerbTests(LbCase):
-    """Each verb does what its name says."""
-
     def test_service(self) -> None:
-        """Added with every flag, changed in one field, shown, removed."""
+        """A service can be added with all flags, changed in one field, shown and removed."""
         flags = ("-T", "tcp", "-s", "rr", "-e", "60", "-n", "255.255.255.0")
         self.assertIn(f"{ID} is configured", self.lb("add-service", *WHERE, *flags).out)
         (service,) = self.kept()
@@ -64,7 +62,7 @@ class VerbTests(LbCase):
         self.assertEqual(self.kept(), [])
 
     def test_server(self) -> None:
-        """Added with every flag, shown by address or id, removed."""
+        """A server can be added with all flags, shown by address or id, and removed."""
         self.lb("add-service", *WHERE)
         self.lb("add-server", *WHERE, *SERVER, *["-f", "m", "-w", "3", "-u", "10", "-l", "5"])
         self.assertEqual(
@@ -92,7 +90,7 @@ class VerbTests(LbCase):
         self.assertEqual(self.kept()[0]["servers"], [])
 
     def test_change_a_server(self) -> None:
-        """One field of one server; with weight 0 it is said what it still has."""
+        """``set-server`` changes only the given field. Weight 0 reports open connections."""
         self.lb("add-service", *WHERE)
         self.lb("add-server", *WHERE, *SERVER, "-w", "3", "-u", "9")
         answer = self.lb("set-server", ID, "10_0_1_1-80", "-w", "0").out
@@ -102,7 +100,7 @@ class VerbTests(LbCase):
         self.assertEqual((server["weight"], server["upper_threshold"]), (2, 9))
 
     def test_check(self) -> None:
-        """A check by options; another type keeps what every type has, and none ends it."""
+        """Changing a health check's type keeps its common options, and ``none`` removes it."""
         check = ["--check", "http", "--check-path", "/up", "--check-status", "200-299"]
         check += ["--check-interval", "2"]
         self.lb("add-service", *WHERE, *check, "--drain", "5")
@@ -119,12 +117,12 @@ class VerbTests(LbCase):
         self.lb("set-service", ID, "--check-status", "good", status=2)
 
     def checked(self):
-        """Return the check without what has its default."""
+        """Return the health check's non-default fields."""
         check = json.loads(json.dumps(self.kept()[0]["check"]))
         return {key: value for key, value in check.items() if value != getattr(Check(), key)}
 
     def test_draining(self) -> None:
-        """What is removed is said to have connections, as long as it has."""
+        """A removed server is reported as draining while it has connections."""
         self.lb("add-service", *WHERE)
         self.lb("add-server", ID, *SERVER)
         self.layer4.leaving = [DrainingServer(ID, "10_0_1_1-80", 1, 25)]
@@ -135,12 +133,12 @@ class VerbTests(LbCase):
         self.assertIn(text, self.lb("show-services").out)
 
     def test_interface(self) -> None:
-        """An address may be named by its interface."""
+        """An address can be given by its interface name."""
         added = self.lb("add-service", "--interface", "lo", "-R", "81").out
         self.assertIn("tcp-127_0_0_1-81", added)
 
     def test_forwarder(self) -> None:
-        """Who names no forwarder gets one that works by itself; apps have theirs."""
+        """By default a server gets forwarder ``r``, which needs no setup, and an app gets ``m``."""
         self.lb("add-service", *WHERE)
         self.lb("add-server", ID, *SERVER)
         self.lb("add-server", ID, *SERVER)
@@ -148,13 +146,13 @@ class VerbTests(LbCase):
         self.assertEqual([one["forwarder"] for one in self.kept()[0]["servers"]], ["r", "m"])
 
     def test_ipv6(self) -> None:
-        """However an address is written, the id is that of its shortest form."""
+        """The id uses the shortest form of an IPv6 address, however the address was written."""
         self.lb("add-service", "-O", "fd00:0:0::1", "-R", "53", "-T", "udp")
         answer = self.lb("show-service", "-O", "fd00:0::1", "-R", "53", "-T", "udp", "--json").value
         self.assertEqual(answer["id"], "udp-fd00__1-53")
 
     def test_address_with_port(self) -> None:
-        """As ipvsadm and browsers have it; an address alone may end like one."""
+        """HOST:PORT is accepted, but a bare IPv6 address's last group is not a port."""
         self.lb("add-service", "-O", "10.0.0.1:81")
         self.lb("add-server", "-O", "10.0.0.1:81", "-o", "10.0.1.1:8080")
         self.lb("add-service", "-O", "[fd00::1]:81")
@@ -164,7 +162,7 @@ class VerbTests(LbCase):
         self.lb("add-service", "-O", "fd00::1", status=2)
 
     def test_lists(self) -> None:
-        """All services, all servers of one: from an argument or a file, all or nothing."""
+        """``set-services`` and ``set-servers`` replace a list atomically, from JSON or a file."""
         file = Path(self.mktemp())
         file.write_text(json.dumps([{"host": "10.0.0.1", "port": 80}]))
         self.lb("set-services", "-j", f"@{file}")
@@ -178,15 +176,13 @@ class VerbTests(LbCase):
 
 
 class ShowTests(LbCase):
-    """Tables for people, the API's answer for programs."""
-
     def fill(self) -> None:
         server = {"host": "10.0.1.1", "port": 80, "forwarder": "m"}
         service = {"host": "10.0.0.1", "port": 80, "persistence": 60, "servers": [server]}
         self.lb("set-services", "-j", json.dumps([service]))
 
     def test_table(self) -> None:
-        """A row for the service and one for each server, with their counters."""
+        """The table has a row for the service and for each server, with their counters."""
         self.assertIn("no services yet", self.lb("show-services").out)
         self.fill()
         header, service, server = self.lb("show-services").out.splitlines()
@@ -196,7 +192,7 @@ class ShowTests(LbCase):
         self.assertEqual(server.split()[2:6], ["10_0_1_1-80", "m", "1", "3"])
 
     def test_terminal(self) -> None:
-        """With 80 columns the longest ids of IPv4 are whole, below each other."""
+        """At 80 columns, the longest IPv4 ids are shown in full."""
         server = {"host": "192.168.100.101", "port": 10_080, "forwarder": "m"}
         service = {"host": "203.113.100.110", "port": 10_443, "servers": [server]}
         self.lb("set-services", "-j", json.dumps([service]))
@@ -207,7 +203,7 @@ class ShowTests(LbCase):
             self.assertTrue(any(text in line for line in lines), lines)
 
     def test_down(self) -> None:
-        """A server that fails its check is named with the reason."""
+        """A server that fails its health check is listed with the reason."""
         self.fill()
         numbers = {"10_0_1_1-80": {"applied": False, "up": False, "check": "refused"}}
         answer = {ID: {"applied": True, "servers": numbers}}
@@ -217,7 +213,7 @@ class ShowTests(LbCase):
         self.assertEqual(lines[3], f"10_0_1_1-80 of {ID} is down: refused")
 
     def test_watch(self) -> None:
-        """It looks again after each interval, and ends after as many looks as it was told."""
+        """``watch`` refreshes at each interval and stops after ``--count`` updates."""
         self.fill()
         result = self.lb("watch", "--interval", "3", "--count", "3", "--json")
         self.assertEqual(len(result.out.splitlines()), 3)
@@ -231,10 +227,10 @@ class ShowTests(LbCase):
 
 
 class FailureTests(LbCase):
-    """Refusals of the API exit with 1, mistakes on the command line with 2."""
+    """API errors exit with status 1, and usage errors with 2."""
 
     def test_refused(self) -> None:
-        """In the API's own words."""
+        """The API's error message is shown unchanged."""
         self.assertEqual(self.lb("show-service", ID, status=1).err, "ood: No Service Found\n")
         self.lb("add-service", *WHERE)
         self.assertIn("exists", self.lb("add-service", *WHERE, "-s", "rr", status=1).err)
@@ -242,17 +238,17 @@ class FailureTests(LbCase):
         self.assertEqual(json.loads(failed)["error"]["message"], "Invalid Server Forwarder")
 
     def test_hints(self) -> None:
-        """What the API says to all its clients alike is followed by what helps a person."""
+        """The CLI appends the allowed values to the API's generic message."""
         error = self.lb("add-service", *WHERE, "-s", "best", status=1).err
         self.assertTrue(error.startswith("ood: Invalid Service Scheduler (allowed: rr, wrr"), error)
 
     def test_wrong_token(self) -> None:
-        """The routes answer it without a body; the command still says what it means."""
+        """A wrong token is explained even though the routes respond without a body."""
         self.token = "another"
         self.assertIn("doesn't belong to", self.lb("show-services", status=1).err)
 
     def test_usage(self) -> None:
-        """What is missing or contradicts itself is said before anything is asked."""
+        """Missing or conflicting arguments are usage errors."""
         for line in (
             "show-service",
             "show-service -O 10.0.0.1",

@@ -1,4 +1,4 @@
-"""Files of keepalived and ipvsadm become services; what can't is named by its line."""
+"""Importing keepalived and ipvsadm files. Unsupported lines are reported by number."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ImportTests(LbCase):
         return {service["id"]: service for service in self.kept()}, notes
 
     def test_ipvsadm(self) -> None:
-        """What ipvsadm-save writes, with numbers or names for ports."""
+        """The output of ipvsadm-save is imported, with numeric or named ports."""
         found, notes = self.imported(IPVSADM)
         self.assertEqual(
             {name: servers(service) for name, service in found.items()},
@@ -49,7 +49,7 @@ class ImportTests(LbCase):
         self.assertEqual([note.partition(": ")[0] for note in notes], ["1", "9"])
 
     def test_keepalived(self) -> None:
-        """Virtual servers with their groups, checks and inherited settings."""
+        """Virtual servers are imported with their groups, checks and inherited settings."""
         found, notes = self.imported(KEEPALIVED)
         names = [f"tcp-203_0_113_10-{port}" for port in (80, 443)]
         names += ["udp-203_0_113_10-53", "udp-203_0_113_11-53", "fwmark-3"]
@@ -68,7 +68,7 @@ class ImportTests(LbCase):
         )
 
     def test_beside_others(self) -> None:
-        """Other services stay; one that is there is replaced; a dry run changes nothing."""
+        """An import replaces matching services and keeps others. A dry run changes nothing."""
         for port in ("80", "81"):
             self.lb("add-service", "-O", "203.0.113.10", "-R", port)
         printed = json.loads(self.lb("import", str(IPVSADM), "--dry-run").out)
@@ -79,14 +79,14 @@ class ImportTests(LbCase):
         self.assertEqual(len(self.kept()), 7)
 
     def test_no_number(self) -> None:
-        """A weight without its number is none, as for keepalived, and never 0."""
+        """A weight without a number is ignored, as in keepalived, instead of becoming 0."""
         text = "virtual_server 10.0.0.1 80 {\n real_server 10.0.0.2 80 {\n weight\n }\n}\n"
         imported = read_keepalived(text)
         self.assertNotIn("weight", imported.services[0]["servers"][0])
         self.assertEqual([note[0] for note in imported.notes], [3])
 
     def test_nothing(self) -> None:
-        """A file without services, or none at all, is an error."""
+        """A missing file, or one without services, is an error."""
         empty = Path(self.mktemp())
         empty.write_text("global_defs {\n}\n")
         self.assertIn("no usable service", self.lb("import", str(empty), status=1).err)
@@ -99,7 +99,7 @@ class ImportTests(LbCase):
         st.sampled_from(("", "{", "}", '"', "\n", "x", "99999999", " é ", "$VIP")),
     )
     def test_broken_files(self, file: Path, at: int, gone: int, put: str) -> None:
-        """Whatever a file has, it is read to its end."""
+        """Corrupted files are parsed without exceptions, and notes have valid line numbers."""
         text = file.read_text()
         text = text[:at] + put + text[at + gone :]
         read = read_keepalived if file is KEEPALIVED else read_ipvsadm

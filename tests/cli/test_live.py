@@ -1,4 +1,4 @@
-"""What is followed is what is: changes are merged, times go on, and screens are drawn of it."""
+"""Live status: merging updates, advancing uptimes, and drawing the screens."""
 
 from __future__ import annotations
 
@@ -57,11 +57,11 @@ APPS = st.lists(
 
 
 class FollowTests(SynchronousTestCase):
-    """From changes to the state."""
+    """Rebuilding the status from a stream of updates."""
 
     @given(st.lists(APPS, min_size=1, max_size=4))
     def test_merged(self, states: list[list[AppStatus]]) -> None:
-        """Whatever happens, a reader knows what the service knows."""
+        """After any sequence of updates, the client's state equals the service's."""
         snapshot = SharedState()
         snapshot.update(map(plain, states[0]))
         known = merged({}, msgspec.json.decode(msgspec.json.encode(snapshot.whole())), 0)
@@ -72,7 +72,7 @@ class FollowTests(SynchronousTestCase):
         self.assertEqual(at(known, 0), plain(sorted(states[-1], key=lambda one: one.name)))
 
     def test_time_goes_on(self) -> None:
-        """Uptimes count on from when they were told; nobody's does not."""
+        """Uptimes keep advancing between updates, except for workers without a process."""
         first = app("shop", worker(uptime_ms=500), worker(1, pid=None))
         known = merged({}, {"full": True, "removed": [], "apps": {"shop": plain(first)}}, 10)
         change = {
@@ -87,10 +87,10 @@ class FollowTests(SynchronousTestCase):
 
 
 class AsWantedTests(CliCase):
-    """What scripts learn."""
+    """Health and exit status of ``ood status``."""
 
     def test_states(self) -> None:
-        """A started app has to be online, with workers, and without trouble."""
+        """A started app is healthy if it is online, has workers and reports no problem."""
         for status, expected in (
             (app("a", worker()), True),
             (app("a", worker(), state="launching"), False),
@@ -106,7 +106,7 @@ class AsWantedTests(CliCase):
             self.assertEqual(is_healthy(plain(status)), expected, status)
 
     def test_exit_status(self) -> None:
-        """3 if anything is not as wanted, of all or of the one; the text is the same."""
+        """The exit status is 3 if any listed app has a problem."""
         self.assertEqual(self.ood("status").status, 0)
         self.ood("start", "shop.example")
         self.assertEqual(self.ood("status").status, 0)
@@ -118,7 +118,7 @@ class AsWantedTests(CliCase):
         self.assertIn("3  an app has a problem", self.ood("help", "status").out)
 
     def test_maintenance(self) -> None:
-        """What somebody wants is said, and is no fault."""
+        """Maintenance mode is shown but doesn't count as a problem."""
         self.ood("start", "shop.example")
         self.ood("maintenance", "shop.example", "on")
         result = self.ood("status")
@@ -128,7 +128,7 @@ class AsWantedTests(CliCase):
         self.assertNotIn("maintenance", self.ood("status").out)
 
     def test_no_certificate(self) -> None:
-        """An app without a certificate says why in words."""
+        """The report explains why an app has no certificate yet."""
         for state, text in (
             ("terms", "the CA's terms must be accepted"),
             ("pending", "being requested"),
@@ -141,7 +141,7 @@ class AsWantedTests(CliCase):
             )
 
     def test_in_depth(self) -> None:
-        """One app's traffic and certificate are said where they are known."""
+        """An app's detailed report includes its traffic and certificate."""
         certificate = AppCertificate(
             state="partial",
             names=("a.example",),
@@ -159,7 +159,7 @@ class AsWantedTests(CliCase):
             self.assertIn(text, out.getvalue())
 
     def test_spare(self) -> None:
-        """A spare worker is not counted with those that serve."""
+        """A spare is not counted as a serving worker."""
         status = plain(app("shop", worker(), worker(1, reason=HELD)))
         self.assertEqual(one_line_status(status), "shop is online, 1 worker.")
         self.assertEqual(
@@ -167,7 +167,7 @@ class AsWantedTests(CliCase):
         )
 
     def test_where_the_reason_is(self) -> None:
-        """Workers have died of something; of servers elsewhere only the log tells."""
+        """Failed workers point to ``ood why``, and failed upstreams to ``ood log``."""
         for kind, verb in (("node", "why"), ("proxy", "log")):
             said = list(remarks(plain(app("shop", state="errored", type=kind))))
             self.assertEqual(said, [f"to see why: ood {verb} shop"])
@@ -179,7 +179,7 @@ class AsWantedTests(CliCase):
         self.assertEqual(said, ["worker 0 is launching: waits for db"])
 
     def test_pending_restart(self) -> None:
-        """What waits for a restart is said, with the command."""
+        """A pending restart is shown with the command to run."""
         said = list(remarks(plain(app("shop", worker(), pending_restart=True))))
         self.assertEqual(said, ["restart it to apply changed settings: ood restart shop"])
 
@@ -209,18 +209,18 @@ class ViewTests(SynchronousTestCase):
         return out.getvalue().splitlines()
 
     def test_fits(self) -> None:
-        """It fills any screen and never more than that."""
+        """The view fills the screen's height exactly and never exceeds its width."""
         for width, height in ((100, 24), (40, 10), (200, 60), (30, 8)):
             lines = self.lines(width, height)
             self.assertEqual(len(lines), height)
             self.assertLessEqual(max(map(len, lines)), width)
 
     def test_sums(self) -> None:
-        """The first line says how much is as it should be."""
+        """The first line summarizes apps, workers and CPU use."""
         self.assertIn("2 of 3 apps OK   3 workers   cpu 50%", self.lines()[0])
 
     def test_choice(self) -> None:
-        """Arrows choose an app, and stop at both ends."""
+        """The arrow keys select an app and stop at both ends of the list."""
         for key, name in (
             ("up", "api"),
             ("down", "shop"),
@@ -238,14 +238,14 @@ class ViewTests(SynchronousTestCase):
         self.assertEqual((self.view.selected, len(self.lines())), ("", 24))
 
     def test_many(self) -> None:
-        """The chosen app is always in sight."""
+        """The list scrolls to keep the selected app visible."""
         self.view.update(plain([app(f"app{n:03}", *map(worker, range(8))) for n in range(100)]), "")
         for _ in range(70):
             self.view.press("down")
         self.assertTrue(any("▸ app070" in line for line in self.lines()))
 
     def test_log(self) -> None:
-        """The last lines, harmless, of the stream that was chosen."""
+        """The log pane shows the last lines, escaped. The right arrow cycles through streams."""
         line = {"time": "2026-01-02T03:04:05.678Z", "instance": 0, "stream": "err"}
         self.view.log = [{**line, "text": f"{n} \x1b[2J\x1b]0;x\x07"} for n in range(50)]
         text = "\n".join(self.lines())
@@ -256,7 +256,7 @@ class ViewTests(SynchronousTestCase):
             self.assertEqual((self.view.stream, self.view.log), (expected, []))
 
     def test_long_name(self) -> None:
-        """A long name is shortened in its middle before it takes the place of what is measured."""
+        """A long name is shortened in the middle so that the metrics stay visible."""
         long = "a-very-long-name-that-somebody-chose-for-this.customer-portal.example.com"
         self.view.update(plain([app(long, worker(state="waiting-restart"))]), "")
         for width, words in ((80, ("waiting-restart", "0.0%", "0.0")), (40, ("waiting-restart",))):
@@ -266,7 +266,7 @@ class ViewTests(SynchronousTestCase):
         self.assertIn(long, self.lines(200)[2])
 
     def test_time_of_day(self) -> None:
-        """The log has the time of day of this machine, as other programs do."""
+        """Log times are shown in the local time zone."""
         before = os.environ.get("TZ")
         self.addCleanup(time.tzset)
         self.addCleanup(_set_zone, before)
@@ -277,7 +277,7 @@ class ViewTests(SynchronousTestCase):
         self.assertIn("22:04:05 0 x", "\n".join(self.lines()))
 
     def test_measured(self) -> None:
-        """Columns appear where somebody measures."""
+        """Latency columns appear only when there are measurements."""
         self.assertNotIn("p95", self.lines()[1])
         measured = plain(app("api", worker()))
         measured["workers"][0] |= {"latencyP95Ms": 12.3, "loopLagMs": 1500.0, "errorsPerSecond": 2}
@@ -291,7 +291,7 @@ class WatchTests(SynchronousTestCase):
     """The screen of ``ood status --watch``."""
 
     def test_upstreams(self) -> None:
-        """Of an app whose servers are elsewhere, these are what is watched."""
+        """For a proxy app, the upstreams are shown."""
         servers = (UpstreamStatus(address="10.0.0.5:8080", state="errored"),)
         known = plain([app("far", upstreams=servers)])
         apps = SimpleNamespace(now=lambda: known, warning="", cluster={})
@@ -301,10 +301,8 @@ class WatchTests(SynchronousTestCase):
 
 
 class KeyTests(SynchronousTestCase):
-    """What keys send."""
-
     def test_meanings(self) -> None:
-        """Arrows in both spellings, letters, several at once; the rest means nothing."""
+        """Both arrow encodings, letters and batched keys are decoded. Other input is ignored."""
         for data, expected in (
             (b"\x1b[A\x1b[B", ["up", "down"]),
             (b"\x1bOC\x1bOD", ["right", "left"]),

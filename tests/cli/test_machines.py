@@ -1,4 +1,4 @@
-"""What commands show of a cluster, asked on any of its machines."""
+"""Output of commands that run on a member of a cluster."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class StatusTests(ClusterCase):
     """``ood status``."""
 
     def test_all(self) -> None:
-        """A row for each app has a column for each machine."""
+        """The table has a row per app and a column per machine."""
         result = self.ood("status")
         self.assertEqual(
             result.out,
@@ -43,7 +43,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         self.assertEqual(result.status, 0)
 
     def test_machine_away(self) -> None:
-        """A machine that does not answer is named first, and scripts learn of it."""
+        """An unreachable machine is reported first, and the exit status is 3."""
         self.cluster.members[0].away("server3")
         for terminal in (False, True):
             result = self.ood("status", terminal=terminal)
@@ -53,14 +53,14 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         self.assertEqual(self.ood("status", "shop.example").status, 3)
 
     def test_one_app(self) -> None:
-        """The workers of an app stand there with their machines."""
+        """An app's workers are listed with their machines."""
         out = self.ood("status", "shop.example").out
         self.assertIn("shop.example is online, 6 workers", out)
         self.assertIn("machines    server1 2/2  server2 2/2  server3 2/2", out)
         self.assertRegex(out, r"(?m)^machine +instance .*\nserver1 +0 +4001")
 
     def test_no_majority(self) -> None:
-        """Whoever wants to change something learns that it won't go."""
+        """Without a majority, the status warns that changes are refused."""
         self.cluster.shared.majority = False
         self.cluster.members[0].away("server1", "server2", "server3")
         lines = self.ood("status").out.splitlines()
@@ -69,7 +69,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         self.assertRegex(lines[4], r"^shop\.example +online +2/2 +\? +\?")
 
     def test_narrow(self) -> None:
-        """Where machines take too much room, those stand there that have too few workers."""
+        """If the machine columns don't fit, only the machines that lack workers are named."""
         answer = self.ood("--json", "status").value
         answer["apps"][0]["machines"][1] |= {"online": 1}
         headers, [row], _ = apps_over_machines(answer["apps"], answer["machines"], 40)
@@ -78,10 +78,10 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
 
 
 class FirstMachineTests(CliCase):
-    """A cluster to which no other machine has come yet."""
+    """A cluster with only one machine."""
 
     def test_alone(self) -> None:
-        """It is shown as a machine without a cluster."""
+        """The output is the same as on a standalone machine."""
         self.successResultOf(self.controller.start("shop.example"))
         self.controller.log("shop.example", "hello")
         commands = (("status",), ("status", "shop.example"), ("log",), ("--json", "status"))
@@ -96,7 +96,7 @@ class PastTests(ClusterCase):
     """``ood why`` and ``ood log``."""
 
     def test_why(self) -> None:
-        """A death names its machine."""
+        """A worker's death is reported with its machine."""
         time = "2026-01-02T03:04:05.000Z"
         dead = DeathList(deaths=(DeathReport(time=time, instance=1, pid=7, reason="hung"),))
         self.cluster.machines[1].controller.dead = dead
@@ -105,7 +105,7 @@ class PastTests(ClusterCase):
             self.assertIn(expected, self.ood(*arguments).out)
 
     def test_log(self) -> None:
-        """Lines stand there by time, each with its machine."""
+        """Log lines from all machines are merged, each with its machine's name."""
         for machine in self.cluster.machines[:2]:
             machine.controller.log("shop.example", f"hello from {machine.name}")
         self.assertEqual(
@@ -120,7 +120,7 @@ class PastTests(ClusterCase):
         self.assertEqual(result.err, "")
 
     def test_missing(self) -> None:
-        """What a silent machine would have told is known to be missing."""
+        """A warning says that an unreachable machine's log lines or deaths are missing."""
         self.cluster.members[0].away("server3")
         for arguments, what in ((("log",), "lines"), (("why",), "deaths")):
             expected = f"server3 doesn't answer: its {what} are missing\n"

@@ -1,4 +1,4 @@
-"""How ``ood move`` reads a server, and where it sends visitors."""
+"""How ``ood move`` parses the target server and builds the upstream address."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.ports import free_ports
 
 class MoveTests(SynchronousTestCase):
     def test_server(self) -> None:
-        """A server is written as for ssh, and its ood's home as a path for scp."""
+        """The server is written as for ssh, optionally followed by ood's home as for scp."""
         for typed, expected in (
             ("root@new", ("root@new", "")),
             ("new:/srv/ood", ("new", "/srv/ood")),
@@ -23,7 +23,7 @@ class MoveTests(SynchronousTestCase):
             self.assertEqual(server_of(typed), expected)
 
     def test_upstream(self) -> None:
-        """Visitors go there encrypted only with a certificate that can be checked."""
+        """Traffic is forwarded over TLS only if the target's certificate can be verified."""
         http, https = free_ports(2)
         target = {"httpPort": http, "httpsPort": https}
         self.assertRaises(UnreachableError, check_reachable, "127.0.0.1", target)

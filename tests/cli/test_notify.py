@@ -1,4 +1,4 @@
-"""``ood notify`` against an API in memory."""
+"""``ood notify`` against an in-memory API."""
 
 from __future__ import annotations
 
@@ -10,15 +10,13 @@ HOOK = "https://hooks.example/T0/verysecret"
 
 
 class NotifyTests(CliCase):
-    """The command."""
-
     def set_targets(self, *targets: object) -> str:
         result = self.ood("config", "--set", "notify", json.dumps(targets))
         self.assertEqual(result.status, 0, result.err)
         return result.out
 
     def test_shown(self) -> None:
-        """Targets are shown; of a webhook only the host."""
+        """Targets are listed, with webhook URLs masked after the host."""
         self.assertIn("No notifications", self.ood("notify").out)
         out = self.set_targets({"webhook": HOOK}, {"command": ["/bin/page"], "events": ["death"]})
         out += self.ood("notify").out + self.ood("config", "--get", "notify").out
@@ -28,7 +26,7 @@ class NotifyTests(CliCase):
         self.assertNotIn("verysecret", out)
 
     def test_written_back(self) -> None:
-        """What was shown can be changed and written back."""
+        """Writing back a masked target keeps the real webhook URL."""
         self.set_targets({"webhook": HOOK})
         (target,) = self.ood("notify", "--json").value["targets"]
         self.set_targets({**target, "apps": ["shop.example"]}, {"command": ["x"]})
@@ -36,7 +34,7 @@ class NotifyTests(CliCase):
         self.assertEqual((stored.webhook, stored.apps), (HOOK, ("shop.example",)))
 
     def test_tested(self) -> None:
-        """Each target with what came of it; a failure is one of the command."""
+        """``--test`` reports each target's result and fails if any target fails."""
         result = self.ood("notify", "--test")
         self.assertEqual((result.status, "no notifications" in result.err), (1, True))
         self.set_targets({"webhook": HOOK})

@@ -1,4 +1,4 @@
-"""What becomes of PM2's files; the entries have the forms that are found in public projects."""
+"""Importing PM2's files. The entries use forms found in public projects."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.cli.support import CliCase
 
 BASE = Path("/srv/site")
 STOPPED = {"stopSignal": "SIGINT"}
-"""What every app has: PM2 ends them so."""
+"""Set on every imported app, because PM2 stops apps with SIGINT."""
 
 
 def read(path, node):
@@ -33,10 +33,10 @@ def _find(name: str, _cwd: str) -> str | None:
 
 
 class TranslateTests(SynchronousTestCase):
-    """One entry at a time."""
+    """Translation of single entries."""
 
     def test_plain(self) -> None:
-        """Script, directory and number of workers."""
+        """The script, directory and number of workers are translated."""
         entry = {
             "name": "Comic App",
             "script": "./dist/main.js",
@@ -63,7 +63,7 @@ class TranslateTests(SynchronousTestCase):
         check_app(result.name, {"port": 3001, **result.values})
 
     def test_package_script(self) -> None:
-        """npm, pnpm and yarn as the script mean a script of package.json."""
+        """npm, pnpm or yarn as the script becomes a script of package.json."""
         for script, args in (("npm", "run start"), ("pnpm", "start"), ("yarn", ["run", "start"])):
             entry = {"name": "web", "cwd": "./apps/web", "script": script, "args": args}
             result = translate(entry, BASE)
@@ -73,13 +73,13 @@ class TranslateTests(SynchronousTestCase):
             )
 
     def runs(self, entry: dict[str, object]) -> dict[str, object]:
-        """Return what an entry runs, in /srv/site, where there is bash on the PATH."""
+        """Return the command-related settings for an entry in /srv/site, with bash on the PATH."""
         result = translate(entry, BASE, find=_find)
         names = ("script", "args", "interpreter", "nodeArgs")
         return {name: result.values[name] for name in names if name in result.values}
 
     def test_commands(self) -> None:
-        """All spellings of a command: with arguments for a script, in one text, by other keys."""
+        """A command can be given as script plus arguments, as one string, or under other keys."""
         npm = {"script": "start", "interpreter": "npm", "args": ["--port", "3"]}
         node = {"script": "x.js", "args": ["--y"], "nodeArgs": ["-r", "dotenv/config", "--z"]}
         bash = {"script": "/bin/bash", "interpreter": "none", "args": ["-c", "a; b"]}
@@ -104,21 +104,21 @@ class TranslateTests(SynchronousTestCase):
             self.assertNotIn("interpreter", self.runs({"script": odd}), odd)
 
     def test_number(self) -> None:
-        """An app that reads the worker's number from a variable of its own finds it there."""
+        """A custom ``instance_var`` is set to the worker's number."""
         values = translate({"script": "x.js", "instance_var": "INSTANCE_ID"}, BASE).values
         self.assertEqual({"INSTANCE_ID": "{instance}"}, values["env"])
         for usual in ("NODE_APP_INSTANCE", ""):
             self.assertNotIn("env", translate({"script": "x", "instance_var": usual}, BASE).values)
 
     def test_for_a_shell(self) -> None:
-        """A directory and variables in front of a command become settings."""
+        """A leading ``cd`` and variable assignments in a command become settings."""
         entry = {"script": "cd app && A='1 2' NODE_ENV=test node x.js", "env": {"A": "0", "B": "b"}}
         values = translate(entry, BASE).values
         self.assertEqual((values["cwd"], values["script"]), ("/srv/site/app", "x.js"))
         self.assertEqual(values["env"], {"A": "1 2", "B": "b", "NODE_ENV": "test"})
 
     def test_other_node(self) -> None:
-        """An app keeps the Node that it had, or another interpreter of its own."""
+        """An app keeps its major Node version or its custom interpreter."""
         table = {
             "node@18": "18",
             "node@v18.20.4": "18",
@@ -133,7 +133,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual(own.values["interpreter"], "/srv/site/node_modules/.bin/tsx")
 
     def test_spellings(self) -> None:
-        """Each key may be written with capitals instead of underscores."""
+        """Keys can be camelCase as well as snake_case."""
         entry = {"script": "x.js", "maxMemoryRestart": "300M", "user": "dev", "windowsHide": True}
         result = translate(entry | {"killTimeout": 5, "ignoreWatch": ["logs"]}, BASE)
         wanted = {"maxMemoryRestart": "300M", "user": "dev", "killTimeout": 5}
@@ -143,13 +143,13 @@ class TranslateTests(SynchronousTestCase):
         )
 
     def test_names(self) -> None:
-        """Letters of other alphabets become Latin ones."""
+        """Names are transliterated to ASCII."""
         names = {"Магазин": "magazin", "Блог": "blog", "Shop Köln": "shop-koln", "Ελλάδα": "ellada"}
         self.assertEqual({name: valid_name(name) for name in names}, names)
         self.assertEqual((valid_name("商店"), valid_name("a.-b")), ("app", "a.b"))
 
     def test_values_fit(self) -> None:
-        """Values have the types of ood's settings; what has no counterpart is said."""
+        """Values are converted to ood's types, and untranslatable ones produce notes."""
         entry = {"script": "x.js", "uid": 33, "gid": 33, "wait_ready": 1, "max_restarts": 0}
         result = translate(entry | {"cron": "0 4 * * *", "env": {"x.y": 1, "Z": None}}, BASE)
         values = {"user": "33", "group": "33", "waitReady": True, "cronRestart": "0 4 * * *"}
@@ -158,7 +158,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual(sorted(told), ["env", "env.Z", "max_restarts"])
 
     def test_jobs(self) -> None:
-        """What runs at its times and is not started again when it ends is a job."""
+        """An entry with ``cron_restart`` and no ``autorestart`` becomes a job."""
         entry = {"script": "x.js", "cron_restart": "0 4 * * *", "autorestart": False}
         result = translate({**entry, "instances": 1, "max_memory_restart": "1G"}, BASE)
         job = {"type": "job", "schedule": "0 4 * * *", "script": "x.js", "cwd": "/srv/site"}
@@ -166,7 +166,7 @@ class TranslateTests(SynchronousTestCase):
         check_app("x", result.values)
 
     def test_environment(self) -> None:
-        """The chosen environment is merged; PORT is ood's; others are named."""
+        """The chosen environment is merged in. PORT and other environments produce notes."""
         entry = {
             "script": "a.js",
             "env": {"PORT": 3000, "NODE_ENV": "development", "DEBUG": True},
@@ -180,14 +180,14 @@ class TranslateTests(SynchronousTestCase):
         )
 
     def test_nothing_is_dropped_in_silence(self) -> None:
-        """Every key is a value, a note, or needs neither."""
+        """Unsupported keys produce notes."""
         entry = {"name": "x", "script": "x.js", "err_file": "e.log", "shutdown_with_message": True}
         result = translate(entry, BASE)
         noted = {note.partition(":")[0] for note in result.notes}
         self.assertEqual(noted, {"err_file", "shutdown_with_message"})
 
     def test_dump(self) -> None:
-        """What PM2 saved: the app's own keys, without PM2's state and the shell's variables."""
+        """A PM2 dump is imported without PM2's runtime state and the shell's variables."""
         entry = {
             "name": "api",
             "pm_exec_path": "/srv/api/server.js",
@@ -209,7 +209,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual([note.partition(":")[0] for note in result.notes], ["env"])
 
     def test_dump_environment(self) -> None:
-        """What not every app has, and the shell does not have, is the app's own."""
+        """Variables that all apps share, or that the shell has, are not imported from a dump."""
         shell = {"HOME": "/home/dev", "SSH_TTY": "/dev/pts/1", "CORP_PROXY": "p", "BOTH": "1"}
         one = {"name": "one", "pm_exec_path": "/x/1.js", "env": {**shell, "A": "a", "one": "{}"}}
         two = {"name": "two", "pm_exec_path": "/x/2.js", "env": {**shell, "BOTH": "2"}}
@@ -223,7 +223,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual(alone["env"], {"A": "a", "BOTH": "1", "NODE_ENV": "production"})
 
     def test_serve(self) -> None:
-        """PM2's own server of files is a static site, and stays behind its password."""
+        """PM2's static server becomes a static site and keeps its password."""
         env = {"PM2_SERVE_PATH": "./build", "PM2_SERVE_PORT": 8080, "PM2_SERVE_SPA": True}
         login = {
             "PM2_SERVE_BASIC_AUTH": "true",
@@ -246,7 +246,7 @@ class TranslateTests(SynchronousTestCase):
             check_app("web", {"port": 3001, **values})
 
     def test_watch(self) -> None:
-        """Globs are carried over, regular expressions are named."""
+        """Globs are imported, and regular expressions produce notes."""
         for ignore, globs, notes in (
             ("logs", ["logs"], 0),
             (["a", "[\\\\/]\\\\./", {}], ["a"], 2),
@@ -262,35 +262,33 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual(set(off.values), {"script", "cwd", *STOPPED})
 
     def test_false_is_a_value(self) -> None:
-        """Only where it means "none" is it left out."""
+        """False and 0 are kept where they are real values and don't mean "unset"."""
         result = translate({"script": "x.js", "autorestart": False, "restart_delay": 0}, BASE)
         self.assertIs(result.values["autorestart"], False)
         self.assertEqual(result.values["restartDelay"], 0)
 
     def test_other_interpreters(self) -> None:
-        """Arguments for another interpreter than node can't be carried over, and that is said."""
+        """Arguments for an interpreter other than node are dropped with a note."""
         entry = {"script": "x.py", "interpreter": "python3", "interpreter_args": "-u"}
         result = translate(entry, BASE)
         self.assertNotIn("nodeArgs", result.values)
         self.assertIn("only supported for node", result.notes[0])
 
     def test_names_fit(self) -> None:
-        """Any text becomes a name that an app may have."""
+        """Any text is converted to a valid app name."""
         for text in ("A b", "..", "-x-", "Ünï", "", "a..b", "example.com", "x" * 200):
             name = valid_name(text)
             check_app(name, {"cwd": "/", "port": 1})
         self.assertEqual(valid_name("example.com"), "example.com")
 
     def test_targets_exist(self) -> None:
-        """What a key is translated to is accepted, or is said not to exist."""
+        """Translated keys are valid app settings."""
         entry = {"script": "x.js", "watch": True, "max_memory_restart": "300M"}
         result = translate(entry, BASE)
         self.assertLessEqual(set(result.values), set(APP_KEYS))
 
 
 class ReadTests(SynchronousTestCase):
-    """Files, good and bad."""
-
     def file(self, name: str, text: str) -> Path:
         directory = Path(self.mktemp())
         directory.mkdir()
@@ -299,14 +297,14 @@ class ReadTests(SynchronousTestCase):
         return path
 
     def test_json(self) -> None:
-        """A list, an object with apps, or one app."""
+        """The file can hold a list, an object with ``apps``, or a single app."""
         app = {"name": "x", "script": "x.js"}
         for plain in ([app], {"apps": [app]}, {"apps": app}, app):
             path = self.file("ecosystem.json", json.dumps(plain))
             self.assertEqual(read(path, None), [app])
 
     def test_javascript(self) -> None:
-        """Node evaluates it, whatever it prints meanwhile."""
+        """Node evaluates a JavaScript file, and anything that the file prints is ignored."""
         node = shutil.which("node")
         if node is None:
             self.skipTest("node is not installed")
@@ -320,7 +318,7 @@ class ReadTests(SynchronousTestCase):
         self.assertIn("TypeError: no such thing", str(error))
 
     def test_environment(self) -> None:
-        """It sees ordinary variables, no others; and an app gets none of the evaluation's."""
+        """The file sees only common variables, and they don't leak into the app's environment."""
         node = shutil.which("node")
         if node is None:
             self.skipTest("node is not installed")
@@ -338,7 +336,7 @@ class ReadTests(SynchronousTestCase):
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
     def test_owner(self) -> None:
-        """Root lets the file's owner evaluate it, with root's Node, which that user can't find."""
+        """Root evaluates the file as its owner, with a Node that the owner needn't have on PATH."""
         node = shutil.which("node")
         if node is None:
             self.skipTest("node is not installed")
@@ -348,11 +346,11 @@ class ReadTests(SynchronousTestCase):
         path.write_text("module.exports = {script: [process.getuid(), process.getgroups()].join()}")
         for owner, mode, who in ((64_101, 0o711, "64101,65534"), (64_101, 0o700, "0,0")):
             os.chown(path, owner, owner)
-            directory.chmod(mode)  # closed to its owner, nobody but root can have changed it
+            directory.chmod(mode)  # with 0700, only root can have changed the file
             self.assertEqual(read(path, os.path.realpath(node)), [{"script": who}])
 
     def test_like_javascript(self) -> None:
-        """An object may have comments, single quotes and commas at ends, as PM2 takes it."""
+        """As in PM2, JSON files can have comments, single quotes and trailing commas."""
         node = shutil.which("node")
         if node is None:
             self.skipTest("node is not installed")
@@ -365,7 +363,7 @@ class ReadTests(SynchronousTestCase):
         self.assertIn("nothing", str(self.assertRaises(InvalidError, read, nothing, node)))
 
     def test_esm(self) -> None:
-        """A module of either kind is read."""
+        """ES modules are read, with a default or a named export."""
         node = shutil.which("node")
         if node is None:
             self.skipTest("node is not installed")
@@ -378,7 +376,7 @@ class ReadTests(SynchronousTestCase):
             self.assertEqual(read(path, node), [{"script": "x.js"}])
 
     def test_yaml(self) -> None:
-        """YAML says the same as JSON does; what is wrong in it is said with its place."""
+        """YAML is read like JSON. Syntax errors give their line, and Python tags are rejected."""
         text = "# ours\napps:\n  - script: x.js\n    env:\n      PORT: 3000\n"
         read_app = {"script": "x.js", "env": {"PORT": 3000}}
         self.assertEqual(read(self.file("ecosystem.yaml", text), None), [read_app])
@@ -390,7 +388,7 @@ class ReadTests(SynchronousTestCase):
         self.assertRaises(InvalidError, read, tagged, None)
 
     def test_yaml_values(self) -> None:
-        """Plain words are what PM2 takes them for, and numbers as JavaScript writes them."""
+        """YAML scalars are interpreted as PM2 does, and numbers are formatted as in JavaScript."""
         table = {
             "on": "on", "NO": "NO", "yes": "yes", "true": "true", "20:00": "20:00",
             "2026-12-01": "2026-12-01", "01067": "1067", "0o17": "15", "0x1F": "31",
@@ -406,14 +404,14 @@ class ReadTests(SynchronousTestCase):
         self.assertNotIn("instances", values)
 
     def test_beside_apps(self) -> None:
-        """What a file holds beside its apps is named."""
+        """Top-level keys other than ``apps`` produce notes."""
         [deploy, other] = non_app_notes({"apps": [], "deploy": {"production": {}}, "x": 1})
         self.assertIn("ood deploy", deploy)
         self.assertIn("x: ood has no such setting", other)
         self.assertEqual(non_app_notes([{"script": "x.js"}]), [])
 
     def test_refused(self) -> None:
-        """What can't be read is named with what would be right."""
+        """Missing and invalid files raise ``InvalidError``."""
         for text in ("{", "[]", '{"apps": [{}]}', "3", '["x"]'):
             path = self.file("dump.pm2", text)
             error = self.assertRaises(InvalidError, read, path, None)
@@ -423,8 +421,6 @@ class ReadTests(SynchronousTestCase):
 
 
 class CommandTests(CliCase):
-    """The command."""
-
     def write(self, *apps: dict[str, object]) -> str:
         path = Path(self.mktemp())
         path.mkdir()
@@ -433,7 +429,7 @@ class CommandTests(CliCase):
         return str(file)
 
     def test_import(self) -> None:
-        """Apps are added, and what was not carried over is said."""
+        """Apps are added, and settings that weren't imported are reported."""
         file = self.write({"name": "one", "script": "/x/1.js", "cwd": "/x", "namespace": "n"})
         result = self.ood("import", file)
         self.assertEqual((result.status, result.err), (0, ""))
@@ -441,7 +437,7 @@ class CommandTests(CliCase):
         self.assertEqual(self.controller.document.apps["one"].script, "1.js")
 
     def test_next_steps(self) -> None:
-        """What PM2 did without is named: a host name, and a user other than root."""
+        """The output points out apps that lack a host name or that run as root."""
         self.patch(os, "geteuid", lambda: 0)
         apps = ({"name": "blog", "script": "1.js", "user": "root"}, {"name": "a.example"})
         said = self.ood("import", self.write(*apps[:1], {**apps[0], **apps[1]})).out
@@ -453,7 +449,7 @@ class CommandTests(CliCase):
         self.assertNotIn("as root", said)
 
     def test_names_apart(self) -> None:
-        """Two apps whose names become the same are two apps."""
+        """Two names that normalize to the same name get distinct names."""
         names = ("Shop Köln", "shop-köln")
         file = self.write(*({"name": name, "script": "1.js"} for name in names))
         result = self.ood("import", file)
@@ -461,7 +457,7 @@ class CommandTests(CliCase):
         self.assertLessEqual({"shop-koln", "shop-koln-2"}, set(self.controller.document.apps))
 
     def test_path(self) -> None:
-        """An app's directory is written plainly, however the file was named."""
+        """An app's directory is normalized, however the file's path was written."""
         file = Path(self.write({"name": "one", "script": "app/1.js"}))
         (file.parent / "sub").mkdir()
         result = self.ood("import", f"{file.parent}/sub/../ecosystem.json", "--json")
@@ -471,14 +467,14 @@ class CommandTests(CliCase):
         )
 
     def test_dry_run(self) -> None:
-        """Nothing is added."""
+        """``--dry-run`` prints the apps without adding them."""
         file = self.write({"name": "one", "script": "1.js"})
         result = self.ood("import", file, "--dry-run", "--json")
         self.assertEqual(result.value[0]["name"], "one")
         self.assertNotIn("one", self.controller.document.apps)
 
     def test_one_refused(self) -> None:
-        """The others are added; the exit status says that not all were."""
+        """If one app is invalid, the others are still added and the exit status is 1."""
         file = self.write(
             {"name": "one", "script": "1.js"}, {"name": "two", "script": "2.js", "instances": "x"}
         )

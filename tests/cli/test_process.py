@@ -26,7 +26,7 @@ from tests.cli.process import ProcessCase
 
 class ProcessTests(ProcessCase):
     async def shell(self, line: str) -> str:
-        """Return what a shell line that runs ``ood`` leaves on stderr, and its status."""
+        """Run a shell command line and return its stderr, followed by its exit status."""
         environ = {**os.environ, "OOD_HOME": str(self.home)}
         environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))
         words = f'ood() {{ "{sys.executable}" -m ood.cli.main "$@"; }}; {line}; echo $? >&2'
@@ -34,7 +34,7 @@ class ProcessTests(ProcessCase):
         return err.decode()
 
     async def test_logins(self) -> None:
-        """Other users don't see a token in the list of processes."""
+        """Credentials in a URL argument are hidden from the process list."""
         code = "from ood.cli.main import hide_logins; hide_logins(); "
         code += "print(open('/proc/self/cmdline').read())"
         words = ("-c", code, "https://t0ken@git.example/shop")
@@ -43,7 +43,7 @@ class ProcessTests(ProcessCase):
         self.assertNotIn(b"t0ken", out)
 
     async def test_nowhere_to_write(self) -> None:
-        """A closed or full stdout is said in a line, or nothing is; never a traceback."""
+        """A closed or full stdout causes at most a one-line error, never a traceback."""
         self.assertEqual(await self.shell("ood status >&-"), "0\n")
         full = "ood: can't write the results: No space left on device\n1\n"
         for line in ("ood status", "ood help", "ood --json status"):
@@ -51,7 +51,7 @@ class ProcessTests(ProcessCase):
         self.assertEqual(await self.shell("ood nothing 2>&-"), "2\n")
 
     async def test_a_directory_that_is_gone(self) -> None:
-        """Adding an app from a directory that was removed names that."""
+        """``init`` in a deleted working directory reports that the directory is gone."""
         gone = self.home / "gone"
         gone.mkdir()
         error = await self.shell(f"cd {gone} && rmdir {gone} && ood init new.example")
@@ -59,7 +59,7 @@ class ProcessTests(ProcessCase):
         self.assertTrue(error.endswith("1\n"))
 
     async def test_a_day(self) -> None:
-        """The commands of a day work one after the other."""
+        """A typical sequence of commands works."""
         for line, text in (
             ("start shop.example", "is online"),
             ("scale shop.example +1", "2 workers"),
@@ -74,20 +74,20 @@ class ProcessTests(ProcessCase):
             self.assertNotIn("\x1b", out)
 
     async def test_refused(self) -> None:
-        """A refusal is one line on stderr, and status 1."""
+        """An API error is one line on stderr, with exit status 1."""
         self.assertEqual(
             await self.ood("start", "nobody"),
             (1, "", "ood: there is no app nobody (apps: shop.example)\n"),
         )
 
     async def test_usage(self) -> None:
-        """Misuse is status 2."""
+        """A usage error has exit status 2."""
         status, out, err = await self.ood("strat", "shop.example")
         self.assertEqual((status, out), (2, ""))
         self.assertIn("did you mean: ood start", err)
 
     async def test_not_running(self) -> None:
-        """Without a service it says so, names the home, and how to start it."""
+        """Without a service, the error names the home and the command to start one."""
         await self.service.stopService()
         status, _, err = await self.ood("status")
         self.assertEqual((status, err.count("\n")), (1, 1))
@@ -95,7 +95,7 @@ class ProcessTests(ProcessCase):
         self.assertIn(f"twistd -n ood --home {self.home}", err)
 
     async def test_settings_while_it_does_not_run(self) -> None:
-        """A port that keeps the service from starting can be changed, by the same rules."""
+        """Settings can be changed, with the usual validation, while the service isn't running."""
         change = ("config", "--set", "httpPort", "18490")
         status, out, _ = await self.ood(*change)
         self.assertNotIn("does not run", out)
@@ -118,13 +118,13 @@ class ProcessTests(ProcessCase):
         status, _, err = await self.ood(*change, home=home)
         self.assertEqual(status, 1)
         self.assertIn("not running", err)
-        # One that systemd starts again and again, to no avail, has the home for a part of the time.
+        # A service that systemd restarts in a crash loop holds the home's lock intermittently.
         reactor.callLater(1, running.close)
         status, _, err = await self.ood(*change, home=home)
         self.assertEqual((status, err), (0, ""))
 
     async def test_wrong_home(self) -> None:
-        """A service of another home is not mistaken for this one's."""
+        """A service with another home is detected and reported."""
         other = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, other)
         load_or_create_token(other)
@@ -134,13 +134,13 @@ class ProcessTests(ProcessCase):
         self.assertIn(f"doesn't belong to {other}", err)
 
     async def test_home_option(self) -> None:
-        """--home beats OOD_HOME, before and after the command."""
+        """``--home`` overrides OOD_HOME, before or after the command name."""
         for line in (("--home", str(self.home), "status"), ("status", "--home", str(self.home))):
             status, _, err = await self.ood(*line, home=Path("/nowhere"))
             self.assertEqual((status, err), (0, ""))
 
     async def test_not_ood(self) -> None:
-        """Something else on the port is told from ood, and does not hang the command."""
+        """Another web server on the API port is recognized as not being ood."""
         await self.service.stopService()
         sock = socket.create_server(("127.0.0.1", 0))
         self.port = sock.getsockname()[1]
@@ -154,7 +154,7 @@ class ProcessTests(ProcessCase):
         self.assertIn("is not ood", err)
 
     async def test_follow(self) -> None:
-        """Lines come as they are written; when the service stops, it says so."""
+        """Lines are printed as they are logged, and the end of the service is reported."""
         command = self.spawn("log", "shop.example", "-f")
         await command.until(b"first")
         self.controller.log("shop.example", "second")
@@ -164,7 +164,7 @@ class ProcessTests(ProcessCase):
         self.assertIn(b"the log has ended", command.err)
 
     async def test_interrupt(self) -> None:
-        """Ctrl-C ends a command quietly, as shells expect."""
+        """Ctrl-C ends a command silently with status 130."""
         command = self.spawn("log", "-f")
         await command.until(b"first")
         command.transport.signalProcess(signal.SIGINT)
@@ -172,7 +172,7 @@ class ProcessTests(ProcessCase):
         self.assertEqual(command.err, b"")
 
     async def test_interrupted_deployment(self) -> None:
-        """Ctrl-C too late for a deployment says that it goes on; before, it says nothing."""
+        """If Ctrl-C comes too late to cancel a deployment, the user is told that it continues."""
         for step, said in (("copying", False), (STARTING, True)):
             told = Step(step=step, elapsed_ms=0)
             ended: Deferred[AppStatus] = Deferred()
@@ -184,7 +184,7 @@ class ProcessTests(ProcessCase):
             self.assertEqual(b"will be completed anyway" in command.out, said)
 
     async def test_nobody_reads(self) -> None:
-        """As in ``ood log -f | head``: it ends without complaint when its output is closed."""
+        """The command exits silently when its stdout is closed, as in ``ood log -f | head``."""
         command = self.spawn("log", "-f")
         await command.until(b"first")
         command.transport.closeStdout()

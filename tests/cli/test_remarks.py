@@ -1,4 +1,4 @@
-"""What is said beside a result: contradictions, what holds only later, why nothing is shown."""
+"""Notes and warnings that accompany a command's result."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from tests.cli.support import CliCase
 
 class RemarkTests(CliCase):
     def test_one_kind(self) -> None:
-        """An app is a program, files, or servers elsewhere."""
+        """Options for Node, static and proxy apps can't be combined."""
         for line, text in (
             ("--static . --upstream http://10.0.0.5", "--static and --upstream can't be combined"),
             ("--upstream http://10.0.0.5 --script a.js", "--upstream and --script can't"),
@@ -18,7 +18,7 @@ class RemarkTests(CliCase):
             self.assertIn(text, result.err)
 
     def test_shared(self) -> None:
-        """What is wrong with many apps is said once."""
+        """A problem shared by many apps is reported once."""
         for number in range(4):
             self.ood("init", f"app{number}", "--cwd", "/", "--script", "x")
         self.controller.trouble = ("the disk is full",)
@@ -26,7 +26,7 @@ class RemarkTests(CliCase):
         self.assertEqual(found, ["app0, app1, app2 and 2 more: the disk is full"])
 
     def test_nothing_logged(self) -> None:
-        """A person is told why there are no lines; a program gets none."""
+        """An empty log is explained on a terminal, and prints nothing otherwise."""
         for line, text in (
             ("log shop.example", "The log is empty."),
             ("log shop.example --access", "ood config -a shop.example -s accessLog combined"),
@@ -36,7 +36,7 @@ class RemarkTests(CliCase):
             self.assertEqual((result.out, result.err), ("", ""))
 
     def test_late_settings(self) -> None:
-        """What holds only from the next start of the service is said."""
+        """Settings that need a restart of the service are pointed out."""
         out = self.ood("config", "-s", "httpPort", "8081", "-s", "acmeEmail", "a@b.example").out
         self.assertIn("httpPort is saved, and takes effect when the service restarts", out)
         self.assertNotIn("acmeEmail is kept", out)

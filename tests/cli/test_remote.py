@@ -1,4 +1,4 @@
-"""``ood --host``: through a real sshd to a real API; what can go wrong is said in plain words."""
+"""``ood --host``, through a real sshd to a real API."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.sshd import SshServer, is_missing
 
 
 class RemoteTests(ProcessCase):
-    """Another machine, which is this one."""
+    """The remote machine is this one, reached over ssh."""
 
     async def _start(self) -> None:
         if is_missing():
@@ -34,7 +34,7 @@ class RemoteTests(ProcessCase):
         return await self.ood(*there, *words, home=Path("/nowhere"))
 
     async def test_a_day(self) -> None:
-        """Commands work as they do here, logs that are followed among them."""
+        """Commands work as they do locally, including following a log."""
         for line, text in (
             ("start shop.example", "is online"),
             ("status", "4001"),
@@ -53,7 +53,7 @@ class RemoteTests(ProcessCase):
         await command.until(b"second")
 
     async def test_a_stranger(self) -> None:
-        """The token is not sent to another user's program that has the port there."""
+        """The token is not sent to another user's program that holds the remote port."""
         if os.geteuid() != 0:
             raise SkipTest("needs root")
         with self.stranger(0) as listener:
@@ -64,7 +64,7 @@ class RemoteTests(ProcessCase):
         self.assertIn("ood is not running on other", err)
 
     def stranger(self, port: int) -> socket.socket:
-        """Return a socket of another user that listens."""
+        """Return a listening socket that belongs to another user."""
         listener = socket.socket()
         os.fchown(listener.fileno(), 12_345, -1)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -73,7 +73,7 @@ class RemoteTests(ProcessCase):
         return listener
 
     async def test_a_stranger_meanwhile(self) -> None:
-        """Nor is it if a command goes on while ood restarts there."""
+        """A running command doesn't connect to a program that takes the port during a restart."""
         if os.geteuid() != 0:
             raise SkipTest("needs root")
         there = ("--host", "other", "--home", str(self.home))
@@ -86,7 +86,7 @@ class RemoteTests(ProcessCase):
             self.assertRaises(BlockingIOError, listener.accept)
 
     async def test_a_long_place(self) -> None:
-        """A TMPDIR whose name is too long for sockets is no obstacle."""
+        """A TMPDIR too long for a socket path still works."""
         long = self.directory / ("x" * 100)
         long.mkdir()
         self.patch(os, "environ", {**os.environ, "TMPDIR": str(long)})
@@ -94,14 +94,14 @@ class RemoteTests(ProcessCase):
         self.assertEqual((status, err), (0, ""))
 
     async def test_nothing_is_left(self) -> None:
-        """When a command has ended, ssh and its sockets are gone."""
+        """The temporary directory for ssh's sockets is removed when the command ends."""
         self.patch(os, "environ", {**os.environ, "TMPDIR": str(self.directory)})
         status, _, _ = await self.remote("status")
         self.assertEqual(status, 0)
         self.assertEqual(list(self.directory.glob("ood-*")), [])
 
     async def test_killed(self) -> None:
-        """ssh ends with a command that is killed."""
+        """ssh exits when the command is killed."""
         self.patch(os, "environ", {**os.environ, "TMPDIR": str(self.directory)})
         there = ("--host", "other", "--home", str(self.home))
         command = self.spawn("log", "shop.example", "-f", *there)
@@ -113,13 +113,13 @@ class RemoteTests(ProcessCase):
         await deferToThread(ssh.wait, self.timeout)
 
     async def test_page(self) -> None:
-        """``ood web`` keeps the tunnel open, on the same port that the page has there."""
-        taken = await self.remote("web", "--no-open")  # the service itself has that port here
+        """``ood web`` tunnels the remote API's port number, and fails if that is taken locally."""
+        taken = await self.remote("web", "--no-open")  # the service has this port already
         self.assertEqual(taken[0], 1)
         self.assertIn("no tunnel to other", taken[2])
 
     async def test_failures(self) -> None:
-        """Whoever can't get in is told why, in a line."""
+        """Connection and login failures are explained in one line."""
         for host, words in (
             ("locked", "access denied"),
             ("silent", "no SSH server responds"),
@@ -130,7 +130,7 @@ class RemoteTests(ProcessCase):
             self.assertIn(words, err)
 
     async def test_no_ood_there(self) -> None:
-        """A machine without ood, or whose ood is down, is told from one that is out of reach."""
+        """A stopped or missing remote ood is reported differently from an unreachable machine."""
         (self.home / "run" / "api.json").unlink()
         status, _, err = await self.remote("status")
         self.assertEqual(status, 1)
@@ -142,7 +142,7 @@ class RemoteTests(ProcessCase):
         self.assertIn("log in as the user who runs ood there", err)
 
     async def test_here_only(self) -> None:
-        """What looks at this machine says where to run it."""
+        """Commands that work on local files suggest running them through ssh instead."""
         for line in ("init new.example", "doctor", "import x.json", "install"):
             status, _, err = await self.remote(*line.split())
             self.assertEqual(status, 1, line)
@@ -153,7 +153,7 @@ class RemoteTests(ProcessCase):
 
 
 class ScriptTests(SynchronousTestCase):
-    """What runs on the other machine."""
+    """The shell script that runs on the remote machine."""
 
     def run_script(self, *arguments: str, **env: str) -> tuple[int, list[str]]:
         words = ["sh", "-c", SCRIPT, "ood", *arguments]
@@ -163,7 +163,7 @@ class ScriptTests(SynchronousTestCase):
         return done.returncode, list(filter(None, done.stdout.splitlines()))
 
     def test_homes(self) -> None:
-        """The home is the named one, else OOD_HOME, else as fits the user."""
+        """The home comes from the argument, then OOD_HOME, then the user's default."""
         home = Path(self.mktemp()).absolute() / "a 'b' $HOME"
         (home / "run").mkdir(parents=True)
         (home / "api-token").write_text("secret\n")
@@ -178,16 +178,16 @@ class ScriptTests(SynchronousTestCase):
 
 
 class WordsTests(SynchronousTestCase):
-    """Hosts, and what ssh says."""
+    """Host validation and hints for ssh errors."""
 
     def test_hosts(self) -> None:
-        """What ssh would take for an option, or for several words, is not a valid host."""
+        """A host that ssh would parse as an option or as several words is invalid."""
         for host in ("server", "user@server", "ssh://user@server:2222", "::1"):
             check_host(host)
         for host in ("", "-oProxyCommand=x", "a b", "a\nb"):
             self.assertRaises(SshError, check_host, host)
 
     def test_hints(self) -> None:
-        """Every hint can be filled in."""
+        """Every hint is a valid format string."""
         for _, meaning, hint in KNOWN_ERRORS:
             self.assertTrue(meaning and hint.format(host="server"))

@@ -1,4 +1,4 @@
-"""What is live, on a real pseudo-terminal: it shows, it follows, it ends and cleans up."""
+"""Full-screen commands on a real pseudo-terminal: display, updates, exit and cleanup."""
 
 from __future__ import annotations
 
@@ -9,12 +9,10 @@ import signal
 from tests.cli.process import Command, ProcessCase
 
 LEAVES_SCREEN = b"\x1b[?1049l"
-"""What puts a terminal's other screen away."""
+"""Escape sequence that leaves the terminal's alternate screen."""
 
 
 class ScreenTests(ProcessCase):
-    """Commands that take the whole screen."""
-
     async def shown(self, *arguments: str) -> Command:
         await self.controller.start("shop.example")
         command = self.spawn(*arguments, terminal=True)
@@ -28,7 +26,7 @@ class ScreenTests(ProcessCase):
         self.assertIn(LEAVES_SCREEN, command.out)
 
     async def test_monit(self) -> None:
-        """It shows workers and the log, follows what happens, and quits with q."""
+        """``monit`` shows workers and the log, updates live, and quits on q."""
         command = await self.shown("monit")
         await command.until(b"4001")
         await command.until(b"first\\x1b[2J line")
@@ -40,13 +38,13 @@ class ScreenTests(ProcessCase):
         await self.ends(command, b"q")
 
     async def test_watch(self) -> None:
-        """So does status --watch, of all apps and of one."""
+        """``status --watch`` works for all apps and for one, and quits on q."""
         for arguments in (("status", "-w"), ("status", "shop.example", "--watch")):
             command = await self.shown(*arguments)
             await self.ends(command, b"q")
 
     async def test_plain_locale(self) -> None:
-        """The screen is the same in a locale without UTF-8."""
+        """The screen still uses UTF-8 in the C locale."""
         plain = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
         self.patch(os, "environ", {**os.environ, **plain})
         command = await self.shown("monit")
@@ -54,14 +52,14 @@ class ScreenTests(ProcessCase):
         await self.ends(command, b"q")
 
     async def test_interrupt(self) -> None:
-        """Ctrl-C gives the terminal back, too."""
+        """Ctrl-C restores the terminal."""
         command = await self.shown("monit")
         command.transport.write(b"\x03")
         self.assertEqual(await command.ended, 130)
         self.assertIn(LEAVES_SCREEN, command.out)
 
     async def test_service_stops(self) -> None:
-        """When ood stops, what was known stays, and is said to be old."""
+        """When the service stops, the last known state stays on screen and is marked as such."""
         command = await self.shown("monit")
         await self.service.stopService()
         await command.until(b"the last known state")
@@ -81,20 +79,20 @@ class ScreenTests(ProcessCase):
         self.patch(os, "environ", {**os.environ, "NO_COLOR": "1"})
 
     async def test_unknown_app(self) -> None:
-        """An app that is not there is said, on the normal screen."""
+        """The error for an unknown app appears on the normal screen."""
         command = self.spawn("status", "nobody", "--watch", terminal=True)
         self.assertEqual(await command.ended, 1)
         self.assertIn(b"there is no app nobody", command.out.partition(LEAVES_SCREEN)[2])
 
     async def test_no_terminal(self) -> None:
-        """Without a terminal it says what programs take."""
+        """Without a terminal, the error suggests ``--json``."""
         for arguments in (("monit",), ("status", "--watch")):
             status, out, err = await self.ood(*arguments)
             self.assertEqual((status, out), (1, ""))
             self.assertIn("--json", err)
 
     async def test_json(self) -> None:
-        """Programs get a line for each change."""
+        """With ``--json``, each change is printed as one line."""
         command = self.spawn("status", "--watch", "--json")
         await command.until(b'"stopped"')
         await self.controller.start("shop.example")

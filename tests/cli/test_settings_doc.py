@@ -1,4 +1,4 @@
-"""The page about settings is what the tables say."""
+"""docs/settings.md matches the schema's tables."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ class MaintenanceTests(CliCase):
         return self.controller.document.apps["shop.example"].maintenance
 
     def test_on_and_off(self) -> None:
-        """It begins and ends; what is said tells how to end it."""
+        """Maintenance can be turned on and off, and turning it on prints how to end it."""
         result = self.ood("maintenance", "shop.example", "on", "--message", "Soon.", "--hold", "30")
         self.assertEqual(0, result.status, result.err)
         self.assertIn("ood maintenance shop.example off", result.out)
@@ -33,7 +33,7 @@ class MaintenanceTests(CliCase):
         self.assertEqual("shop.example", result.value["name"])
 
     def test_refused(self) -> None:
-        """What is wrong is said, and nothing has begun."""
+        """Invalid arguments are reported, and maintenance stays off."""
         for arguments, words in (
             (("shop.example", "on", "--hold", "soon"), "not a duration"),
             (("shop.example", "on", "--hold", f"{HOLD_MS_MAX + 1}ms"), "longer than"),
@@ -64,7 +64,7 @@ class PasswordTests(CliCase):
         self.patch(sys, "stdin", piped(text))
 
     def test_set_and_remove(self) -> None:
-        """Only a hash is sent; each time another one."""
+        """Only a freshly salted hash is sent to the service."""
         self.type("s3cret\n")
         result = self.ood("password", "shop.example", "ann.b")
         self.assertEqual(0, result.status, result.err)
@@ -79,7 +79,7 @@ class PasswordTests(CliCase):
         self.assertEqual({}, self.users)
 
     def test_encodings(self) -> None:
-        """The password is the same text from a file of Windows as from a pipe."""
+        """A password is decoded the same from any common encoding, including Windows ones."""
         for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252"):
             self.patch(sys, "stdin", piped("Grüße\r\nmore", encoding))
             self.ood("password", "shop.example", "ann")

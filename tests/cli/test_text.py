@@ -1,4 +1,4 @@
-"""Values for people."""
+"""Formatting of values for display."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ood.cli.text import count, duration, format_value, size, visible, with_sudo
 class VisibleTests(SynchronousTestCase):
     @given(st.text())
     def test_harmless(self, text: str) -> None:
-        """Nothing that reaches a terminal is a command to it, or more than one line."""
+        """The result never contains control characters, line breaks or bidi overrides."""
         shown = visible(text)
         for character in shown:
             code = ord(character)
@@ -24,11 +24,11 @@ class VisibleTests(SynchronousTestCase):
 
     @given(st.text(st.characters(min_codepoint=32, max_codepoint=126)))
     def test_plain_text_stays(self, text: str) -> None:
-        """Plain text is what it was."""
+        """Printable ASCII is unchanged."""
         self.assertEqual(visible(text), text)
 
     def test_colours_go(self) -> None:
-        """Colours leave no trace; other sequences are spelled out."""
+        """Colour codes are removed, and other escape sequences are made visible."""
         self.assertEqual(visible("\x1b[1;31mred\x1b[0m\tx"), "red     x")
         self.assertEqual(visible("\x1b[2J"), "\\x1b[2J")
 
@@ -37,7 +37,7 @@ class SudoTests(SynchronousTestCase):
     ENV = MappingProxyType({"SUDO_USER": "ada"})
 
     def test_commands(self) -> None:
-        """Who had to type sudo has to type it for what is advised, too; root has no need of it."""
+        """Suggested commands get a sudo prefix if the user ran sudo, but not for root itself."""
         for text, wanted in (
             ("ood config -a APP -s cwd PATH", "sudo ood config -a APP -s cwd PATH"),
             ("see: ood cert list", "see: sudo ood cert list"),
@@ -53,7 +53,7 @@ class SudoTests(SynchronousTestCase):
             self.assertEqual(with_sudo(wanted, {}, 0), text)
 
     def test_commands_for_root(self) -> None:
-        """Others than root need sudo for what changes the machine, not for an ood of theirs."""
+        """For non-root users, system commands get a sudo prefix and ood commands don't."""
         for text, wanted in (
             ("install it (apt install npm)", "install it (sudo apt install npm)"),
             ("or: echo tls | tee /etc/x", "or: echo tls | sudo tee /etc/x"),
@@ -65,7 +65,7 @@ class SudoTests(SynchronousTestCase):
 
 class FoldingTests(SynchronousTestCase):
     def test_command(self) -> None:
-        """A line that is too long ends between words, and a command is in one piece."""
+        """Long lines wrap between words, and a command is never split."""
         command = "ood config --set acmeAgreeTos true"
         text = f"shop.example: nobody has accepted the terms yet: {command}"
         self.assertEqual(wrap_sentence(text, 90), [text])
@@ -93,7 +93,7 @@ class SpellingTests(SynchronousTestCase):
             self.assertEqual(duration(milliseconds), text)
 
     def test_size(self) -> None:
-        """Sizes show what can be read."""
+        """Sizes use the largest fitting unit, up to GB."""
         for number, text in (
             (0, "0 B"),
             (1023, "1023 B"),
@@ -105,13 +105,13 @@ class SpellingTests(SynchronousTestCase):
             self.assertEqual(size(number), text)
 
     def test_count(self) -> None:
-        """One is not many."""
+        """The noun is plural unless the count is 1."""
         self.assertEqual(
             [count(number, "app") for number in (0, 1, 2)], ["0 apps", "1 app", "2 apps"]
         )
 
     def test_spell(self) -> None:
-        """Configured values are written as they could be set."""
+        """Values are formatted in the syntax that ``ood config --set`` accepts."""
         values = [None, "x", 1, True, ["a"], {"A": "1"}]
         self.assertEqual(
             [format_value(value) for value in values], ["", "x", "1", "true", '["a"]', '{"A": "1"}']
@@ -120,7 +120,7 @@ class SpellingTests(SynchronousTestCase):
 
 class TableTests(SynchronousTestCase):
     def test_plain(self) -> None:
-        """Columns are aligned, numbers to the right; nothing is empty."""
+        """Columns are aligned, numbers are right-aligned, and empty cells show a dash."""
         lines = plain_table(["name", "pid"], [["a", "12345"], ["longer", ""]], {"pid"})
         self.assertEqual(lines, ["name      pid", "a       12345", "longer      -"])
 

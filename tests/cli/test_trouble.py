@@ -1,4 +1,4 @@
-"""What a command says that worked only in part, or can't be sent."""
+"""Output of commands that partly succeed or whose arguments can't be sent."""
 
 from __future__ import annotations
 
@@ -8,10 +8,8 @@ from tests.cli.support import CliCase
 
 
 class TroubleTests(CliCase):
-    """Trouble is told by the command that meets it."""
-
     def test_trouble(self) -> None:
-        """A port that somebody else has is told wherever it matters, and only as text."""
+        """A port conflict is shown by start, status and config, and doesn't corrupt JSON output."""
         self.controller.trouble = ("port 3005 is in use",)
         for line in (
             "start shop.example",
@@ -24,7 +22,7 @@ class TroubleTests(CliCase):
         self.assertEqual(result.value["port"], 3006)
 
     def test_no_text(self) -> None:
-        """Bytes that are no UTF-8 are named, wherever they are."""
+        """Non-UTF-8 bytes in arguments or in the working directory are reported."""
         for line in (
             ["start", "a\udcff"],
             ["config", "-a", "shop.example", "-s", "env.A", "\udcff"],

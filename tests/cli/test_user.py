@@ -1,4 +1,4 @@
-"""``ood user``: who may log in to the web page."""
+"""``ood user``: managing the users of the web page."""
 
 from __future__ import annotations
 
@@ -8,14 +8,12 @@ from tests.cli.support import CliCase, Result, piped
 
 
 class UserTests(CliCase):
-    """The commands against an API in memory."""
-
     def add(self, *arguments: str, password: str = "correct horse\n") -> Result:
         self.patch(sys, "stdin", piped(password))
         return self.ood("user", "add", *arguments)
 
     def test_add_list_remove(self) -> None:
-        """Each command says what is so now."""
+        """Users can be added, listed and removed."""
         self.assertIn("no users yet", self.ood("user", "list").out)
         self.assertEqual(
             self.add("ann").out, "ann can log in to the web interface (access: full).\n"
@@ -29,14 +27,14 @@ class UserTests(CliCase):
         self.assertEqual(self.ood("user", "remove", "ann").status, 1)
 
     def test_change(self) -> None:
-        """What somebody may do is changed without a new password."""
+        """``--keep-password`` changes a user's role without a new password."""
         self.add("ann")
         self.assertIn(
             "read-only", self.ood("user", "add", "ann", "--read-only", "--keep-password").out
         )
 
     def test_refused(self) -> None:
-        """A password that is too short is none."""
+        """A password that is too short is rejected."""
         result = self.add("ann", password="short\n")
         self.assertEqual(result.status, 1)
         self.assertIn("8 to 512 bytes", result.err)

@@ -1,4 +1,4 @@
-"""``ood web``: a link that works, for one person, in their browser."""
+"""``ood web``: creating a one-time login link and opening it in a browser."""
 
 from __future__ import annotations
 
@@ -15,10 +15,8 @@ from tests.support.ood import wait_until
 
 
 class WebTests(CliCase):
-    """The command."""
-
     def test_link(self) -> None:
-        """The link that is printed logs in."""
+        """The printed link logs in."""
         result = self.ood("web", "--no-open")
         link = result.out.strip()
         self.assertEqual(result.status, 0)
@@ -30,15 +28,15 @@ class WebTests(CliCase):
         self.assertIn("#key=", answer.headers.getRawHeaders("location")[0])
 
     def test_json(self) -> None:
-        """Programs get the link and how long it is good for."""
+        """``--json`` prints the link and its lifetime."""
         self.assertEqual(set(self.ood("web", "--json").value), {"url", "seconds"})
 
 
 class SshTests(CliCase):
-    """Who is logged in by ssh has no browser there."""
+    """Users who are logged in over ssh have no browser on the server."""
 
     def test_command(self) -> None:
-        """The command for their own computer is printed beside the link."""
+        """In an ssh session, the command for a tunnel is printed with the link."""
         self.patch_environment("SSH_CONNECTION", "192.0.2.7 50000 192.0.2.1 22")
         self.patch_environment("LOGNAME", "ada")
         result = self.ood("web")
@@ -48,14 +46,12 @@ class SshTests(CliCase):
         self.assertIn("ssh -p 2222 -N", self.ood("web").err)
 
     def test_at_the_machine(self) -> None:
-        """Others need none."""
+        """Outside an ssh session, no tunnel is suggested."""
         self.patch_environment("SSH_CONNECTION", "")
         self.assertNotIn("ssh", self.ood("web", "--no-open").err)
 
 
 class BrowserTests(SynchronousTestCase):
-    """The browser."""
-
     URL = "http://127.0.0.1:2016/ui/login?code=abc"
 
     def setUp(self) -> None:
@@ -71,7 +67,7 @@ class BrowserTests(SynchronousTestCase):
         self.env = {"DISPLAY": ":0", "XDG_RUNTIME_DIR": str(self.directory)}
 
     def test_opened(self) -> None:
-        """The secret link is in a file of the person's own, not in a command's arguments."""
+        """The link is passed in a file with mode 0600, not in the browser's arguments."""
         (self.directory / "ood-web.html").symlink_to("/dev/null")
         self.assertTrue(open_page(self.URL, self.env))
         opened = self.directory / "opened"

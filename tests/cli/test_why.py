@@ -1,4 +1,4 @@
-"""``ood why``: what people and programs are shown of deaths."""
+"""``ood why``: reports of worker deaths, as text and as JSON."""
 
 from __future__ import annotations
 
@@ -30,10 +30,8 @@ DEATH = DeathReport(
 
 
 class WhyTests(CliCase):
-    """The command."""
-
     def test_resizings(self) -> None:
-        """Changes of the number of workers come first, each with its reason."""
+        """Changes in the number of workers are listed first, each with its reason."""
         when = "2026-01-02T03:04:05.000Z"
         slept = Resizing(time=when, workers=0, before=2, reason="nobody came")
         grew = Resizing(time=when, workers=2, before=1, reason="they were busy")
@@ -47,7 +45,7 @@ No worker of shop.example has died.
         self.assertEqual(self.ood("why", "shop.example").out, expected)
 
     def test_everything(self) -> None:
-        """All that is known stands below the death, in lines that begin with what it is."""
+        """Every known detail is shown below the death on a labelled line."""
         self.controller.dead = DeathList(deaths=(DEATH,), pattern="GET /1 was being served")
         out = self.ood("why", "shop.example").out
         expected = """\
@@ -76,7 +74,7 @@ GET /1 was being served.
         self.assertEqual(out, expected)
 
     def test_sudo(self) -> None:
-        """What to do is shown as it has to be typed; the program's own words stay."""
+        """Advice gets a sudo prefix where needed, and the app's log lines are unchanged."""
         self.patch(os, "geteuid", lambda: 0)
         self.patch_environment("SUDO_USER", "ada")
         advice = "ood config -a a -s env.X 1 && ood restart a"
@@ -86,7 +84,7 @@ GET /1 was being served.
         self.assertIn(f"last lines  {advice}", out)
 
     def test_terminal(self) -> None:
-        """Long sentences are broken between words, and what to type stands by itself."""
+        """Long advice wraps between words, and the command gets its own line."""
         command = "ood config -a shop -s env.DATABASE_URL VALUE && ood restart shop"
         advice = f"ask the developer for its value, then: {command}"
         self.controller.dead = DeathList(deaths=(replace(DEATH, advice=advice, log=()),))
@@ -95,14 +93,14 @@ GET /1 was being served.
         self.assertLessEqual(max(map(len, lines[1:])), 80)
 
     def test_little(self) -> None:
-        """What is not known is not shown; a process that never was has no uptime."""
+        """Unknown details are omitted, including the uptime of a process that never started."""
         bare = DeathReport(time="T", instance=0, pid=None, reason="can't enter /srv")
         self.controller.dead = DeathList(deaths=(bare,))
         out = self.ood("why", "shop.example").out
         self.assertEqual(out, "T  shop.example: worker 0 can't enter /srv\n\n")
 
     def test_number(self) -> None:
-        """The last few are shown, and it is said how to see the others."""
+        """Only the last few deaths are shown, with the command to see the rest."""
         self.controller.dead = DeathList(deaths=(DEATH,) * 5)
         out = self.ood("why", "shop.example").out
         self.assertEqual(out.count("process 4711"), 3)
@@ -114,7 +112,7 @@ GET /1 was being served.
         self.assertEqual(self.ood("why", "shop.example", "-n", "0").status, 2)
 
     def test_json(self) -> None:
-        """Programs get the API's answer."""
+        """``--json`` prints the API's complete response."""
         self.controller.dead = DeathList(deaths=(DEATH,) * 5, pattern="p")
         value = self.ood("why", "shop.example", "--json").value
         self.assertEqual(len(value["deaths"]), 5)
@@ -123,7 +121,7 @@ GET /1 was being served.
         self.assertEqual(value["deaths"][0]["requests"][1]["ageMs"], 900)
 
     def test_none(self) -> None:
-        """It is good news that nobody died, and an error that there is no such app."""
+        """An app without deaths is reported as such, and an unknown app is an error."""
         self.assertEqual(
             self.ood("why", "shop.example").out, "No worker of shop.example has died.\n"
         )
@@ -132,7 +130,7 @@ GET /1 was being served.
         self.assertIn("there is no app nobody", result.err)
 
     def test_all(self) -> None:
-        """Without a name the latest deaths of all apps are shown, each with its app."""
+        """Without an app name, the latest deaths of all apps are shown, each with its app."""
         self.assertEqual(self.ood("why").out, "No worker has died.\n")
         self.controller.dead = DeathList(deaths=(DEATH,))
         self.ood("init", "blog", "--cwd", "/", "--script", "x")

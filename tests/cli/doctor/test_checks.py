@@ -1,4 +1,4 @@
-"""Each check says what is wrong with a machine, and what to do; every machine is a value."""
+"""Each check reports a problem and its fix, given a machine's facts as a plain value."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ UNVERIFIED = UPSTREAMS.parse("https://10.0.0.5 verify=false, https://10.0.0.6")
 
 
 def a_cluster(*machines: dict[str, Any], majority: bool = True) -> dict[str, Any]:
-    """Return a cluster of three; ``machines`` differ from healthy ones."""
+    """Return facts about a cluster. Each of ``machines`` overrides a healthy machine's fields."""
     known = {
         "address": "10.0.0.5",
         "witness": False,
@@ -92,7 +92,7 @@ def a_cluster(*machines: dict[str, Any], majority: bool = True) -> dict[str, Any
 
 
 def floating(*machines: str) -> dict[str, Any]:
-    """Return where a floating address is."""
+    """Return facts that place a floating address on ``machines``."""
     return {"floating": ({"address": "203.0.113.10", "machines": machines},)}
 
 
@@ -525,10 +525,8 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
 
 
 class CheckTests(SynchronousTestCase):
-    """The table."""
-
     def test_each(self) -> None:
-        """What a check says about a machine that differs in one point, the worst first."""
+        """For each of ``CASES``, the worst matching finding has the expected level and fix."""
         order = (FAIL, WARN, OK)
         for check, changes, level, text, fix in CASES:
             facts = MachineFacts(**{**vars(HEALTHY), **changes})
@@ -540,11 +538,11 @@ class CheckTests(SynchronousTestCase):
             self.assertIn(fix, chosen.fix, about)
 
     def test_healthy(self) -> None:
-        """A healthy machine has nothing but good findings."""
+        """A healthy machine has only OK findings."""
         self.assertEqual({one.level for one in examine(HEALTHY)}, {OK})
 
     def test_every_fault_has_a_fix(self) -> None:
-        """Nobody is left alone with a fault, and no check is without a case."""
+        """Every failure suggests a fix, and every check has an entry in ``CASES``."""
         for _, changes, *_ in CASES:
             for finding in examine(MachineFacts(**{**vars(HEALTHY), **changes})):
                 if finding.level == FAIL and finding.text:
@@ -552,7 +550,7 @@ class CheckTests(SynchronousTestCase):
         self.assertEqual({check for check, *_ in CASES}, set(CHECKS))
 
     def test_silent(self) -> None:
-        """What does not concern a machine is not mentioned."""
+        """A check that doesn't apply to the machine reports nothing."""
         for check, changes in (
             (service.check_unit, {"unit": None}),
             (machine.check_clock, {"synchronised": None}),

@@ -1,4 +1,4 @@
-"""The facts are those of this machine, and ``ood doctor`` tells them."""
+"""Gathering facts from the real machine, and the ``ood doctor`` command."""
 
 from __future__ import annotations
 
@@ -24,8 +24,6 @@ from tests.cli.support import CliCase
 
 
 class GatherTests(SynchronousTestCase):
-    """MachineFacts."""
-
     def setUp(self) -> None:
         self.home = Path(self.mktemp()).absolute()
 
@@ -37,7 +35,7 @@ class GatherTests(SynchronousTestCase):
         return gather(self.home, answers or {}, None if answers else not_running(self.home))
 
     def test_a_new_home(self) -> None:
-        """Before there is anything, facts are known of the machine."""
+        """Machine facts are gathered even if the home directory doesn't exist yet."""
         facts = gather(self.home / "nowhere", {}, not_running(self.home))
         self.assertEqual(facts.document and facts.document.apps, {})
         self.assertIn("is not running", facts.service_fault)
@@ -49,7 +47,7 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual(facts.owned, {})
 
     def test_apps(self) -> None:
-        """What keeps an app from starting is found without starting it."""
+        """Obstacles to starting an app are found without starting it."""
         directory = self.home / "shop"
         directory.mkdir(parents=True)
         (directory / "package.json").write_text('{"dependencies": {"socket.io": "4"}}')
@@ -64,7 +62,7 @@ class GatherTests(SynchronousTestCase):
         self.assertTrue(facts.apps["bad"].fix)
 
     def test_apps_elsewhere(self) -> None:
-        """In a cluster, a machine is not to blame for apps that others run."""
+        """In a cluster, apps assigned to other machines are not checked."""
         member = {"machine": {"name": "one", "address": "10.0.0.1"}, "secret": ""}
         (self.home / "cluster").mkdir(parents=True)
         (self.home / "cluster/member.json").write_text(json.dumps(member))
@@ -74,7 +72,7 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual([*facts.apps], ["here"])
 
     def test_apps_without_workers(self) -> None:
-        """Files need a directory, servers elsewhere nothing; nobody asks for a script."""
+        """Static apps need only their directory and proxy apps their CA file, not a script."""
         self.home.mkdir()
         files = {"type": "static", "cwd": str(self.home), "port": 3001}
         proxy = {"type": "proxy", "upstreams": ["10.0.0.5:80"], "port": 3003, "cwd": "/"}
@@ -90,7 +88,7 @@ class GatherTests(SynchronousTestCase):
         self.assertIn("ood config -a lost -s cwd", facts.apps["lost"].fix)
 
     def test_bad_documents(self) -> None:
-        """A damaged configuration is a fact, too."""
+        """An invalid configuration is recorded as a fact instead of raising."""
         for content, text in (
             ("{", "line 1, column 1: { begins here"),
             ('{"apps": {"a": {}}}', "line 1, column 11: apps.a.port: is missing"),
@@ -101,7 +99,7 @@ class GatherTests(SynchronousTestCase):
             self.assertIn(text, facts.document_fault)
 
     def test_service(self) -> None:
-        """What the service says of itself is taken over; its processes are known."""
+        """The service's version, pid and app statuses are included."""
         (self.home / "run").mkdir(parents=True)
         (self.home / "run" / "api.json").write_text(json.dumps({"port": 1, "pid": os.getpid()}))
         answers = {"version": "1", "apps": [{"name": "a"}], "certificates": []}
@@ -110,14 +108,14 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual(facts.statuses, ({"name": "a"},))
 
     def test_service_that_is_not_announced(self) -> None:
-        """A service that started on a full disk is known by where it answers."""
+        """A service that couldn't write api.json (full disk) is found by its API port."""
         with socket.create_server(("127.0.0.1", 0)) as sock:
             answers = {"version": "1", "settings": {"apiPort": sock.getsockname()[1]}}
             facts = self.gather(answers=answers)
         self.assertEqual(facts.service_pids[:1], (os.getpid(),))
 
     def test_listeners(self) -> None:
-        """Who listens is named."""
+        """A listening port is attributed to its process."""
         with socket.create_server(("127.0.0.1", 0)) as sock:
             found = listeners()[sock.getsockname()[1]]
         self.assertEqual(found.pid, os.getpid())
@@ -125,13 +123,13 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual(str(ListeningPort()), "another program")
 
     def test_names(self) -> None:
-        """Only names that can lead somewhere in public are looked up."""
+        """Only names that could resolve in public DNS are looked up."""
         app = App(cwd="/", port=1, domains=("a.test", "*.b.example", "b.example", "10.0.0.1"))
         names = public_names({"shop.example": app, "plain": App(cwd="/", port=2)})
         self.assertEqual(names, ["shop.example", "b.example"])
 
     def test_resolved(self) -> None:
-        """Names are looked up at once, and a resolver that is silent holds nobody up."""
+        """Names are resolved concurrently, and a lookup that hangs times out."""
         release = gathering.threading.Event()
         self.addCleanup(release.set)
 
@@ -150,7 +148,7 @@ class GatherTests(SynchronousTestCase):
         self.assertIn("no answer", found["silent.example"])
 
     def test_loads_at_boot(self) -> None:
-        """A module is there after a boot if it is built in, or if a file names it."""
+        """A module loads at boot if it is built in or listed in modules-load.d."""
         root = Path(self.mktemp())
         self.assertTrue(loads_at_boot("tls", root))
         for name, text in (("proc/modules", "tls 1 0"), ("etc/modules-load.d/a.conf", "# tls\nx")):
@@ -161,7 +159,7 @@ class GatherTests(SynchronousTestCase):
         self.assertTrue(loads_at_boot("tls", root))
 
     def test_owned(self) -> None:
-        """Modes are those of the files."""
+        """Mode and ownership are reported for the paths that exist."""
         home = Home(self.home)
         home.open()
         self.addCleanup(home.close)
@@ -172,15 +170,13 @@ class GatherTests(SynchronousTestCase):
 
 
 class CommandTests(CliCase):
-    """The command."""
-
     def setUp(self) -> None:
         super().setUp()
         home = Path(self.mktemp()).absolute()
         self.patch(os, "environ", {**os.environ, "OOD_HOME": str(home)})
 
     def test_service_is_asked(self) -> None:
-        """With a service its apps are looked at."""
+        """When the service is running, its apps are checked."""
         self.ood("start", "shop.example")
         self.controller.trouble = ("port 3001 is in use",)
         result = self.ood("doctor")
@@ -189,7 +185,7 @@ class CommandTests(CliCase):
         self.assertIn("→ ood status shop.example", result.out)
 
     def test_service_is_down(self) -> None:
-        """Without one the rest is looked at all the same."""
+        """When the service can't be queried, the other checks still run."""
         self.token = "wrong"
         result = self.ood("doctor", "--json")
         self.assertEqual(result.status, 1)
@@ -203,13 +199,13 @@ class CommandTests(CliCase):
         return out.getvalue()
 
     def test_all_is_well(self) -> None:
-        """A healthy machine is said to be so, and nothing is raised."""
+        """Without failures, the report ends with a summary and doesn't raise."""
         self.assertTrue(self.report(HEALTHY).endswith("\nNo problems found.\n"))
         warned = MachineFacts(**{**vars(HEALTHY), "synchronised": False})
         self.assertIn("No failures, 1 warning.", self.report(warned))
 
     def test_failure(self) -> None:
-        """What fails is counted."""
+        """Failures raise an error that counts failures and warnings."""
         facts = MachineFacts(**{**vars(HEALTHY), "open_files": 10, "synchronised": False})
         error = self.assertRaises(UnhealthyError, self.report, facts)
         self.assertEqual(error.message, "1 failure and 1 warning")
