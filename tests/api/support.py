@@ -1,4 +1,4 @@
-"""A client for the API in memory."""
+"""An in-memory client for the API."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ BASE = "http://127.0.0.1:2016"
 
 
 class Answer:
-    """An answer as tests look at it."""
+    """A complete response."""
 
     def __init__(self, status: int, headers: Any, body: bytes) -> None:
         self.status = status
@@ -40,7 +40,7 @@ class Answer:
 
 
 class ApiCase(SynchronousTestCase):
-    """Tests with an API over a controller in memory that knows one app."""
+    """Base for tests of an API backed by an in-memory controller with one app."""
 
     def setUp(self) -> None:
         self.controller = MemoryController()

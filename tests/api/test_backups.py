@@ -1,4 +1,4 @@
-"""The routes of backups."""
+"""Backup routes."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ STATUS = BackupStatus(state=GOOD, place="/backups")
 
 @implementer(IBackups)
 class MemoryBackups:
-    """:ivar orders: arguments of the calls.
-    :ivar failure: why restoring fails after its first step; None: it doesn't.
+    """In-memory backups.
+
+    :ivar orders: arguments of the calls.
+    :ivar failure: if set, a restore fails with this error after its first step.
     """
 
     def __init__(self) -> None:
@@ -60,18 +62,18 @@ class BackupRouteTests(ApiCase):
         self.treq = type(self.treq)(self.api.root)
 
     def lines(self, path: str, **options: Any) -> list[Any]:
-        """Return the objects of a stream."""
+        """POST to ``path`` and return the streamed JSON objects."""
         return [json.loads(line) for line in self.ask("POST", path, **options).body.splitlines()]
 
     def test_made(self) -> None:
-        """Each step arrives, and at last how the backups are."""
+        """A backup streams each step, followed by the backup status."""
         step, last = self.lines(ROOT)
         self.assertEqual((step["step"], last["result"]["state"]), ("saving shop", "good"))
         self.assertEqual(self.ask("GET", ROOT).value["place"], "/backups")
         self.assertEqual(len(self.ask("GET", f"{ROOT}/saved").value["backups"]), 1)
 
     def test_place(self) -> None:
-        """Only what can be one is taken; passwords don't belong there."""
+        """Invalid locations are rejected, including URLs with a password, which is not echoed."""
         for wrong in ("here", "sftp://me:secret@nas/ood"):
             answer = self.ask("PUT", f"{ROOT}/place", json={"place": wrong})
             self.assertEqual(answer.error["code"], "invalid")
@@ -80,7 +82,7 @@ class BackupRouteTests(ApiCase):
         self.assertEqual(self.backups.orders, [("/disk", "")])
 
     def test_restored(self) -> None:
-        """An order arrives as it is; a failure is the last line."""
+        """A restore request is passed on unchanged, and a failure is reported in the last line."""
         order = {"sites": ["shop"], "key": "AAAA"}
         self.assertEqual(self.lines(f"{ROOT}/restore", json=order)[-1]["result"]["sites"], ["shop"])
         self.assertEqual(self.backups.orders, [RestoreOrder(sites=("shop",), key="AAAA")])

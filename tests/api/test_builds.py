@@ -1,4 +1,4 @@
-"""Builds over the API: they are listed, followed and dismissed, whoever began them."""
+"""Builds can be listed, followed and cancelled over the API, whoever started them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class BuildsTests(ApiCase):
         )
 
     def test_follow(self) -> None:
-        """A reader gets what was written before and after it came, and the build at the end."""
+        """A follower gets earlier output, then live output, then the build's final state."""
         (build,) = self.ask("GET", BUILDS).value["builds"]
         self.assertEqual(self.api.extras()["builds"], [build])
         path = f"{BUILDS}/{build['name']}"
@@ -52,14 +52,14 @@ class BuildsTests(ApiCase):
         self.assertEqual(json.loads(again[-1]), last)
 
     def test_none(self) -> None:
-        """What there is not is not found; a service that records nothing says so."""
+        """Unknown builds and apps get 404. Without build recording, the response is 503."""
         self.assertEqual(self.ask("GET", f"{BUILDS}/1").status, 404)
         self.assertEqual(self.ask("GET", "/api/v1/apps/..%2Fx/builds").status, 404)
         self.treq = type(self.treq)(Api(self.controller, TOKEN).root)
         self.assertEqual(self.ask("GET", "/api/v1/apps/shop.example/builds").status, 503)
 
     def test_stop(self) -> None:
-        """Readers don't keep ood from ending."""
+        """Stopping the API ends the responses of build followers."""
         (build,) = self.builds.present()
         sent = self.send("GET", f"{BUILDS}/{build.name}")
         self.treq.flush()

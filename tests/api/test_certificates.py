@@ -1,4 +1,4 @@
-"""The routes of certificates."""
+"""Certificate routes."""
 
 from __future__ import annotations
 
@@ -14,10 +14,8 @@ PATH = "/api/v1/certificates"
 
 
 class CertificateTests(ApiCase):
-    """Each verb does what its name says."""
-
     def test_list(self) -> None:
-        """All of them, with the properties that the document promises, and no key."""
+        """Certificates are listed with the properties in the OpenAPI schema and without keys."""
         self.assertEqual(self.ask("GET", PATH).value, {"certificates": []})
         self.certificate_admin.put("shop.example", apps=("shop.example",))
         (one,) = self.ask("GET", PATH).value["certificates"]
@@ -27,12 +25,12 @@ class CertificateTests(ApiCase):
         self.assertEqual(self.ask("GET", f"{PATH}/shop.example").value, one)
 
     def test_unknown(self) -> None:
-        """A name that has none is not found, whatever is asked."""
+        """Every operation on a name without a certificate gets 404."""
         for method, path in (("GET", ""), ("POST", "/renew"), ("POST", "/revoke"), ("DELETE", "")):
             self.assertEqual(self.ask(method, f"{PATH}/x.example{path}").status, 404)
 
     def test_add(self) -> None:
-        """Files are named; what is wrong with the request is said all at once."""
+        """A certificate is added by file paths. A bad request's faults are all reported."""
         body = {"cert": "/etc/x.example.pem", "key": "/etc/x.key"}
         added = self.ask("POST", PATH, json=body)
         self.assertEqual((added.status, added.header("Location")), (201, f"{PATH}/x.example"))
@@ -48,19 +46,19 @@ class CertificateTests(ApiCase):
         self.assertEqual((refused.status, refused.error["code"]), (400, "certificate"))
 
     def test_empty_optional_file(self) -> None:
-        """An empty value of any type means that there is no such file."""
+        """An empty value of any type counts as omitting the optional file."""
         for empty in (None, "", [], {}):
             body = {"cert": "/etc/x.example.pem", "key": "/etc/x.key", "chain": empty}
             self.assertEqual(self.ask("POST", PATH, json=body).status, 201, empty)
 
     def test_renew(self) -> None:
-        """It is valid for longer."""
+        """Renewal moves the expiry date forward."""
         before = self.certificate_admin.put("shop.example")
         after = self.ask("POST", f"{PATH}/shop.example/renew").value
         self.assertGreater(after["notAfter"], before.not_after)
 
     def test_remove(self) -> None:
-        """One that is in use stays."""
+        """Only unused certificates can be removed."""
         self.certificate_admin.put("used.example", apps=("shop.example",))
         self.certificate_admin.put("old.example")
         self.assertEqual(self.ask("DELETE", f"{PATH}/old.example").status, 204)
@@ -68,10 +66,10 @@ class CertificateTests(ApiCase):
         self.assertEqual(list(self.certificate_admin.kept), ["used.example"])
 
     def test_without_a_certificate_admin(self) -> None:
-        """Where no certificates are kept, that is the answer."""
+        """A service that doesn't manage certificates responds with 503."""
         self.treq = StubTreq(Api(self.controller, TOKEN).root)
         self.assertEqual(self.ask("GET", PATH).status, 503)
 
     def test_interface(self) -> None:
-        """The desk in memory is one."""
+        """The in-memory fake provides ``ICertificateAdmin``."""
         verifyObject(ICertificateAdmin, self.certificate_admin)

@@ -1,4 +1,4 @@
-"""The routes of a cluster."""
+"""Cluster routes."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ ROOT = "/api/v1/cluster"
 
 
 class ClusterRouteTests(ApiCase):
-    """A machine that stands alone, then is in a cluster."""
+    """A machine that starts out standalone."""
 
     def test_alone(self) -> None:
-        """What only a cluster has is refused with the ways into one."""
+        """On a standalone machine, cluster routes get 404 with a hint to create a cluster."""
         for method, path in (
             ("GET", ""),
             ("POST", "/invitations"),
@@ -27,7 +27,7 @@ class ClusterRouteTests(ApiCase):
             self.assertIn("ood cluster create", answer.error["hint"])
 
     def test_create(self) -> None:
-        """What is asked for arrives; a second time it is refused."""
+        """Creation passes its options on. Afterwards, create, join and restore get 409."""
         order = {"name": "server1", "etcd": ["https://10.0.0.9:2379"]}
         self.assertEqual(self.ask("POST", ROOT, json=order).value, {"renewed": True})
         wanted = NewCluster(name="server1", etcd=("https://10.0.0.9:2379",))
@@ -37,7 +37,7 @@ class ClusterRouteTests(ApiCase):
             self.assertEqual(self.ask("POST", ROOT + path, json={}).status, 409)
 
     def test_join(self) -> None:
-        """Host and token have to be there, and nothing that nobody knows."""
+        """Joining requires a host and a token, and rejects unknown or mistyped keys."""
         order = {"host": "10.0.0.1", "token": "a-token", "witness": True}
         for wrong in ({"host": "10.0.0.1"}, {**order, "wittness": True}, {**order, "witness": 1}):
             self.assertEqual(self.ask("POST", f"{ROOT}/join", json=wrong).error["code"], "invalid")
@@ -46,13 +46,13 @@ class ClusterRouteTests(ApiCase):
         self.assertEqual(self.cluster.orders, [wanted])
 
     def test_failed(self) -> None:
-        """After a failure the same can be asked again."""
+        """A failed creation can be retried."""
         self.cluster.failures.append(UnavailableError("no etcd"))
         self.assertEqual(self.ask("POST", ROOT, json={}).status, 503)
         self.assertEqual(self.ask("POST", ROOT, json={}).status, 201)
 
     def test_backup_and_restore(self) -> None:
-        """What a cluster gives, another one is made of."""
+        """A cluster's backup can be restored as a new cluster."""
         self.cluster.machines = (HERE, OTHER)
         backup = self.ask("GET", f"{ROOT}/backup").value
         self.cluster.machines = ()
@@ -66,7 +66,7 @@ class ClusterRouteTests(ApiCase):
         )
 
     def test_leave(self) -> None:
-        """It leaves without a majority only if that is asked for."""
+        """Leaving is not forced by default, and an invalid ``force`` value is rejected."""
         self.cluster.machines = (HERE, OTHER)
         self.assertEqual(self.ask("POST", f"{ROOT}/leave?force=perhaps").status, 400)
         self.assertEqual(self.ask("POST", f"{ROOT}/leave").status, 200)

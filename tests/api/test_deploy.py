@@ -18,10 +18,10 @@ def lines(answer: Answer) -> list[dict[str, Any]]:
 
 
 class DeployTests(ApiCase):
-    """Releases are made, listed, gone back to and purged."""
+    """Creating, listing, rolling back and purging releases."""
 
     def test_lines(self) -> None:
-        """Steps come as lines, the app's state as the last one."""
+        """Each step is streamed as a line, and the last line is the app's status."""
         answer = self.ask("POST", f"{APP}/deploy", json={"source": "/srv/new"})
         self.assertEqual(answer.status, 200)
         self.assertEqual(answer.header("Content-Type"), "application/x-ndjson")
@@ -31,7 +31,7 @@ class DeployTests(ApiCase):
         self.assertEqual(last["app"]["release"], "20260102-030400-0000")
 
     def test_init(self) -> None:
-        """A new app is made as it is deployed; the second time nothing changes."""
+        """``init`` creates and deploys an app. Repeating it changes nothing."""
         body = {"source": "/srv/blog", "ref": "main", "config": {"instances": 2}}
         for changed in (True, False):
             *steps, last = lines(self.ask("POST", "/api/v1/apps/blog.example/init", json=body))
@@ -43,7 +43,7 @@ class DeployTests(ApiCase):
             )
 
     def test_init_and_start(self) -> None:
-        """A new app is started if that is wanted; one that doesn't start is there all the same."""
+        """A new app is started on request, and is still created if it fails to start."""
         for name, failure in (("one.example", None), ("two.example", WorkerError("it died"))):
             start = self.controller.start
             if failure is not None:
@@ -54,7 +54,7 @@ class DeployTests(ApiCase):
             self.patch(self.controller, "start", start)
 
     def test_question(self) -> None:
-        """What has to be asked comes with the likely answers."""
+        """A question is reported with its suggested answers."""
         choices = (Choice("apps/web", "Next.js"), Choice("apps/api", "Express"))
         self.controller.failure = QuestionError("Which one?", "directory", choices)
         *_, last = lines(self.ask("POST", f"{APP}/deploy", json={}))
@@ -63,14 +63,14 @@ class DeployTests(ApiCase):
         self.assertEqual(error["choices"][0], {"value": "apps/web", "text": "Next.js"})
 
     def test_failure(self) -> None:
-        """What went wrong after the first step is the last line, with the command's words."""
+        """A failure after the first step appears in the last line, with the command's output."""
         self.controller.failure = ReleaseError("npm failed", "see above", ("ENOENT",))
         *_, last = lines(self.ask("POST", f"{APP}/deploy", json={}))
         wanted = {"code": "release", "message": "npm failed", "hint": "see above"}
         self.assertEqual(last, {"error": {**wanted, "log": ["ENOENT"]}})
 
     def test_refused(self) -> None:
-        """What is refused before the first step has a status."""
+        """A request rejected before the first step gets an HTTP error status."""
         for path, body, status in (
             ("/api/v1/apps/none/deploy", {}, 404),
             (f"{APP}/deploy", {"source": 1}, 400),
@@ -84,7 +84,7 @@ class DeployTests(ApiCase):
             self.assertEqual(self.ask("POST", path, json=body).status, status, (path, body))
 
     def test_service_stops(self) -> None:
-        """The answer ends without a result, later deployments are refused."""
+        """On shutdown the stream ends without a result, and later deployments get 503."""
         self.controller.held = []
         sent = self.send("POST", f"{APP}/deploy", json={})
         self.treq.flush()
@@ -93,7 +93,7 @@ class DeployTests(ApiCase):
         self.assertEqual(self.ask("POST", f"{APP}/deploy", json={}).status, 503)
 
     def test_releases(self) -> None:
-        """Releases are listed newest first, and a rollback goes to the one before."""
+        """Releases are listed newest first, and a rollback selects the previous release."""
         for _ in range(2):
             self.ask("POST", f"{APP}/deploy", json={})
         first = self.ask("GET", f"{APP}/releases").value["releases"][1]
@@ -103,7 +103,7 @@ class DeployTests(ApiCase):
         self.assertEqual([one["current"] for one in listed], [False, True])
 
     def test_purge(self) -> None:
-        """Releases go with the app only if that is said."""
+        """Deleting an app with ``purge=true`` purges it. Other values and parameters get 400."""
         self.assertEqual(self.ask("DELETE", f"{APP}?purge=yes").status, 400)
         self.assertEqual(self.ask("DELETE", f"{APP}?lines=1").status, 400)
         self.assertEqual(self.ask("DELETE", f"{APP}?purge=true").status, 204)

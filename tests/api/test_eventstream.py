@@ -1,4 +1,4 @@
-"""Events as a browser gets them: what happens, what changes, what was missed."""
+"""Server-sent events: live events, status changes, and replay of missed events."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Reader:
         return self.transport.value().partition(b"\r\n\r\n")[0].decode()
 
     def text(self) -> str:
-        """Return what came, without HTTP's chunks."""
+        """Return the body received so far, with the chunked encoding removed."""
         rest = self.transport.value().partition(b"\r\n\r\n")[2]
         body = b""
         while rest:
@@ -87,10 +87,8 @@ class WatchCase(SynchronousTestCase):
 
 
 class EventTests(WatchCase):
-    """What happens."""
-
     def test_as_it_happens(self) -> None:
-        """An event comes at once, with its id, kind and data."""
+        """An event is sent immediately, with its id, kind and data."""
         reader = self.read()
         self.assertIn("text/event-stream", reader.head)
         self.bus.publish("death", "worker 0 died", "shop", signal="SIGKILL")
@@ -101,7 +99,7 @@ class EventTests(WatchCase):
         self.assertTrue(number.endswith(f".{data['id']}"))
 
     def test_filters(self) -> None:
-        """Only the kinds and the app that were asked for."""
+        """Events are filtered by kind and app."""
         reader = self.read("?kinds=death,errored&app=shop")
         for kind, app in (("death", "blog"), ("errored", "shop"), ("worker", "shop")):
             self.bus.publish(kind, "text", app)
@@ -109,7 +107,7 @@ class EventTests(WatchCase):
         self.assertEqual(reader.kinds(), ["errored"])
 
     def test_last(self) -> None:
-        """A reader may begin with what happened before."""
+        """``last`` replays the most recent events."""
         for number in range(5):
             self.bus.publish("death", f"{number}", "shop")
         texts = [data["text"] for _, data, _ in self.read("?kinds=death&last=2").events()]
@@ -117,7 +115,7 @@ class EventTests(WatchCase):
         self.assertEqual(self.read("?kinds=death").events(), [])
 
     def test_seconds(self) -> None:
-        """A reader may have its answer end; at once, with what there was."""
+        """``seconds`` ends the stream after that time. With 0, only past events are sent."""
         self.bus.publish("death", "before", "shop")
         self.assertEqual(self.read("?last=9&seconds=2").kinds(), ["death", "status"])
         at_once = self.read("?last=9&seconds=0")
@@ -138,7 +136,7 @@ class EventTests(WatchCase):
         return self.read("?kinds=death", f"Last-Event-ID: {last_seen}").events()
 
     def test_resumes(self) -> None:
-        """Who names the event it saw last gets those after it."""
+        """``Last-Event-ID`` resumes the stream after that event."""
         first = self.read()
         for number in range(3):
             self.bus.publish("death", f"{number}", "shop")
@@ -147,13 +145,13 @@ class EventTests(WatchCase):
         self.assertEqual(self.resume(seen[-1]), [])
 
     def test_resumes_from_the_beginning(self) -> None:
-        """Even a reader that saw no event yet knows where it is."""
+        """A reader gets an id to resume from even before its first event."""
         seen = self.read("?kinds=death").text().partition("id: ")[2].split()[0]
         self.bus.publish("death", "missed", "shop")
         self.assertEqual([data["text"] for _, data, _ in self.resume(seen)], ["missed"])
 
     def test_reset(self) -> None:
-        """Too long away, or of another run of the service: read everything again."""
+        """An id that is too old, malformed or from another run of the service causes a reset."""
         reader = self.read()
         self.bus.publish("death", "first", "shop")
         seen = reader.events()[-1][2]
@@ -165,7 +163,7 @@ class EventTests(WatchCase):
             self.assertEqual(kinds, ["reset"], last_seen)
 
     def test_refused(self) -> None:
-        """What is not there can't be asked for."""
+        """Invalid parameters and unknown apps are rejected."""
         for query, status in (
             ("?kinds=deaths", 400),
             ("?kinds=", 400),
@@ -180,26 +178,24 @@ class EventTests(WatchCase):
         self.assertEqual(len(self.streams), 0)
 
     def test_bounded(self) -> None:
-        """Only so many read at once."""
+        """Readers beyond ``STREAMS_MAX`` get 503."""
         for _ in range(eventstream.STREAMS_MAX):
             self.read("?kinds=death")
         self.assertIn(" 503 ", self.read().head.splitlines()[0])
 
     def test_head(self) -> None:
-        """HEAD tells the type, and is over."""
+        """HEAD returns the content type without opening a stream."""
         reader = self.read(method="HEAD")
         self.assertIn("text/event-stream", reader.head)
         self.assertEqual(len(self.streams), 0)
 
 
 class StatusTests(WatchCase):
-    """How everything is."""
-
     def changes(self, reader: Reader) -> list[Any]:
         return [data for kind, data, _ in reader.events() if kind == "status"]
 
     def test_whole_then_changes(self) -> None:
-        """First everything, then what is different, then nothing."""
+        """The full status is sent first, and after that only changes."""
         reader = self.read()
         [whole] = self.changes(reader)
         self.assertEqual((whole["full"], set(whole["apps"])), (True, {"shop", "blog"}))
@@ -215,7 +211,7 @@ class StatusTests(WatchCase):
         self.assertEqual(shop["workers"][0]["state"], "online")
 
     def test_looked_at_once_for_all(self) -> None:
-        """However many read, the state is asked for once a second; without readers, never."""
+        """The status is polled once a second for all readers, and never without readers."""
         readers = [self.read() for _ in range(5)]
         self.assertEqual(self.asked, 1)
         self.clock.advance(1)
@@ -228,13 +224,13 @@ class StatusTests(WatchCase):
         self.bus.publish("death", "to nobody")
 
     def test_not_wanted(self) -> None:
-        """Who wants only events does not make ood look."""
+        """A reader that doesn't subscribe to the status causes no polling."""
         self.read("?kinds=death")
         self.clock.advance(5)
         self.assertEqual(self.asked, 0)
 
     def test_one_app(self) -> None:
-        """Who watches one app hears nothing of others."""
+        """A reader that filters by app gets no status of other apps."""
         reader = self.read("?app=shop")
         self.successResultOf(self.controller.start("blog"))
         self.clock.advance(1)
@@ -245,14 +241,14 @@ class StatusTests(WatchCase):
         self.assertEqual(set(self.changes(reader)[-1]["apps"]), {"shop"})
 
     def test_heartbeat(self) -> None:
-        """Something comes now and then, though nothing happens."""
+        """An idle stream gets a periodic heartbeat comment."""
         reader = self.read("?kinds=death")
         before = reader.text()
         self.clock.pump([1] * eventstream.HEARTBEAT_TICKS)
         self.assertEqual(reader.text(), before + ":\n\n")
 
     def test_slow_reader(self) -> None:
-        """Who does not read is dropped, not remembered."""
+        """A reader whose backlog exceeds the limit is disconnected."""
         slow, quick = self.read(), self.read()
         slow.transport.producer.pauseProducing()
         for _ in range(BACKLOG_BYTES_MAX // 50_000 + 1):
@@ -262,7 +258,7 @@ class StatusTests(WatchCase):
         self.assertEqual(len(self.streams), 1)
 
     def test_gone_before_the_first_state(self) -> None:
-        """A reader that leaves while many apps are looked at leaves nothing behind."""
+        """A reader that disconnects while the first status is collected leaks nothing."""
         for number in range(PARTS_PER_TURN):
             self.successResultOf(self.controller.init(f"app{number}", {"cwd": "/srv"}))
         reader = self.read()
@@ -273,7 +269,7 @@ class StatusTests(WatchCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_a_fault_is_survived(self) -> None:
-        """If the state can't be told once, it is told later."""
+        """An error while collecting the status is logged, and polling continues."""
         reader = self.read()
         answer, self.controller.statuses = self.controller.statuses, lambda: 1 / 0
         self.clock.advance(1)
@@ -284,12 +280,12 @@ class StatusTests(WatchCase):
         self.assertEqual(len(self.changes(reader)), 2)
 
     def test_stop(self) -> None:
-        """When the API stops, streams end, and none begins."""
+        """Stopping the API ends open streams and refuses new ones."""
         reader = self.read()
         self.site.api.stop()
         self.assertTrue(reader.transport.value().endswith(b"0\r\n\r\n"))
         self.assertIn(" 503 ", self.read().head.splitlines()[0])
-        self.clock.advance(IDLE_SECONDS)  # ends the connections' own timers
+        self.clock.advance(IDLE_SECONDS)  # let the connections' idle timers expire
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
 
@@ -311,7 +307,7 @@ def app(*workers: WorkerStatus, **values: Any) -> AppStatus:
 
 
 class SnapshotTests(SynchronousTestCase):
-    """What is different, as little of it as there is."""
+    """Status updates contain only the differences."""
 
     def change(self, before: AppStatus, now: AppStatus) -> Any:
         snapshot = SharedState()
@@ -320,24 +316,24 @@ class SnapshotTests(SynchronousTestCase):
         return found and found["apps"]["shop"]
 
     def test_time_is_no_change(self) -> None:
-        """Uptime alone is not told."""
+        """A change in uptime alone is not reported."""
         self.assertIsNone(self.change(app(worker(0)), app(worker(0, uptime_ms=5))))
 
     def test_fields(self) -> None:
-        """Only the fields of the workers that changed."""
+        """Only changed fields of changed workers are included."""
         before = app(worker(0), worker(1, 8))
         now = app(worker(0), worker(1, 8, cpu_percent=2.5, uptime_ms=9), version="2")
         expected = {"version": "2", "workers": {"1": {"cpuPercent": 2.5}}}
         self.assertEqual(self.change(before, now), expected)
 
     def test_other_workers(self) -> None:
-        """If others are there, they all come."""
+        """When the set of workers changes, the whole list is sent."""
         change = self.change(app(worker(0)), app(worker(0, 9)))
         self.assertEqual([one["pid"] for one in change["workers"]], [9])
         self.assertEqual(self.change(app(worker(0)), app()), {"workers": []})
 
     def test_only(self) -> None:
-        """The part of one app."""
+        """``only`` restricts an update to one app."""
         change = {"full": False, "apps": {"a": {}, "b": {}}, "removed": ["c"]}
         self.assertEqual(only(change, "a"), {"full": False, "apps": {"a": {}}, "removed": []})
         self.assertEqual(only(change, "c"), {"full": False, "apps": {}, "removed": ["c"]})

@@ -1,4 +1,4 @@
-"""Nobody gets in who should not, and every refusal has the same form."""
+"""Access control, and the uniform format of error responses."""
 
 from __future__ import annotations
 
@@ -18,10 +18,8 @@ SETTINGS = "/api/v1/settings"
 
 
 class TokenTests(ApiCase):
-    """The token is asked for."""
-
     def test_every_route(self) -> None:
-        """No route but the public ones answers without the token, known or not."""
+        """Every path except the public ones requires the token, even unknown paths."""
         paths = {operation.path for operation in OPERATIONS if operation.role != Role.ANYBODY}
         for path in (*paths, "/", "/nothing", "/api/v1", "/api/v1/health/"):
             answer = self.ask("GET", path, headers={"Authorization": None})
@@ -30,40 +28,40 @@ class TokenTests(ApiCase):
             self.assertIn("api-token", answer.error["hint"])
 
     def test_wrong(self) -> None:
-        """What is not the token is refused, however it differs."""
+        """Wrong tokens and malformed Authorization headers get 401."""
         for given in ("Bearer wrong", "Bearer", f"Basic {TOKEN}", TOKEN, f"Bearer {TOKEN}x", "é"):
             answer = self.ask("GET", SETTINGS, headers={"Authorization": given})
             self.assertEqual(answer.status, 401, given)
 
     def test_right(self) -> None:
-        """The scheme's spelling does not matter."""
+        """The authentication scheme is case-insensitive."""
         answer = self.ask("GET", SETTINGS, headers={"Authorization": f"bearer {TOKEN}"})
         self.assertEqual(answer.status, 200)
 
     def test_not_utf_8(self) -> None:
-        """Any local user can send such a header: it is refused, and not logged as a fault."""
+        """A non-UTF-8 header, which any local user can send, gets 400 and logs no error."""
         for name in ("Authorization", "Host", "Origin", "Content-Type", "X-Other"):
             answer = self.ask("GET", SETTINGS, headers={name: b"Bearer \xff"})
             self.assertEqual((answer.status, answer.error["code"]), (400, "bad_request"), name)
 
 
 class HostTests(ApiCase):
-    """Pages of other sites get nothing."""
+    """Protection against requests from other sites' pages."""
 
     def test_own_names(self) -> None:
-        """The loopback's names with the API's port are right."""
+        """Loopback names with the API's port are accepted."""
         for host in ("127.0.0.1:2016", "localhost:2016", "LOCALHOST:2016", "[::1]:2016"):
             self.assertEqual(self.ask("GET", SETTINGS, headers={"Host": host}).status, 200, host)
 
     def test_foreign(self) -> None:
-        """A name that was bound to 127.0.0.1 is refused, for public paths too."""
+        """Any other Host is refused, even on public paths, to prevent DNS rebinding."""
         for host in ("evil.example:2016", "127.0.0.1", "localhost:80", "", "127.0.0.1:2016.evil"):
             for path in (SETTINGS, "/openapi.json"):
                 answer = self.ask("GET", path, headers={"Host": host})
                 self.assertEqual((answer.status, answer.error["code"]), (403, "forbidden"), host)
 
     def test_origin(self) -> None:
-        """Only the API's own page may be where a request comes from."""
+        """Only the API's own origin is accepted."""
         for origin, status in (
             ("http://127.0.0.1:2016", 200),
             ("http://localhost:2016", 200),
@@ -77,7 +75,7 @@ class HostTests(ApiCase):
             self.assertIsNone(answer.header("access-control-allow-origin"))
 
     def test_headers(self) -> None:
-        """No answer is stored or guessed at, whether it is a refusal or not."""
+        """Successes and errors alike forbid caching and content sniffing."""
         for path in (SETTINGS, "/nothing", "/openapi.json"):
             answer = self.ask("GET", path)
             self.assertEqual(answer.header("cache-control"), "no-store")
@@ -87,36 +85,36 @@ class HostTests(ApiCase):
 
 
 class RefusalTests(ApiCase):
-    """Bad requests are refused in the one form."""
+    """Bad requests get errors in a uniform format."""
 
     def test_routes_of_other_balancers(self) -> None:
-        """Clients that know more routes learn that they are not here, and not of a wrong token."""
+        """Routes of other balancers' APIs get 404, not a misleading 401."""
         for path in ("/vips", "/routes", "/certs/1", "/errors"):
             headers = {"Authorization": None, "X-AUTH-TOKEN": TOKEN}
             answer = self.ask("GET", path, headers=headers)
             self.assertEqual((answer.status, answer.error["code"]), (404, "no_route"), path)
 
     def test_no_route(self) -> None:
-        """There is nothing here."""
+        """Unknown paths get 404 with the code ``no_route``."""
         for path in ("/", "/api", "/api/v2/apps", "/api/v1/apps/a/b", "/api/v1/"):
             answer = self.ask("GET", path)
             self.assertEqual((answer.status, answer.error["code"]), (404, "no_route"), path)
 
     def test_method(self) -> None:
-        """A method that a path does not take is answered with those that it takes."""
+        """An unsupported method gets 405 with an Allow header."""
         answer = self.ask("PUT", "/api/v1/apps/shop.example")
         self.assertEqual((answer.status, answer.error["code"]), (405, "method_not_allowed"))
         self.assertEqual(answer.header("allow"), "DELETE, GET, HEAD, PATCH")
         self.assertEqual(self.ask("OPTIONS", SETTINGS).status, 405)
 
     def test_path_not_utf8(self) -> None:
-        """A path that is no text is a bad request."""
+        """A path that isn't valid UTF-8 gets 400."""
         for path in ("/api/v1/apps/%ff", "/%ff"):
             answer = self.ask("GET", path)
             self.assertEqual((answer.status, answer.error["code"]), (400, "bad_request"))
 
     def test_media_type(self) -> None:
-        """A body that does not claim to be JSON is refused: forms of foreign pages are such."""
+        """A body without the JSON content type gets 415, which blocks cross-site forms."""
         for kind in (
             None,
             "text/plain",
@@ -130,7 +128,7 @@ class RefusalTests(ApiCase):
         self.assertEqual(self.ask("PATCH", SETTINGS, data=b"{}", headers=headers).status, 200)
 
     def test_not_json(self) -> None:
-        """A body that is no JSON object is refused."""
+        """A body that isn't a JSON object gets 400."""
         headers = {"Content-Type": "application/json"}
         deep = b"[" * 200_000
         for body in (b"", b"{", b"[]", b"1", b"null", b"\xff", b'{"a": \xc3\x28}', b"NaN", deep):
@@ -139,10 +137,10 @@ class RefusalTests(ApiCase):
 
 
 class RawTests(ApiCase):
-    """What no well-behaved client sends."""
+    """Requests that no well-behaved client sends."""
 
     def converse(self, *pieces: bytes) -> tuple[bytes, StringTransportWithDisconnection]:
-        """Return what the site answers to bytes."""
+        """Feed raw bytes to the site and return its response and the transport."""
         site = ApiSite(Api(self.controller, TOKEN), Clock())
         address = IPv4Address("TCP", "127.0.0.1", 2016)
         protocol = site.buildProtocol(address)
@@ -161,39 +159,39 @@ class RawTests(ApiCase):
         return "\r\n".join(fixed).encode() + b"\r\n\r\n"
 
     def test_body_at_limit(self) -> None:
-        """A body just as long as allowed is read."""
+        """A body of exactly the maximum size is accepted."""
         body = b"{" + b" " * (BODY_BYTES_MAX - 2) + b"}"
         answer, _ = self.converse(self.head(f"Content-Length: {len(body)}"), body)
         self.assertTrue(answer.startswith(b"HTTP/1.1 200"), answer[:200])
 
     def test_body_too_long(self) -> None:
-        """A body that is longer gets 413, and none of it is kept."""
+        """A body over the maximum size gets 413."""
         body = b"{" + b" " * BODY_BYTES_MAX + b"}"
         answer, _ = self.converse(self.head(f"Content-Length: {len(body)}"), body)
         self.assertTrue(answer.startswith(b"HTTP/1.1 413"), answer[:200])
         self.assertIn(b'"code":"too_large"', answer)
 
     def test_chunked_body_too_long(self) -> None:
-        """So does one that does not say how long it is."""
+        """A chunked body over the maximum size gets 413."""
         chunk = b"%x\r\n" % 65536 + b" " * 65536 + b"\r\n"
         pieces = [chunk] * (BODY_BYTES_MAX // 65536 + 1) + [b"0\r\n\r\n"]
         answer, _ = self.converse(self.head("Transfer-Encoding: chunked"), *pieces)
         self.assertTrue(answer.startswith(b"HTTP/1.1 413"), answer[:200])
 
     def test_endless_body(self) -> None:
-        """A body that does not end is cut off."""
+        """An endless body causes a disconnect."""
         chunk = b"%x\r\n" % (1 << 20) + b" " * (1 << 20) + b"\r\n"
         pieces = [chunk] * (BODY_DISCARDED_BYTES_MAX // (1 << 20) + 2)
         _, transport = self.converse(self.head("Transfer-Encoding: chunked"), *pieces)
         self.assertFalse(transport.connected)
 
     def test_two_hosts(self) -> None:
-        """Two Host headers are refused: which one is right nobody knows."""
+        """A request with two Host headers is refused as ambiguous."""
         answer, _ = self.converse(self.head("Host: evil.example", "Content-Length: 0"))
         self.assertIn(answer[:12], (b"HTTP/1.1 403", b"HTTP/1.1 400"))
 
     def test_broken_form(self) -> None:
-        """A broken form is refused like any other body that is no JSON."""
+        """A malformed multipart body gets 415, like any other non-JSON body."""
         head = self.head("Content-Length: 5").replace(b"application/json", b"multipart/form-data")
         head = head.replace(b"PATCH /api/v1/settings", b"POST /api/v1/apps")
         answer, _ = self.converse(head, b"hello")
@@ -201,7 +199,7 @@ class RawTests(ApiCase):
 
 
 class MountTests(ApiCase):
-    """Further resources stand behind the same check."""
+    """Mounted resources are behind the same access check."""
 
     class Services(Resource):
         isLeaf = True
@@ -215,12 +213,12 @@ class MountTests(ApiCase):
         self.treq = StubTreq(Api(self.controller, TOKEN, {"services": mount}).root)
 
     def test_reached(self) -> None:
-        """The mount gets what is below its segment; the API the rest."""
+        """Paths below the mount's segment go to the mount, and the rest to the API."""
         self.assertEqual(self.ask("GET", "/services/a/b").body, b"services:a/b")
         self.assertEqual(self.ask("GET", SETTINGS).status, 200)
 
     def test_token_header(self) -> None:
-        """Its own token header is good for the mount, and only for it."""
+        """A mount's own token header is accepted for that mount only."""
         headers = {"Authorization": None, "X-Auth-Token": TOKEN}
         self.assertEqual(self.ask("GET", "/services", headers=headers).status, 200)
         self.assertEqual(self.ask("GET", SETTINGS, headers=headers).status, 401)
@@ -229,7 +227,7 @@ class MountTests(ApiCase):
         self.assertEqual(self.ask("GET", "/services", headers={"Host": "x"}).status, 403)
 
     def test_own_check(self) -> None:
-        """A mount that checks tokens itself is asked without one, but not for a foreign host."""
+        """A mount that checks tokens itself skips the token check but not the Host check."""
         mount = Mount(self.Services(), checks_token=True)
         self.treq = StubTreq(Api(self.controller, TOKEN, {"services": mount}).root)
         bare = {"Authorization": None}

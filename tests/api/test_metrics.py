@@ -1,4 +1,4 @@
-"""``/metrics``: what is measured, in the form that Prometheus reads."""
+"""``/metrics`` in the Prometheus text format."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def worker(instance: int, state: str, requests: int) -> WorkerStatus:
 
 class MetricsTests(SynchronousTestCase):
     def parsed(self, metrics: Sequence[Metric | Histogram]) -> dict[tuple[str, str], float]:
-        """Return what Prometheus' own parser finds."""
+        """Render the metrics and parse them with Prometheus' own parser."""
         clock = Clock()
         rendered = Deferred.fromCoroutine(render(clock, metrics))
         clock.pump([0] * len(metrics))
@@ -44,7 +44,7 @@ class MetricsTests(SynchronousTestCase):
         }
 
     def test_text(self) -> None:
-        """Totals end in _total; labels are quoted; one family a name."""
+        """Counters end in ``_total``, labels are escaped, and each name forms one family."""
         metrics = [
             Metric("ood_x", "X.", 3, {"app": 'a"b\n'}, total=True),
             Metric("ood_x", "X.", 4, {"app": "c"}, total=True),
@@ -57,7 +57,7 @@ class MetricsTests(SynchronousTestCase):
         )
 
     def test_apps(self) -> None:
-        """While a worker replaces another one, each number is there once."""
+        """While a worker is being replaced, its instance has only one series."""
         status = AppStatus(
             name="shop",
             state="online",
@@ -73,7 +73,7 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_worker_requests_total", "shop,0"], 1)
 
     def test_upstreams(self) -> None:
-        """Servers elsewhere are told of one by one."""
+        """Each upstream has its own series."""
         upstreams = (
             UpstreamStatus(address="a:1", state="online", requests=5),
             UpstreamStatus(address="b:1", state="errored", failures=2),
@@ -89,7 +89,7 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_upstream_failures_total", "api,b:1"], 2)
 
     def test_jobs(self) -> None:
-        """A job tells of its last run."""
+        """A job's metrics describe its last run."""
         last = JobRun(started="1970-01-02T00:00:00.000Z", duration_ms=1500, outcome="succeeded")
         status = AppStatus(
             name="report", state="scheduled", running=True, wanted=0, port=0, user="",
@@ -101,14 +101,14 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_job_duration_seconds", "report"], 1.5)
 
     def test_proxy(self) -> None:
-        """Each status is a series."""
+        """Each status code has its own series."""
         counters = Totals(handed_off=5, statuses={200: 2, 404: 1})
         found = self.parsed(proxy_metrics(counters))
         self.assertEqual(found["ood_http_handed_off_total", ""], 5)
         self.assertEqual(found["ood_http_proxied_responses_total", "404"], 1)
 
     def test_traffic(self) -> None:
-        """Requests by app, way and status; durations as Prometheus' histograms add them up."""
+        """Requests are counted by app, forwarding mode and status class. Buckets are cumulative."""
         clock = Clock()
         traffic = Traffic(clock)
         shop = traffic.of("shop")
@@ -131,7 +131,7 @@ class MetricsTests(SynchronousTestCase):
 
 
 class AccessTests(ApiCase):
-    """Who may scrape."""
+    """Access to ``/metrics``."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -149,7 +149,7 @@ class AccessTests(ApiCase):
         return self.ask("GET", "/metrics", headers={**options, "Host": host}).status
 
     def test_token(self) -> None:
-        """The token is asked for, unless the setting says otherwise."""
+        """Scraping requires the token unless the metrics are configured to be open."""
         self.assertEqual((self.scrape(False), self.scrape(True)), (401, 200))
         self.open = True
         self.assertEqual((self.scrape(False), self.scrape(True)), (200, 200))
@@ -159,7 +159,7 @@ class AccessTests(ApiCase):
         )
 
     def test_passed_on(self) -> None:
-        """What a proxy on this machine passes on needs the token."""
+        """A request forwarded by a local proxy requires the token even if the metrics are open."""
         self.open = True
         for name in ("X-Forwarded-For", "Forwarded", "Via"):
             headers = {"Authorization": None, "Host": "127.0.0.1:2016", name: "203.0.113.9"}
@@ -167,7 +167,7 @@ class AccessTests(ApiCase):
             self.assertEqual(self.ask("GET", "/metrics", headers=headers).status, 401, name)
 
     def test_not_from_elsewhere(self) -> None:
-        """Only loopback is loopback."""
+        """Only loopback addresses count as local."""
         for address, here in (("127.0.0.9", True), ("::1", True), ("10.0.0.1", False), ("", False)):
             request = DummyRequest([])
             request.client = IPv4Address("TCP", address, 1)

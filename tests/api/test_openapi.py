@@ -1,4 +1,4 @@
-"""The OpenAPI document is well formed, complete and true."""
+"""The OpenAPI document is well-formed, complete and accurate."""
 
 from __future__ import annotations
 
@@ -35,16 +35,14 @@ def references(value: Any) -> Iterator[str]:
 
 
 class DocumentTests(ApiCase):
-    """What the document says is what the API does."""
-
     def test_served(self) -> None:
-        """The document is what /openapi.json answers with."""
+        """``/openapi.json`` serves the document."""
         served = self.ask("GET", "/openapi.json").value
         self.assertEqual(served, json.loads(json.dumps(openapi_document())))
         self.assertEqual(served["openapi"], "3.1.0")
 
     def test_references(self) -> None:
-        """Every reference leads somewhere, and every schema is used."""
+        """Every reference resolves, and every schema is used."""
         document = openapi_document()
         schemas = {f"#/components/schemas/{name}" for name in document["components"]["schemas"]}
         self.assertEqual(set(references(document)), schemas)
@@ -70,7 +68,7 @@ class DocumentTests(ApiCase):
         self.assertEqual(described, "milliseconds since its start.")
 
     def test_answers_match(self) -> None:
-        """What routes answer has the properties that the document promises, and no others."""
+        """Responses have exactly the documented properties."""
         self.ask("POST", "/api/v1/apps/shop.example/start")
         self.controller.log("shop.example", "hello")
         schemas = openapi_document()["components"]["schemas"]
@@ -84,7 +82,7 @@ class DocumentTests(ApiCase):
             ("/api/v1/version", "Version"),
             ("/api/v1/health", "Health"),
         ):
-            promised = set(schemas[name]["properties"]) - {"changed"}  # that is of changes only
+            promised = set(schemas[name]["properties"]) - {"changed"}  # only after a change
             promised -= {*FIELDS.get(name, ())}
             self.assertEqual(set(self.ask("GET", path).value), promised)
         error = self.ask("GET", "/nothing").error
@@ -92,7 +90,7 @@ class DocumentTests(ApiCase):
         self.assertEqual(set(error), set(inner["required"]))
 
     def test_balancer(self) -> None:
-        """Each of the balancer's routes is there, and answers as it is described."""
+        """Every balancer route exists and returns only documented properties."""
         memory = Memory()
         mount = Mount(Layer4Routes(memory, TOKEN), checks_token=True)
         self.treq = StubTreq(Api(self.controller, TOKEN, {"services": mount}).root)

@@ -1,4 +1,4 @@
-"""The page's files: who gets what, and how often."""
+"""Serving and caching of the web page's files."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from ood.events import KINDS
 from tests.api.support import Answer, ApiCase
 
 SENT_BYTES_MAX = 80 * 1024
-"""All views together, compressed: a second over a slow phone."""
+"""All views together, compressed: about one second on a slow mobile connection."""
 FIRST_BYTES_MAX = 100 * 1024
 
 
 def imported(name: str) -> set[str]:
-    """Return the script ``name`` with all that it imports at once."""
+    """Return the script ``name`` and its transitive static imports."""
     found, left = set[str](), [name]
     while left:
         script = left.pop()
@@ -30,7 +30,7 @@ def imported(name: str) -> set[str]:
 
 
 class PageFilesTests(ApiCase):
-    """Files are served to everybody who may connect."""
+    """Files are served without authentication."""
 
     def get(self, path: str, method: str = "GET", **headers: str) -> Answer:
         sent: dict[str, Any] = {"Authorization": None}
@@ -38,7 +38,7 @@ class PageFilesTests(ApiCase):
         return self.ask(method, path, headers=sent, allow_redirects=False)
 
     def test_index(self) -> None:
-        """The page itself is never stored, and may load nothing but its own files."""
+        """The index page is never cached, and its CSP allows only its own files."""
         answer = self.get("/ui/")
         self.assertEqual(answer.status, 200)
         self.assertIn(b"<!doctype html>", answer.body)
@@ -52,7 +52,7 @@ class PageFilesTests(ApiCase):
             self.assertEqual(answer.header(name), value)
 
     def test_no_inline(self) -> None:
-        """Nothing in the page's HTML would be refused by its own policy."""
+        """The HTML has no inline code or external URLs, which its CSP would block."""
         for path in FILES.rglob("*.html"):
             text = path.read_text()
             self.assertNotRegex(text, r"(?i)<style|\sstyle=|\son[a-z]+=|javascript:|https?://")
@@ -60,14 +60,14 @@ class PageFilesTests(ApiCase):
                 self.assertIn("src=", script)
 
     def test_everything_is_served(self) -> None:
-        """Every file of the page can be had."""
+        """Every file is served with its content type."""
         for path in (path for path in FILES.rglob("*") if path.is_file()):
             answer = self.get(f"/ui/{path.relative_to(FILES)}")
             self.assertEqual((answer.status, answer.body), (200, path.read_bytes()), path)
             self.assertEqual(answer.header("content-type"), TYPES[path.suffix])
 
     def test_compressed(self) -> None:
-        """A browser that takes gzip gets it."""
+        """With ``Accept-Encoding: gzip``, the response has Vary and decodes to the file."""
         answer = self.get("/ui/page.js", Accept_Encoding="br, gzip")
         self.assertEqual(answer.header("vary"), "Accept-Encoding")
         if answer.header("content-encoding") == "gzip":
@@ -75,7 +75,7 @@ class PageFilesTests(ApiCase):
         self.assertEqual(answer.body, (FILES / "page.js").read_bytes())
 
     def test_size(self) -> None:
-        """The page is quick: all of it is small as it is sent, and what the first view loads is."""
+        """The compressed total and the files of the first view stay within their size budgets."""
         assets = Assets(FILES)
         names = [str(path.relative_to(FILES)) for path in FILES.rglob("*") if path.is_file()]
         found = {name: assets.find(name) for name in names}
@@ -86,12 +86,12 @@ class PageFilesTests(ApiCase):
         self.assertLess(sum((FILES / name).stat().st_size for name in first), FIRST_BYTES_MAX)
 
     def test_event_kinds(self) -> None:
-        """The page subscribes to every kind of event: an EventSource drops the others."""
+        """The page subscribes to every event kind, because EventSource drops unlisted kinds."""
         listed = (FILES / "js/live.js").read_text().split("EVENT_KINDS = [")[1].split("]")[0]
         self.assertEqual(set(re.findall(r"\w+", listed)), set(KINDS))
 
     def test_etag(self) -> None:
-        """What a browser has already is not sent again."""
+        """A matching If-None-Match gets 304."""
         first = self.get("/ui/page.js")
         tag = first.header("etag") or ""
         self.assertEqual(first.header("cache-control"), "no-cache")
@@ -100,7 +100,7 @@ class PageFilesTests(ApiCase):
         self.assertEqual(self.get("/ui/page.js", If_None_Match='W/"x"').status, 200)
 
     def test_nothing_else(self) -> None:
-        """No way leads out of the directory, and what is not the page's is not there."""
+        """Path traversal fails, and only the page's own files are served."""
         for path in (
             "/ui/nothing.js",
             "/ui/..%2fpage.py",
@@ -116,14 +116,14 @@ class PageFilesTests(ApiCase):
             self.assertIn(answer.status, (401, 404), path)
 
     def test_methods(self) -> None:
-        """Files are only read."""
+        """HEAD is allowed, and methods that write get 405."""
         head = self.get("/ui/page.js", "HEAD")
         self.assertEqual((head.status, head.body), (200, b""))
         self.assertEqual(self.get("/ui/page.js", "POST").status, 405)
         self.assertEqual(self.get("/ui/", "DELETE").status, 405)
 
     def test_ways_to_the_page(self) -> None:
-        """Who types only the address comes to the page; programs get what they always got."""
+        """Browsers are redirected from ``/`` to the page. Other clients still get 401."""
         for path in ("/", "/ui", "/ui/login"):
             answer = self.get(path, Accept="text/html")
             self.assertEqual((answer.status, answer.header("location")), (303, "/ui/"), path)
@@ -131,10 +131,8 @@ class PageFilesTests(ApiCase):
 
 
 class AssetsTests(ApiCase):
-    """Files as they are read."""
-
     def test_changed(self) -> None:
-        """A file that was changed is read again."""
+        """A cached file is reloaded when it changes."""
         directory = Path(self.mktemp())
         directory.mkdir()
         file = directory / "a.css"

@@ -1,4 +1,4 @@
-"""Every route does what it says, and refuses what it says."""
+"""Responses and errors of the API's routes."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ APP = "/api/v1/apps/shop.example"
 
 
 class AppTests(ApiCase):
-    """Apps are listed, added, changed and forgotten."""
+    """Listing, adding, changing and deleting apps."""
 
     def test_list(self) -> None:
-        """All apps come with their live state."""
+        """Apps are listed with their live state."""
         answer = self.ask("GET", "/api/v1/apps")
         self.assertEqual(answer.status, 200)
         [app] = answer.value["apps"]
@@ -26,7 +26,7 @@ class AppTests(ApiCase):
         )
 
     def test_init(self) -> None:
-        """A new app is answered with its configuration, its port, and its place."""
+        """Creating an app returns its configuration, its port and a Location header."""
         answer = self.ask("POST", "/api/v1/apps", json={"name": "blog", "cwd": "/srv/blog"})
         self.assertEqual(answer.status, 201)
         self.assertEqual(answer.header("location"), "/api/v1/apps/blog")
@@ -35,7 +35,7 @@ class AppTests(ApiCase):
         self.assertIn("blog", self.controller.document.apps)
 
     def test_init_names_every_fault(self) -> None:
-        """What is wrong is listed whole, for programs too."""
+        """Every fault is listed in machine-readable form, and no app is created."""
         answer = self.ask("POST", "/api/v1/apps", json={"name": "A b", "cwd": "srv", "instnces": 2})
         self.assertEqual((answer.status, answer.error["code"]), (400, "invalid"))
         faults = {fault["key"]: fault for fault in answer.error["faults"]}
@@ -50,17 +50,16 @@ class AppTests(ApiCase):
             self.assertEqual((answer.status, answer.error["faults"][0]["key"]), (400, "name"))
 
     def test_init_twice(self) -> None:
-        """A name that is taken is a conflict."""
+        """A duplicate name gets 409."""
         answer = self.ask("POST", "/api/v1/apps", json={"name": "shop.example", "cwd": "/srv"})
         self.assertEqual((answer.status, answer.error["code"]), (409, "conflict"))
 
     def test_get(self) -> None:
-        """One app comes with its live state."""
         answer = self.ask("GET", APP)
         self.assertEqual((answer.status, answer.value["name"]), (200, "shop.example"))
 
     def test_change(self) -> None:
-        """Keys are changed together, one variable among them; null resets."""
+        """PATCH changes several keys at once, including single variables. Null resets a key."""
         answer = self.ask("PATCH", APP, json={"instances": "3", "env.MODE": "x", "user": "www"})
         self.assertEqual(answer.status, 200)
         self.assertEqual(answer.value["instances"], 3)
@@ -70,35 +69,35 @@ class AppTests(ApiCase):
         self.assertEqual(answer.value["user"], "www")
 
     def test_change_all_or_nothing(self) -> None:
-        """With one fault nothing is changed."""
+        """One invalid key rejects the whole change."""
         answer = self.ask("PATCH", APP, json={"instances": 3, "cwd": "nowhere"})
         self.assertEqual(answer.status, 400)
         self.assertEqual(self.ask("GET", f"{APP}/config").value["instances"], 1)
 
     def test_internal_key(self) -> None:
-        """Whether an app runs is not changed behind start and stop's back."""
+        """PATCH can't set ``running``, which belongs to start and stop."""
         answer = self.ask("PATCH", APP, json={"running": True})
         self.assertEqual((answer.status, answer.error["code"]), (400, "invalid"))
 
     def test_config(self) -> None:
-        """The configuration comes with its defaults."""
+        """The configuration includes default values."""
         answer = self.ask("GET", f"{APP}/config")
         self.assertEqual((answer.value["cwd"], answer.value["killTimeout"]), ("/srv/shop", 30000))
 
     def test_delete(self) -> None:
-        """A deleted app is gone, and there is nothing to say about it."""
+        """Deleting an app returns 204 and removes the app."""
         answer = self.ask("DELETE", APP)
         self.assertEqual((answer.status, answer.body), (204, b""))
         self.assertEqual(self.ask("GET", APP).status, 404)
 
     def test_spellings(self) -> None:
-        """An app is found by each spelling of its name, as a host is."""
+        """Like host names, app names ignore case and a trailing dot."""
         for name in ("Shop.Example", "shop.example."):
             found = self.ask("GET", APP.replace("shop.example", name))
             self.assertEqual((found.status, found.value["name"]), (200, "shop.example"))
 
     def test_unknown_app(self) -> None:
-        """Every route of an app says that there is none of that name."""
+        """Every per-app route gets 404 for an unknown app, with the known apps as a hint."""
         for operation in OPERATIONS:
             new_here = operation.name in {"init_app_from", "move_app", "continue_move"}
             if "{app}" not in operation.path or new_here:
@@ -117,7 +116,7 @@ class AppTests(ApiCase):
 
 
 class CommandTests(ApiCase):
-    """Commands are answered when what they ask for is true."""
+    """Commands respond once they have taken effect."""
 
     def test_commands(self) -> None:
         """Start, restart, scale and stop answer with the app's state."""
@@ -128,19 +127,19 @@ class CommandTests(ApiCase):
         self.assertEqual(verbs, ["start", "restart", "stop"])
 
     def test_scale(self) -> None:
-        """The number may be relative, and a number or a text."""
+        """The worker count can be absolute or relative, and a number or a string."""
         for wanted, workers in (("3", 3), ("+2", 5), ("-1", 4), (2, 2)):
             answer = self.ask("POST", f"{APP}/scale", json={"instances": wanted})
             self.assertEqual((answer.status, answer.value["wanted"]), (200, workers))
 
     def test_scale_faults(self) -> None:
-        """What is no number is refused."""
+        """A missing or non-numeric count, or an extra key, is rejected."""
         for body in ({}, {"instances": True}, {"instances": "many"}, {"instances": 1, "x": 2}):
             answer = self.ask("POST", f"{APP}/scale", json=body)
             self.assertEqual((answer.status, answer.error["code"]), (400, "invalid"), body)
 
     def test_signal(self) -> None:
-        """A signal has its names and its number; those that end an app are refused."""
+        """A signal can be given by name or number. SIGKILL is rejected."""
         for wanted in ("USR2", "sigusr2", "12"):
             self.assertEqual(self.ask("POST", f"{APP}/signal", json={"signal": wanted}).status, 200)
         self.assertEqual(set(self.controller.calls), {("signal", "shop.example", "SIGUSR2")})
@@ -149,7 +148,7 @@ class CommandTests(ApiCase):
             self.assertEqual((answer.status, answer.error["code"]), (400, "invalid"), body)
 
     def test_worker_error_carries_log(self) -> None:
-        """An app that does not come up is answered with its last words."""
+        """The error for an app that fails to start includes its last log lines."""
         self.controller.failure = WorkerError("it died", "look", ("SyntaxError: x",))
         answer = self.ask("POST", f"{APP}/start")
         self.assertEqual(answer.status, 502)
@@ -159,12 +158,12 @@ class CommandTests(ApiCase):
         )
 
     def test_unavailable(self) -> None:
-        """What can't be done now is 503."""
+        """``UnavailableError`` becomes 503."""
         self.controller.failure = UnavailableError("not now")
         self.assertEqual(self.ask("POST", f"{APP}/start").status, 503)
 
     def test_unexpected_failure(self) -> None:
-        """A fault of ood itself is logged, and its details stay inside."""
+        """An internal error is logged, and the response doesn't reveal its details."""
         self.controller.failure = RuntimeError("secret detail")
         answer = self.ask("POST", f"{APP}/start")
         self.assertEqual((answer.status, answer.error["code"]), (500, "internal"))
@@ -172,13 +171,13 @@ class CommandTests(ApiCase):
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
 
     def test_full_disk(self) -> None:
-        """It is named as the cause, whatever was to be written."""
+        """ENOSPC is reported as a full disk."""
         self.controller.failure = OSError(errno.ENOSPC, "No space left on device")
         answer = self.ask("POST", f"{APP}/start")
         self.assertEqual((answer.status, answer.error["message"]), (503, "the disk is full"))
 
     def test_waits(self) -> None:
-        """The answer comes when the command is done, not before."""
+        """The response is delayed until the command finishes."""
         self.controller.held = []
         sent = self.send("POST", f"{APP}/start")
         self.treq.flush()
@@ -187,7 +186,7 @@ class CommandTests(ApiCase):
         self.assertEqual(self.finish(sent).value["state"], "online")
 
     def test_client_that_leaves(self) -> None:
-        """A command that was begun is carried out though its client has gone."""
+        """A command runs to completion even if its client disconnects."""
         self.controller.held = []
         sent = self.send("POST", f"{APP}/start")
         self.treq.flush()
@@ -199,7 +198,7 @@ class CommandTests(ApiCase):
         self.assertEqual(self.ask("GET", APP).value["state"], "online")
 
     def test_stop_answers_what_waits(self) -> None:
-        """When the service stops, a command that waits is answered; later ones are refused."""
+        """On shutdown, pending commands and later ones get 503."""
         self.controller.held = []
         sent = self.send("POST", f"{APP}/start")
         self.treq.flush()
@@ -215,7 +214,7 @@ class OtherTests(ApiCase):
     """Settings, versions, health and the document."""
 
     def test_settings(self) -> None:
-        """Settings are read with what is in force, changed, and reset."""
+        """Settings can be read, changed, and reset to their defaults."""
         self.assertEqual(self.ask("GET", "/api/v1/settings").value["httpPort"], 8080)
         answer = self.ask("PATCH", "/api/v1/settings", json={"httpPort": "81"})
         self.assertEqual((answer.status, answer.value["httpPort"]), (200, 81))
@@ -223,23 +222,22 @@ class OtherTests(ApiCase):
         self.assertEqual(answer.value["httpPort"], 8080)
 
     def test_settings_fault(self) -> None:
-        """A setting's fault names it."""
+        """The error for an invalid setting names its key."""
         answer = self.ask("PATCH", "/api/v1/settings", json={"httpPort": 70000})
         self.assertEqual(answer.error["faults"][0]["key"], "httpPort")
 
     def test_version(self) -> None:
-        """The version is told."""
         self.assertIn("ood", self.ask("GET", "/api/v1/version").value)
 
     def test_public(self) -> None:
-        """Health and the document need no token."""
+        """The health check and the OpenAPI document need no token."""
         for path, key in (("/api/v1/health", "status"), ("/openapi.json", "openapi")):
             answer = self.ask("GET", path, headers={"Authorization": None})
             self.assertEqual(answer.status, 200)
             self.assertIn(key, answer.value)
 
     def test_no_visitors(self) -> None:
-        """Whoever looks after ood learns that nobody takes connections."""
+        """The health check fails while no process accepts connections."""
         self.controller.obstacle = lambda: "nobody takes connections"
         answer = self.ask("GET", "/api/v1/health")
         self.assertEqual(
@@ -254,27 +252,25 @@ class OtherTests(ApiCase):
 
 
 class LogTests(ApiCase):
-    """Logs are read."""
-
     def setUp(self) -> None:
         super().setUp()
         for number in range(60):
             self.controller.log("shop.example", f"line {number}", "err" if number % 2 else "out")
 
     def test_default(self) -> None:
-        """The last lines come, oldest first."""
+        """By default the last 50 lines are returned, oldest first."""
         lines = self.ask("GET", f"{APP}/log").value["lines"]
         self.assertEqual(len(lines), 50)
         self.assertEqual(lines[-1]["text"], "line 59")
 
     def test_query(self) -> None:
-        """Their number and stream may be chosen."""
+        """``lines`` and ``stream`` select the number of lines and the stream."""
         lines = self.ask("GET", f"{APP}/log?lines=2&stream=out").value["lines"]
         self.assertEqual([line["text"] for line in lines], ["line 56", "line 58"])
         self.assertEqual(self.ask("GET", f"{APP}/log?lines=0").value["lines"], [])
 
     def test_bad_query(self) -> None:
-        """What is not right is named, whatever it is."""
+        """The error for an invalid or unknown query parameter names the parameter."""
         for query, key in (
             ("lines=-1", "lines"),
             ("lines=", "lines"),
@@ -291,9 +287,7 @@ class LogTests(ApiCase):
 
 
 class FakeTests(ApiCase):
-    """The fake keeps its promise."""
-
     def test_pass(self) -> None:
-        """A controller in memory begins empty."""
+        """The in-memory controller starts without apps."""
         self.assertEqual(MemoryController().status(None), [])
         self.assertIsInstance(self.ask("GET", "/api/v1/version"), Answer)

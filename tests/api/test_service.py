@@ -1,4 +1,4 @@
-"""The API on a real loopback socket: logs that are followed, and the end."""
+"""The API on a real loopback socket: following logs, connection limits and shutdown."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Client(Protocol):
                 entry[1].callback(None)
 
     def until(self, text: bytes) -> Deferred[None]:
-        """Fire when ``text`` has come."""
+        """Return a Deferred that fires once ``text`` has been received."""
         arrived: Deferred[None] = Deferred()
         self._waiting.append((text, arrived))
         self.dataReceived(b"")
@@ -59,7 +59,7 @@ class Client(Protocol):
 
 
 class WatchedFollower(Follower):
-    """Tells whether its connection has asked it to pause."""
+    """A follower that records whether its transport has paused it."""
 
     stuck = False
 
@@ -73,8 +73,6 @@ class WatchedFollower(Follower):
 
 
 class ServiceTests(TestCase):
-    """A service that listens, serves and ends."""
-
     async def _start(self) -> None:
         self.controller = MemoryController()
         await self.controller.init("shop.example", {"cwd": "/srv/shop"})
@@ -113,7 +111,7 @@ class ServiceTests(TestCase):
         return client
 
     async def test_tls(self) -> None:
-        """A client that tries TLS first is told at once that there is none."""
+        """A client that tries TLS on the plain port gets a handshake failure alert."""
         endpoint = wrapClientTLS(
             optionsForClientTLS("localhost"), TCP4ClientEndpoint(reactor, "127.0.0.1", self.port)
         )
@@ -122,7 +120,7 @@ class ServiceTests(TestCase):
         self.assertIn("handshake failure", str(failure.value))
 
     async def test_follow(self) -> None:
-        """Past lines come first, then new ones at once; a reader that leaves is forgotten."""
+        """Past lines are sent first, then new ones. Disconnecting unsubscribes the reader."""
         self.controller.log("shop.example", "old")
         client = await self.follow()
         await client.until(b'"old"')
@@ -138,7 +136,7 @@ class ServiceTests(TestCase):
         await self._until(lambda: self.controller.followers == 0)
 
     async def test_stream_filter(self) -> None:
-        """Only lines of the stream that was asked for are sent."""
+        """Only lines of the requested stream are sent."""
         client = await self.connect()
         client.ask("GET", f"{LOG}&stream=err&lines=0", self.port)
         await client.until(b"\r\n\r\n")
@@ -148,7 +146,7 @@ class ServiceTests(TestCase):
         self.assertNotIn(b"to out", client.received)
 
     async def test_stop_ends_follow(self) -> None:
-        """When the service stops, a followed log ends like any complete answer."""
+        """On shutdown, a followed log ends with a proper final chunk."""
         client = await self.follow()
         await self.service.stopService()
         await client.lost
@@ -158,7 +156,7 @@ class ServiceTests(TestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     async def test_deployer_leaves(self) -> None:
-        """A deployment is cancelled when nobody listens to it any more, unless it is detached."""
+        """A deployment is cancelled when its client disconnects, unless it is detached."""
         self.controller.held = []
         ended: list[str] = []
         for query in ("?detached=true", ""):
@@ -178,7 +176,7 @@ class ServiceTests(TestCase):
         self.controller.held[0].callback(None)
 
     async def test_stop_answers_commands(self) -> None:
-        """When the service stops, a command that waits is answered before the end."""
+        """On shutdown, a pending command gets 503 before its connection closes."""
         self.controller.held = []
         client = await self.connect()
         client.ask("POST", "/api/v1/apps/shop.example/start", self.port)
@@ -191,14 +189,14 @@ class ServiceTests(TestCase):
         self.controller.held[0].callback(None)
 
     async def test_stop_with_idle_connection(self) -> None:
-        """A connection that says nothing does not hold the service up."""
+        """An idle connection doesn't delay shutdown."""
         client = await self.connect()
         await self.service.stopService()
         await client.lost
         self.clients.remove(client)
 
     async def test_stop_cuts_who_does_not_read(self) -> None:
-        """A reader that takes nothing is cut off after a while."""
+        """On shutdown, a client that doesn't read is disconnected after a grace period."""
         client = await self._stuck()
         stopped = self.service.stopService()
         await self._turns(20)
@@ -208,7 +206,7 @@ class ServiceTests(TestCase):
         client.transport.resumeProducing()
 
     async def test_slow_reader_misses_lines(self) -> None:
-        """A reader that falls too far behind is told how much it missed, and then goes on."""
+        """A reader that falls too far behind is told how many lines it missed, then continues."""
         client = await self._stuck()
         line, count = "x" * 65536, BACKLOG_BYTES_MAX // 65536 + 5
         for _ in range(count):
@@ -226,7 +224,7 @@ class ServiceTests(TestCase):
         self.assertEqual(len(held) + number, count)
 
     async def test_slow_reader_gets_the_end(self) -> None:
-        """What an answer ends with, as how a deployment went, reaches even a slow reader."""
+        """Even a slow reader gets the final message, such as a deployment's result."""
         client = await self._stuck()
         follower = self.follower
         for _ in range(BACKLOG_BYTES_MAX // 65536 + 5):
@@ -237,7 +235,7 @@ class ServiceTests(TestCase):
         self.assertIn(b'{"app":"runs"}', client.received[-99:])
 
     async def test_slow_reader_catches_up(self) -> None:
-        """A reader that pauses for less gets every line, in order."""
+        """A reader whose backlog stays within the limit gets every line, in order."""
         client = await self._stuck()
         for number in range(3):
             self.controller.log("shop.example", f"late {number}")
@@ -247,7 +245,7 @@ class ServiceTests(TestCase):
         self.assertEqual(late, sorted(late))
 
     async def test_followers_bounded(self) -> None:
-        """Only so many logs are followed at once."""
+        """Followers beyond ``FOLLOWERS_MAX`` get 503."""
         for _ in range(FOLLOWERS_MAX):
             await self.follow()
         client = await self.connect()
@@ -256,7 +254,7 @@ class ServiceTests(TestCase):
         self.assertTrue(client.received.startswith(b"HTTP/1.1 503"), client.received)
 
     async def test_the_silent_give_way(self) -> None:
-        """Connections that say nothing lock nobody out, and who works is not cut off for them."""
+        """At the connection limit, the oldest idle connections are dropped and active ones kept."""
         self.patch(service, "CONNECTIONS_MAX", 3)
         follower = await self.follow()
         silent = [await self.connect() for _ in range(4)]
@@ -269,14 +267,14 @@ class ServiceTests(TestCase):
         await follower.until(b"still there")
 
     async def test_all_at_work(self) -> None:
-        """When every connection has a request in progress, one more is refused."""
+        """At the connection limit, a new connection is dropped if all others are active."""
         self.patch(service, "CONNECTIONS_MAX", 1)
         await self.follow()
         client = await self.connect()
         await client.lost
 
     async def _stuck(self) -> Client:
-        """Return a follower that reads nothing, with the kernel's buffers full."""
+        """Return a client that follows a log but doesn't read, with the socket buffers full."""
 
         def watched(*given: Any, **named: Any) -> Follower:
             self.follower = WatchedFollower(*given, **named)
@@ -288,18 +286,18 @@ class ServiceTests(TestCase):
         line = "y" * 65536
         while not self.follower.stuck:
             self.controller.log("shop.example", line)
-            # What the kernel still takes lets the follower go on within these.
+            # These turns let the follower resume if the kernel still accepts data.
             await self._turns(5)
         return client
 
     async def _turns(self, count: int) -> None:
-        """Let the reactor go round ``count`` times."""
+        """Wait for ``count`` reactor iterations."""
         for _ in range(count):
             turn: Deferred[None] = Deferred()
             reactor.callLater(0, turn.callback, None)
             await turn
 
     async def _until(self, condition: object) -> None:
-        """Let the reactor go round until ``condition()``; trial's timeout ends it."""
+        """Run the reactor until ``condition()`` is true or trial's timeout expires."""
         while not condition():
             await self._turns(1)

@@ -1,4 +1,4 @@
-"""Logging in: by link or token, once, for a while, and from the page only."""
+"""Login by link or token, session expiry, and cross-site request protection."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SETTINGS = "/api/v1/settings"
 
 
 class SessionsTests(SynchronousTestCase):
-    """Codes and sessions as values."""
+    """Login codes and sessions, without HTTP."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -34,13 +34,12 @@ class SessionsTests(SynchronousTestCase):
         return made
 
     def test_code_is_used_once(self) -> None:
-        """The second browser with the same link stays outside."""
         code = self.sessions.make_code()
         self.assertIsNotNone(self.sessions.use_code(code))
         self.assertIsNone(self.sessions.use_code(code))
 
     def test_code_ends(self) -> None:
-        """A link is good for a minute."""
+        """A login code expires after a minute."""
         first, second = self.sessions.make_code(), self.sessions.make_code()
         self.clock.advance(CODE_SECONDS - 1)
         self.assertIsNotNone(self.sessions.use_code(first))
@@ -48,37 +47,37 @@ class SessionsTests(SynchronousTestCase):
         self.assertIsNone(self.sessions.use_code(second))
 
     def test_codes_bounded(self) -> None:
-        """Many links do not fill the memory: the oldest is good no more."""
+        """Beyond ``CODES_MAX``, the oldest code is dropped."""
         codes = [self.sessions.make_code() for _ in range(CODES_MAX + 1)]
         self.assertIsNone(self.sessions.use_code(codes[0]))
         self.assertIsNotNone(self.sessions.use_code(codes[1]))
 
     def test_token(self) -> None:
-        """Only the token itself logs in."""
+        """Only the exact token logs in."""
         for wrong in ("", TOKEN[:-1], TOKEN + "x", "\udcff", "é"):
             self.assertIsNone(self.sessions.use_token(wrong))
 
     def test_both_secrets(self) -> None:
-        """A cookie alone, or with another session's key, is nothing."""
+        """A session needs both its cookie and its own key."""
         one, other = self.log_in(), self.log_in()
         self.assertTrue(self.sessions.authenticate(one.cookie, one.key))
         for cookie, key in ((one.cookie, ""), (one.cookie, other.key), ("", one.key), ("", "")):
             self.assertFalse(self.sessions.authenticate(cookie, key))
 
     def test_idle(self) -> None:
-        """A session lasts as long as it is used."""
+        """A session expires when idle, and each use extends it."""
         made = self.log_in()
         for _ in range(3):
             self.clock.advance(IDLE_SECONDS - 1)
             self.assertTrue(self.sessions.authenticate(made.cookie, made.key))
         self.clock.advance(IDLE_SECONDS - 1)
-        self.assertFalse(self.sessions.authenticate(made.cookie, "wrong"))  # which is no use of it
+        self.assertFalse(self.sessions.authenticate(made.cookie, "wrong"))  # doesn't count as use
         self.clock.advance(1)
         self.assertFalse(self.sessions.authenticate(made.cookie, made.key))
         self.assertEqual(len(self.sessions), 0)
 
     def test_bounded(self) -> None:
-        """The one that was idle longest makes room."""
+        """Beyond ``SESSIONS_MAX``, the least recently used session is dropped."""
         made = []
         for _ in range(SESSIONS_MAX):
             made.append(self.log_in())
@@ -91,14 +90,14 @@ class SessionsTests(SynchronousTestCase):
 
 
 class BrowserCase(ApiCase):
-    """A browser: it has no token, but a cookie and a key."""
+    """Base for tests that act as a browser, with a cookie and a key instead of the token."""
 
     def setUp(self) -> None:
         super().setUp()
         self.cookie = self.key = ""
 
     def page(self, method: str, path: str, **options: Any) -> Answer:
-        """Ask as the page's scripts do, with nothing remembered from before."""
+        """Send a request as the page's scripts do, with an empty cookie jar."""
         self.treq = StubTreq(self.api.root)
         headers = {
             "Authorization": None,
@@ -111,7 +110,7 @@ class BrowserCase(ApiCase):
         return self.ask(method, path, headers=headers, **options)
 
     def visit(self, path: str, **options: Any) -> Answer:
-        """Go somewhere, as a person does; redirections are not followed."""
+        """Navigate to ``path`` as a browser does, without following redirects."""
         headers = {"Authorization": None, "Accept": "text/html", **options.pop("headers", {})}
         return self.ask("GET", path, headers=headers, allow_redirects=False, **options)
 
@@ -122,7 +121,7 @@ class BrowserCase(ApiCase):
         return self.ask("POST", "/ui/login", headers=sent, data=data, allow_redirects=False)
 
     def enter(self) -> None:
-        """Log in by a link."""
+        """Log in with a login link."""
         answer = self.visit(self.ask("POST", "/api/v1/login-code").value["path"])
         self.take(answer)
 
@@ -132,10 +131,8 @@ class BrowserCase(ApiCase):
 
 
 class LogInTests(BrowserCase):
-    """In and out."""
-
     def test_by_link(self) -> None:
-        """A link logs in, once; its secrets are where they belong."""
+        """A link logs in once, setting a strict HttpOnly cookie and a key in the URL fragment."""
         made = self.ask("POST", "/api/v1/login-code")
         self.assertEqual((made.status, made.value["seconds"]), (201, 60))
         answer = self.visit(made.value["path"])
@@ -151,13 +148,13 @@ class LogInTests(BrowserCase):
         self.assertIsNone(again.header("set-cookie"))
 
     def test_link_needs_the_token(self) -> None:
-        """Nobody makes a link without a right to."""
+        """Creating a login link requires authentication."""
         self.assertEqual(self.page("POST", "/api/v1/login-code").status, 401)
         self.enter()
         self.assertEqual(self.page("POST", "/api/v1/login-code").status, 201)
 
     def test_by_form(self) -> None:
-        """The token logs in, too; a wrong one is said on the page."""
+        """The form logs in with the token. A wrong token redirects to an error on the page."""
         answer = self.form({"token": f" {TOKEN}\n"}, Accept="text/html,*/*")
         self.assertEqual(answer.status, 303)
         self.take(answer)
@@ -166,7 +163,7 @@ class LogInTests(BrowserCase):
         self.assertEqual((answer.status, answer.header("location")), (303, "/ui/#refused"))
 
     def test_by_script(self) -> None:
-        """A script of the page gets the key as JSON."""
+        """A script that logs in gets the key as JSON."""
         answer = self.form({"token": TOKEN}, Accept="*/*")
         self.take(answer)
         self.key = answer.value["key"]
@@ -176,13 +173,13 @@ class LogInTests(BrowserCase):
             self.assertEqual((answer.status, answer.header("set-cookie")), (401, None))
 
     def test_foreign_page_can_not_log_in(self) -> None:
-        """Nor can a page of another site have a visitor logged in."""
+        """A login from another site's page is refused."""
         answer = self.form({"token": TOKEN}, Accept="text/html", Origin="http://evil.example")
         self.assertEqual((answer.status, answer.header("set-cookie")), (403, None))
         self.assertEqual(self.visit("/ui/", headers={"Host": "evil.example"}).status, 403)
 
     def test_log_out(self) -> None:
-        """Afterwards both secrets are worth nothing."""
+        """Logging out clears the cookie and invalidates the session."""
         self.enter()
         answer = self.page("POST", "/ui/logout")
         self.assertEqual(answer.status, 204)
@@ -192,7 +189,7 @@ class LogInTests(BrowserCase):
         self.assertEqual(self.page("GET", "/ui/logout").status, 405)
 
     def test_stale(self) -> None:
-        """A session of an earlier run is refused, with what to do."""
+        """A session from an earlier run of the service gets 401 with a hint to run ``ood web``."""
         self.cookie, self.key = "stale", "stale"
         answer = self.page("GET", SETTINGS)
         self.assertEqual((answer.status, answer.error["code"]), (401, "unauthorized"))
@@ -207,7 +204,7 @@ class PageTests(BrowserCase):
         self.enter()
 
     def test_every_sign(self) -> None:
-        """Each of the signs is needed."""
+        """A request is refused if its cookie, key or any same-origin header is wrong."""
         self.assertEqual(self.page("GET", SETTINGS).status, 200)
         for name, value, status in (
             ("X-Requested-With", None, 403),
@@ -227,7 +224,7 @@ class PageTests(BrowserCase):
             self.assertEqual(answer.status, status, (name, value))
 
     def test_changes_name_their_origin(self) -> None:
-        """A browser that says nothing about where a change comes from makes none."""
+        """A modifying request needs a same-origin Sec-Fetch-Site or Origin header."""
         for headers, status in (
             ({}, 200),
             ({"Sec-Fetch-Site": None}, 403),
@@ -239,14 +236,14 @@ class PageTests(BrowserCase):
             self.assertEqual(answer.status, status, headers)
 
     def test_token_beside_a_cookie(self) -> None:
-        """Who shows the token needs no session, whatever cookies a browser sends along."""
+        """When a token is sent, it alone decides, regardless of any cookie."""
         headers = {"Cookie": "ood-2016=stale"}
         self.assertEqual(self.ask("GET", SETTINGS, headers=headers).status, 200)
         headers["Authorization"] = "Bearer wrong"
         self.assertEqual(self.page("GET", SETTINGS, headers=headers).status, 401)
 
     def test_events_by_query(self) -> None:
-        """EventSource sends no headers: there, and only there, the key is in the query."""
+        """Only the event stream accepts the key in the query, as EventSource can't set headers."""
         bare = {"X-Requested-With": None, "X-Ood-Key": None}
         answer = self.page("HEAD", f"/api/v1/events?key={self.key}", headers=bare)
         self.assertEqual(answer.status, 200)
@@ -262,7 +259,7 @@ class PageTests(BrowserCase):
         self.assertEqual(answer.status, 403)
 
     def test_log_out_ends_events(self) -> None:
-        """Who has logged out hears nothing more; while a page listens, its session is used."""
+        """An open event stream keeps its session alive, and logging out ends the stream."""
         clock = Clock()
         site = ApiSite(Api(self.controller, TOKEN, clock=clock), clock)
         self.api, self.treq = site.api, StubTreq(site.api.root)
@@ -282,7 +279,7 @@ class PageTests(BrowserCase):
         self.assertTrue(transport.value().endswith(b"0\r\n\r\n"))
 
     def test_balancer(self) -> None:
-        """What asks for the token itself is shown it, on behalf of the page."""
+        """A mount that checks tokens itself is given the token on behalf of a valid session."""
         resource = Layer4Routes(Memory(), TOKEN)
         mount = Mount(resource, "X-AUTH-TOKEN", checks_token=True)
         self.api = Api(self.controller, TOKEN, {"services": mount})

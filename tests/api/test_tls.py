@@ -1,5 +1,4 @@
-"""The API for other machines: who shows no certificate of ours gets nothing, and the rest
-needs the token, too."""
+"""The remote API requires both a client certificate from our CA and the token."""
 
 from __future__ import annotations
 
@@ -30,7 +29,7 @@ from tests.support.ports import free_ports
 
 
 class Files:
-    """A CA that makes certificates in a directory."""
+    """A CA that writes certificates to a directory."""
 
     def __init__(self, directory: Path, name: str) -> None:
         self._authority = Authority(name)
@@ -44,7 +43,7 @@ class Files:
         return str(path)
 
     def make(self, name: str) -> tuple[str, str]:
-        """Return the files of a certificate and its key."""
+        """Issue a certificate and return its path and its key's path."""
         certificate, key = self._authority.pair(f"{name}.example", "127.0.0.1")
         return self._write(f"{name}.pem", certificate), self._write(f"{name}.key", key)
 
@@ -92,7 +91,7 @@ class TlsTests(TestCase):
         return deferToThread(self._ask, files, fields)
 
     async def test_both_proofs(self) -> None:
-        """A client with a certificate and the token is answered; the token is needed, too."""
+        """A client with a valid certificate is served only if it also has the token."""
         client = self.ours.make("client")
         status, settings = await self.ask(client)
         self.assertEqual((status, settings["apiPort"]), (200, 2016))
@@ -100,17 +99,17 @@ class TlsTests(TestCase):
         self.assertEqual(status, 401)
 
     async def test_without_certificate(self) -> None:
-        """Without a certificate, or with somebody else's, there is no answer at all."""
+        """A client with no certificate, or one from another CA, gets no HTTP response."""
         for files in (None, self.others.make("stranger")):
             try:
                 answer = await self.ask(files)
-            except OSError as error:  # ssl.SSLError among them
+            except OSError as error:  # includes ssl.SSLError
                 self.assertIsInstance(error, (ssl.SSLError, ConnectionError))
             else:
                 self.fail(f"was answered: {answer}")
 
     async def test_strangers_give_way(self) -> None:
-        """Whoever has shown a certificate is not cut off for those who have not."""
+        """At the connection limit, unauthenticated connections don't displace verified clients."""
         self.patch(service, "CONNECTIONS_MAX", 3)
         context = ssl.create_default_context(cafile=self.ours.file)
         context.load_cert_chain(*self.ours.make("client"))
@@ -133,7 +132,7 @@ class TlsTests(TestCase):
         self.assertIs(client.sock, used)
 
     async def test_hosts(self) -> None:
-        """Host has to be a name of the certificate; pages of others are refused."""
+        """Host must be a name in the server's certificate, and Origin must match it."""
         client = self.ours.make("client")
         for host, origin, expected in (
             (f"server.example:{self.port}", None, 200),
@@ -149,7 +148,7 @@ class TlsTests(TestCase):
 
 
 class SettingTests(SynchronousTestCase):
-    """What can be set, and what can be started with."""
+    """Validation of the ``apiTls`` setting."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
@@ -163,7 +162,7 @@ class SettingTests(SynchronousTestCase):
         }
 
     def test_parse(self) -> None:
-        """As an object, or as its JSON text; whatever is missing or wrong is refused."""
+        """The setting is an object or its JSON text. Missing and invalid fields are rejected."""
         parsed = API_TLS.parse(self.values)
         self.assertEqual(API_TLS.parse(json.dumps(self.values)), parsed)
         self.assertEqual((parsed.host, parsed.port), ("127.0.0.1", 2017))
@@ -185,7 +184,7 @@ class SettingTests(SynchronousTestCase):
             self.assertRaises(ValueError, API_TLS.parse, value)
 
     def test_files(self) -> None:
-        """Each file that can't be used is named, with the reason."""
+        """The error for an unusable file names the file and the reason."""
         garbage = self.directory / "garbage"
         garbage.write_text("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
         _, other_key = self.ours.make("other")
@@ -204,7 +203,7 @@ class SettingTests(SynchronousTestCase):
             self.assertIn("config.json", error.hint)
 
     def test_start(self) -> None:
-        """The service does not start with a file that can't be used, and says so in a line."""
+        """An unusable file or address stops the service from starting, with a message."""
         home = self.directory / "home"
         home.mkdir(mode=0o700)
         document = {"schema": 1, "settings": {"apiTls": {**self.values, "cert": "/nowhere"}}}

@@ -1,4 +1,4 @@
-"""The token is made once, kept to its owner, and never half written."""
+"""The API token file: creation, permissions and errors."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ class TokenTests(SynchronousTestCase):
         self.file = self.home / "api-token"
 
     def test_created_once(self) -> None:
-        """The first call makes the token, later ones return it."""
+        """The first call creates the token, and later calls return the same one."""
         token = load_or_create_token(self.home)
         self.assertGreater(len(token), 40)
         self.assertEqual(load_or_create_token(self.home), token)
         self.assertEqual([path.name for path in self.home.iterdir()], ["api-token"])
 
     def test_only_the_owner_reads_it(self) -> None:
-        """Its mode is 0600, and is put right where it was lost."""
+        """The file has mode 0600, and a looser mode is corrected."""
         load_or_create_token(self.home)
         self.assertEqual(stat.S_IMODE(self.file.stat().st_mode), 0o600)
         self.file.chmod(0o644)
@@ -33,7 +33,7 @@ class TokenTests(SynchronousTestCase):
         self.assertEqual(stat.S_IMODE(self.file.stat().st_mode), 0o600)
 
     def test_damaged(self) -> None:
-        """A file that contains no token is refused and left alone."""
+        """A file without a valid token is an error and is left unchanged."""
         for content in (b"", b"short\n", b"\xff" * 40, b"two tokens\nin two lines of it\n"):
             self.file.write_bytes(content)
             error = self.assertRaises(StartupError, load_or_create_token, self.home)
@@ -41,6 +41,6 @@ class TokenTests(SynchronousTestCase):
             self.assertEqual(self.file.read_bytes(), content)
 
     def test_unusable_home(self) -> None:
-        """A home that is none is an error with the file's name."""
+        """A missing home directory causes an error that names the token file."""
         error = self.assertRaises(StartupError, load_or_create_token, self.home / "missing")
         self.assertIn("missing/api-token", str(error))

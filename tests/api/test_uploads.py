@@ -1,4 +1,4 @@
-"""Archives that the page sends: in pieces, bounded, gone after a while."""
+"""Uploads from the web page: chunks, limits and expiry."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.api.support import TOKEN, Answer, ApiCase
 
 
 class UploadTests(ApiCase):
-    """An API with a directory for what is sent."""
+    """An API with an upload directory."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -39,7 +39,7 @@ class UploadTests(ApiCase):
         return self.ask("PUT", path, headers=headers, data=data)
 
     def test_pieces(self) -> None:
-        """A file is there whole once its last piece is; only its owner reads it."""
+        """Chunks are assembled into a file that only its owner can read."""
         made = self.begin("Meine Seite (1).zip").value
         self.assertEqual(self.piece(made["upload"], 0, b"abc").value, {"received": 3})
         self.assertEqual(self.piece(made["upload"], 3, b"def").value, {"received": 6})
@@ -51,7 +51,7 @@ class UploadTests(ApiCase):
         self.assertFalse(self.place.exists())
 
     def test_certificate(self) -> None:
-        """An uploaded certificate stays until it is removed or replaced; a refused one doesn't."""
+        """An uploaded certificate is kept until removed or replaced. A rejected one is deleted."""
         admin, kept = MemoryCertificateAdmin(), self.directory / "kept"
         page = PageFiles(uploads=self.place, certificates=kept)
         self.api = Api(self.controller, TOKEN, certificates=admin, page=page)
@@ -77,7 +77,7 @@ class UploadTests(ApiCase):
         self.assertEqual(list(kept.iterdir()), [])
 
     def test_wrong_pieces(self) -> None:
-        """A piece twice, one too far, and one beyond the end change nothing."""
+        """Repeated, out-of-order and oversized chunks are rejected and change nothing."""
         made = self.begin().value
         self.piece(made["upload"], 0, b"abc")
         for offset, data in ((0, b"abc"), (4, b"f"), (3, b"defg")):
@@ -88,7 +88,7 @@ class UploadTests(ApiCase):
         self.assertEqual(self.piece("0" * 24, 0, b"a").status, 404)
 
     def test_refused(self) -> None:
-        """A name leads nowhere else, and no file is longer than the limit."""
+        """Unsafe names and sizes out of range are rejected."""
         for name, size in (
             ("../x", 1),
             ("..", 1),
@@ -101,7 +101,7 @@ class UploadTests(ApiCase):
         self.assertFalse(self.place.exists())
 
     def test_bounded(self) -> None:
-        """The oldest makes room; what was not used for an hour goes, too."""
+        """Beyond ``UPLOADS_MAX`` the oldest upload is deleted. Unused ones expire after an hour."""
         files = [Path(self.begin().value["path"])]
         for _ in range(UPLOADS_MAX):
             self.clock.advance(1)
@@ -112,7 +112,7 @@ class UploadTests(ApiCase):
         self.assertEqual(len(list(self.place.iterdir())), 1)
 
     def test_no_room(self) -> None:
-        """What the disk refuses is said."""
+        """A file system error gets 503."""
         self.place.write_text("in the way")
         answer = self.begin()
         self.assertEqual((answer.status, answer.error["code"]), (503, "unavailable"))

@@ -1,4 +1,4 @@
-"""People with names of their own: who may log in, and what they may do then."""
+"""Named users: login and permissions."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class UserTests(BrowserCase):
         return self.ask("PUT", f"/api/v1/users/{name}", json=values)
 
     def log_in(self, name: str, password: str = SECRET) -> Answer:
-        """Log in by the page's form, and wait as long as it takes."""
+        """Log in through the form, advancing the clock past the delay for wrong passwords."""
         self.treq = StubTreq(self.api.root)
         fields = {"user": name, "token": password}
         self.clock.callLater(0, lambda: None)
@@ -87,7 +87,7 @@ class UserTests(BrowserCase):
         return answer
 
     def test_log_in(self) -> None:
-        """Name and password together log in, in another run of the service, too."""
+        """A user logs in with name and password, even after a restart of the service."""
         self.assertEqual(self.put("ann", password=SECRET).value, {"name": "ann", "readOnly": False})
         self.assertNotIn(SECRET, self.file.read_text())
         self.assertEqual(self.file.stat().st_mode & 0o777, 0o600)
@@ -100,12 +100,12 @@ class UserTests(BrowserCase):
         self.assertEqual(answer.value, {"name": "ann", "readOnly": False})
 
     def test_hash(self) -> None:
-        """A site's password is hashed for whoever types it into a form."""
+        """The API hashes a site's password for use by the page's forms."""
         answer = self.ask("POST", "/api/v1/password-hash", json={"password": SECRET})
         self.assertTrue(verify(answer.value["hash"], SECRET.encode()))
 
     def test_read_only(self) -> None:
-        """Who may only look sees what happens, changes nothing, and is shown no secrets."""
+        """A read-only user can view apps and logs, but can't make changes or read build output."""
         self.put("bob", password=SECRET, readOnly=True)
         self.log_in("bob")
         self.assertTrue(self.page("GET", "/api/v1/session").value["readOnly"])
@@ -125,7 +125,7 @@ class UserTests(BrowserCase):
         self.assertEqual(self.page("POST", "/ui/logout").status, 204)
 
     def test_roles(self) -> None:
-        """Read-only access is to the listed operations, however their path is written."""
+        """A read-only user can call only the listed operations, however the path is spelled."""
         self.put("bob", password=SECRET, readOnly=True)
         self.log_in("bob")
         for operation in OPERATIONS:
@@ -141,7 +141,7 @@ class UserTests(BrowserCase):
         self.assertEqual({one.name for one in OPERATIONS if one.role == Role.ANYBODY}, PUBLIC)
 
     def test_releases(self) -> None:
-        """Releases are shown without their configuration to whoever may not see it."""
+        """A release's configuration is hidden from read-only users."""
         release = Release(name="1", time="", source="/srv", found={"env": {"KEY": "hidden"}})
         self.controller.made["shop.example"] = [release]
         self.put("bob", password=SECRET, readOnly=True)
@@ -152,7 +152,7 @@ class UserTests(BrowserCase):
         self.assertNotIn(b"hidden", answer.body)
 
     def test_change(self) -> None:
-        """What a user may do is changed without their password; either logs them out."""
+        """Role and password change independently, and a role change ends the user's sessions."""
         self.put("ann", password=SECRET)
         self.log_in("ann")
         self.assertEqual(self.put("ann", readOnly=True).status, 200)
@@ -165,7 +165,7 @@ class UserTests(BrowserCase):
         self.assertTrue(self.page("GET", "/api/v1/session").value["readOnly"])
 
     def test_remove(self) -> None:
-        """Who is removed is out at once."""
+        """Removing a user ends their session immediately."""
         self.put("ann", password=SECRET)
         self.log_in("ann")
         self.assertEqual(self.ask("DELETE", "/api/v1/users/ann").status, 204)
@@ -175,7 +175,7 @@ class UserTests(BrowserCase):
         self.assertEqual(self.ask("GET", "/api/v1/users").value, {"users": []})
 
     def test_refused(self) -> None:
-        """What is wrong is named, and nothing is kept."""
+        """The error names the invalid field, and nothing is stored."""
         for name, values, key in (
             ("ann", {}, "password"),
             ("ann", {"password": "short"}, "password"),
@@ -192,12 +192,12 @@ class UserTests(BrowserCase):
         self.assertFalse(self.file.exists())
 
     def test_umlauts(self) -> None:
-        """A name may be any text."""
+        """Names can contain spaces and non-ASCII letters."""
         self.assertEqual(self.put("J%C3%BCrgen%20M.", password=SECRET).value["name"], "Jürgen M.")
         self.assertEqual(self.log_in("Jürgen M.").status, 200)
 
     def test_bounded(self) -> None:
-        """Neither users nor those who try to log in fill the memory."""
+        """The numbers of users and of pending login attempts are limited."""
         entry = f'{{"password": "{self.stored()}"}}'
         users = ", ".join(f'"u{number}": {entry}' for number in range(USERS_MAX))
         self.file.write_text(f"{{{users}}}")
@@ -217,6 +217,6 @@ class UserTests(BrowserCase):
         return self.file.read_text().split('"password": "')[1].split('"')[0]
 
     def test_damaged(self) -> None:
-        """A file that says nothing sensible is named at the start."""
+        """An invalid users file causes a startup error that names the file."""
         self.file.write_text('{"ann": {"password": 3}}')
         self.assertIn(str(self.file), str(self.assertRaises(StartupError, self.restart)))
