@@ -1,4 +1,4 @@
-"""Upstreams that are ood itself."""
+"""Detection of upstreams that point back to ood."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class LoopTests(SynchronousTestCase):
     def loops(self, **apps: App) -> list[str]:
         """Return the apps whose upstreams are refused."""
         document = Document(apps=apps, settings=Settings(http_port=8080, https_port=8443))
-        check_conflicts(document)  # who has such an app already can start ood
+        check_conflicts(document)  # an existing loop must not prevent startup
         try:
             check_change(Document(), document, root=False, machine=MACHINE)
         except InvalidError as error:
@@ -30,7 +30,7 @@ class LoopTests(SynchronousTestCase):
         return []
 
     def test_public_ports(self) -> None:
-        """There, a request's Host leads back to the app that forwards it."""
+        """ood's public ports are refused, because the Host header would route back to the app."""
         for own in (
             "127.0.0.1:8080",
             "http://localhost:8080",
@@ -48,7 +48,7 @@ class LoopTests(SynchronousTestCase):
             self.assertEqual(self.loops(x=proxy(3000, other)), [], other)
 
     def test_apps_own_ports(self) -> None:
-        """An app may forward to another one, but not in a circle."""
+        """An app can forward to another app, but not in a cycle."""
         self.assertEqual(self.loops(x=proxy(3000, "127.0.0.1:3000")), ["x"])
         self.assertEqual(self.loops(x=proxy(3000, "127.0.0.1:3001"), kit=KIT), [])
         self.assertEqual(self.loops(x=proxy(3000, "[::1]:3000")), [])
@@ -57,7 +57,7 @@ class LoopTests(SynchronousTestCase):
         self.assertEqual(self.loops(a=a, b=b, c=proxy(3002, "10.0.0.1:80")), [])
 
     def test_routes(self) -> None:
-        """A route can close the circle, unless it shortens the path."""
+        """A route counts towards a cycle unless it strips its prefix."""
         for route, refused in ((Route("x"), ["x"]), (Route("x", strip=True), [])):
             kit = App(cwd="/srv", port=3001, routes={"/old": route})
             self.assertEqual(self.loops(kit=kit, x=proxy(3000, "127.0.0.1:3001")), refused)

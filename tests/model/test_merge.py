@@ -1,4 +1,4 @@
-"""What machines share, and changes that meet."""
+"""The shared part of the document, and merging of concurrent changes."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -21,7 +21,7 @@ documents = st.builds(
 
 class MergeTests(SynchronousTestCase):
     def test_own_settings(self) -> None:
-        """What a machine has for itself is not shared, and is as it was on each."""
+        """Per-machine settings are removed from the shared part and restored on each machine."""
         own = Settings(http_port=81, api_port=2030, edges=3, acme_email="a@a.example")
         document = Document(settings=own, apps={"x": App()})
         shared = shared_part(document)
@@ -31,7 +31,7 @@ class MergeTests(SynchronousTestCase):
 
     @given(documents, documents, documents)
     def test_merged(self, before: Document, edited: Document, now: Document) -> None:
-        """An edit is all of what one side changed, and keeps what the other did elsewhere."""
+        """A three-way merge applies the edit and keeps concurrent changes to other apps."""
         self.assertEqual(merged(before, edited, before), edited)
         self.assertEqual(merged(before, before, now), now)
         after = merged(before, edited, now)
@@ -42,14 +42,14 @@ class MergeTests(SynchronousTestCase):
                 self.assertEqual(after.apps.get(name), edited.apps.get(name))
 
     def test_keys_of_one_app(self) -> None:
-        """Two people may change different keys of the same app."""
+        """Concurrent changes to different keys of one app are both kept."""
         before = Document(apps={"x": App(port=3000)})
         edited = Document(apps={"x": App(port=3001)})
         now = Document(apps={"x": App(port=3000, instances=4), "y": App()})
         self.assertEqual(merged(before, edited, now).apps["x"], App(port=3001, instances=4))
 
     def test_machines(self) -> None:
-        """Names of machines are labels of host names."""
+        """Machine names must be unique, valid DNS labels."""
         app = App(cwd="/srv", port=3000)
         after = changed_app("x", app, {"machines": "Web1,web2"})
         self.assertEqual(after.machines, ("web1", "web2"))

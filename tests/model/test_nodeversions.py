@@ -1,4 +1,4 @@
-"""Ranges of Node's versions, as npm and nvm read them."""
+"""Node version ranges, as npm and nvm interpret them."""
 
 from datetime import date
 
@@ -25,10 +25,8 @@ def chosen(text, today=TODAY):
 
 
 class RangeTests(SynchronousTestCase):
-    """What a range asks for."""
-
     def test_best(self):
-        """The newest LTS version that fits, else the newest that does."""
+        """The newest matching LTS version is chosen, or else the newest match."""
         table = {
             "22": "22.20.0",
             "v20.18.0": "20.18.0",
@@ -57,7 +55,7 @@ class RangeTests(SynchronousTestCase):
         self.assertEqual({text: chosen(text) for text in table}, table)
 
     def test_lts(self):
-        """Lines become LTS in their first October: even ones, and from 27 on all."""
+        """Even release lines, and all from 27 on, become LTS in their first October."""
         autumn = {major: is_lts(major, date(2026, 11, 1)) for major in (24, 25, 26, 27)}
         self.assertEqual(autumn, {24: True, 25: False, 26: True, 27: False})
         self.assertFalse(is_lts(26, date(2026, 9, 1)))
@@ -65,7 +63,7 @@ class RangeTests(SynchronousTestCase):
         self.assertNotIn((20, 20, 2), parse_range("lts/*", TODAY))  # no longer supported
 
     def test_refused(self):
-        """What is no version is told apart from one that nobody has."""
+        """Malformed ranges are rejected, and the setting also rejects ranges that are empty."""
         for text in ("abc", "22abc", "lts/foo", "20;rm", "20.1.2.3", "9" * 300):
             with self.assertRaises(ValueError, msg=text):
                 parse_range(text, TODAY)
@@ -74,5 +72,5 @@ class RangeTests(SynchronousTestCase):
                 NODE_VERSION.parse(value)
 
     def test_setting(self):
-        """A number will do, and so will the machine's own."""
+        """The setting accepts a plain number and ``system``."""
         self.assertEqual([NODE_VERSION.parse(one) for one in (22, "system")], ["22", "system"])

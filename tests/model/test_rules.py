@@ -1,4 +1,4 @@
-"""The settings of rules, as people write them."""
+"""Parsing and validation of request rules."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class KindTests(SynchronousTestCase):
         self.assertTrue(error.faults[0].allowed)
 
     def test_routes(self) -> None:
-        """A route is an app's name, with the word strip, or an object."""
+        """A route is an app name with optional ``strip`` and ``restore``, or an object."""
         for text in ("api strip", '{"app": "api", "strip": true}', {"app": "api", "strip": True}):
             self.assertEqual(
                 {"/api": Route("api", strip=True)}, self.set("routes./api/", text).routes
@@ -55,7 +55,7 @@ class KindTests(SynchronousTestCase):
         self.refused("routes", "api", "--set routes./api APP")
 
     def test_redirects(self) -> None:
-        """From a path, all below one, or a host; with a status of choice."""
+        """A redirect's source is a path, a subtree or a host, and its status is optional."""
         for source, target, redirect in (
             ("/old", "/new", Redirect("/new")),
             ("/old", "301 /new", Redirect("/new", 301)),
@@ -88,7 +88,7 @@ class KindTests(SynchronousTestCase):
             self.refused(f"redirects.{source}", target, problem)
 
     def test_the_host_of_a_redirect_is_the_apps(self) -> None:
-        """www.example.com needs no entry in domains beside its redirect."""
+        """A redirect's source host becomes one of the app's hosts without a ``domains`` entry."""
         app = self.set("redirects.www.example.com", "example.com")
         self.assertIn("www.example.com", app.hosts("example.com"))
 
@@ -100,7 +100,7 @@ class KindTests(SynchronousTestCase):
         self.refused("rewrites./a", "b", "does not begin with /")
 
     def test_headers(self) -> None:
-        """Nothing can be injected, and what ood says itself can't be changed."""
+        """Header injection is rejected, and so are headers that ood sets itself."""
         self.assertEqual(
             {"X-Frame-Options": "DENY"}, self.set("headers.X-Frame-Options", "DENY").headers
         )
@@ -115,7 +115,7 @@ class KindTests(SynchronousTestCase):
             self.refused(f"requestHeaders.{name}", "a", "ood sets it itself")
 
     def test_rules(self) -> None:
-        """Rules of a path can be written in words or as JSON, and are read back."""
+        """Path rules can be written as KEY=VALUE words or as JSON, and survive a round trip."""
         for name, text, rule in (
             (
                 "/a/",
@@ -147,7 +147,7 @@ class KindTests(SynchronousTestCase):
             self.refused(f"rules.{name}", text, problem)
 
     def test_a_password_is_not_shown(self) -> None:
-        """Who writes a password instead of its hash does not find it in an error."""
+        """A password entered in place of its hash is not echoed in the error."""
         self.assertEqual({"ann": HASH}, self.set("basicAuth.ann", HASH).basic_auth)
         for value in ("hunter2", "$scrypt$ln=30,r=8,p=1$" + "a" * 22 + "$" + "a" * 43):
             error = self.assertRaises(InvalidError, self.set, "basicAuth.ann", value)
@@ -174,14 +174,14 @@ class KindTests(SynchronousTestCase):
         self.refused("errorPages.200", "x.html", "is not one of")
 
     def test_unset(self) -> None:
-        """An entry goes like a variable of env does."""
+        """A single entry can be unset, like an ``env`` variable."""
         app = changed_app("site", BASE, {"headers.A": "1", "headers.B": "2"})
         app = changed_app("site", app, {"headers.A": None})
         self.assertEqual({"B": "2"}, app.headers)
         self.assertEqual({}, changed_app("site", app, {"headers": None}).headers)
 
     def test_what_is_stored_is_read_back(self) -> None:
-        """The document's form of each rule is one that is read."""
+        """Every rule survives a round trip through the stored document."""
         app = changed_app("site", BASE, {
             "routes./api": "api strip", "redirects./a": "301 /b", "rewrites./c/*": "/d/*",
             "headers.X": "y", "requestHeaders.Z": "", "basicAuth.ann": HASH,
@@ -198,7 +198,7 @@ class KindTests(SynchronousTestCase):
     @given(st.sampled_from(sorted(RULE_KEYS)), st.text(max_size=12) | st.none() | st.integers()
            | st.dictionaries(st.text(max_size=5), st.text(max_size=8) | st.integers()))  # fmt: skip
     def test_anything(self, key: str, value: Any) -> None:
-        """Whatever is written, the answer is a value or a fault."""
+        """Any input either parses or raises a ``ValueError`` with a message."""
         try:
             APP_KEYS[key].kind.parse(value)
         except ValueError as error:
@@ -215,7 +215,7 @@ class TogetherTests(SynchronousTestCase):
         return {}
 
     def test_routes(self) -> None:
-        """A route leads to another app that there is."""
+        """A route must point to another, existing app."""
         site = changed_app("site", BASE, {"routes./api": "api", "routes./me": "site"})
         api = App(cwd="/", port=3002)
         self.assertEqual({"apps.site.routes./me"}, set(self.faults(site=site, api=api)))
@@ -223,14 +223,14 @@ class TogetherTests(SynchronousTestCase):
         self.assertIn("there is no app api", faults["apps.site.routes./api"])
 
     def test_handoff(self) -> None:
-        """Who asks for the hand-off is told which rule stands against it."""
+        """``handoff: guard`` is refused with the names of the rules that prevent it."""
         site = changed_app("site", BASE, {"handoff": "guard", "rateLimit": "5", "allow": "::/0"})
         self.assertIn("allow, rateLimit", self.faults(site=site)["apps.site.handoff"])
         for handoff in ("auto", "never"):
             self.assertEqual({}, self.faults(site=changed_app("site", site, {"handoff": handoff})))
 
     def test_passthrough(self) -> None:
-        """What ood does not decrypt it can't look at."""
+        """TLS passthrough conflicts with rules that need to see the request."""
         site = changed_app("site", BASE, {"tls": "passthrough", "headers.A": "b"})
         self.assertIn("headers", self.faults(site=site)["apps.site.tls"])
 
@@ -249,7 +249,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertIn("without a rateLimit", faults["apps.site.rules./b"])
 
     def test_keys(self) -> None:
-        """Every rule is a field of an app, and what forces the proxy is one of them."""
+        """Keys that force proxying are known keys, and ``proxied_because`` lists those in use."""
         self.assertLess(len(RULE_KEYS), len(RULE_FIELDS))
         self.assertLessEqual(
             set(EVERY_REQUEST), {*RULE_KEYS, "compress", *CACHE_KEYS, "maintenance"}

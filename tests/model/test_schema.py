@@ -1,4 +1,4 @@
-"""Validation: every fault at once, each with its key and what is allowed."""
+"""Validation reports all faults at once, each with its key and the allowed values."""
 
 import json
 
@@ -35,7 +35,7 @@ class Units(SynchronousTestCase):
     """Durations and sizes."""
 
     def test_durations(self):
-        """Each unit, and a bare number as milliseconds."""
+        """Every unit is parsed, and a bare number means milliseconds."""
         for text, milliseconds in (
             ("10", 10), ("10ms", 10), ("10s", 10_000), ("1.5m", 90_000), ("2 h", 7_200_000),
             ("1w", 604_800_000),
@@ -46,11 +46,11 @@ class Units(SynchronousTestCase):
 
     @given(st.integers(0, valuetypes.DURATION_MS_MAX))
     def test_durations_read_back(self, milliseconds):
-        """What is shown is exact."""
+        """Formatting and parsing a duration is lossless."""
         self.assertEqual(parse_duration_ms(format_duration_ms(milliseconds)), milliseconds)
 
     def test_sizes(self):
-        """K is 1024, as memory limits are meant."""
+        """Size units are powers of 1024, as usual for memory limits."""
         self.assertEqual(parse_size_bytes("300M"), 300 << 20)
         self.assertEqual(parse_size_bytes("64KiB"), 64 << 10)
         self.assertEqual(parse_size_bytes("1.5g"), 3 << 29)
@@ -58,10 +58,10 @@ class Units(SynchronousTestCase):
 
 
 class Tables(SynchronousTestCase):
-    """The tables and the structs say the same."""
+    """The key tables agree with the structs."""
 
     def test_every_field_has_a_key(self):
-        """No key without a field, no field without a key."""
+        """Keys and fields correspond one to one."""
         for struct, table in ((App, APP_KEYS), (Settings, SETTINGS_KEYS)):
             names = {field.encode_name for field in msgspec.structs.fields(struct)}
             self.assertEqual(names, set(table))
@@ -78,8 +78,6 @@ class Tables(SynchronousTestCase):
 
 
 class Faults(SynchronousTestCase):
-    """What is refused, and how."""
-
     def test_all_at_once(self):
         """One error names every fault of the whole document with its path."""
         error = self.assertRaises(
@@ -107,7 +105,7 @@ class Faults(SynchronousTestCase):
         self.assertIn("did you mean apiPort?", str(error))
 
     def test_together(self):
-        """Ports, hosts and the default are exclusive."""
+        """Two apps can't share a port or a host, or both be the default."""
         app = {"cwd": "/srv"}
         error = self.assertRaises(
             InvalidError,
@@ -126,7 +124,7 @@ class Faults(SynchronousTestCase):
         )
 
     def test_circle(self):
-        """Apps that wait for one another are named; one that is not there is no obstacle."""
+        """Dependency cycles are reported, and a dependency on a missing app is allowed."""
         plain = {
             "a": {"dependsOn": ["b", "gone"]},
             "b": {"dependsOn": "c"},
@@ -143,7 +141,7 @@ class Faults(SynchronousTestCase):
         check_document({"apps": apps})
 
     def test_calendar(self):
-        """A cron expression has to name moments that there are."""
+        """A cron expression must be valid and match a date that exists."""
         app = check_app("x", {"cwd": "/srv", "port": 3001, "cronRestart": " 0  4 * * 1-5 "})
         self.assertEqual(app.cron_restart, "0 4 * * 1-5")
         for wrong in ("", "4", "0 25 * * *", "0 0 30 2 *", "@never"):
@@ -151,12 +149,12 @@ class Faults(SynchronousTestCase):
                 check_app("x", {"cwd": "/srv", "port": 3001, "cronRestart": wrong})
 
     def test_newer_schema(self):
-        """A document of a newer ood is refused by its version, not by its keys."""
+        """A document from a newer ood is rejected for its schema version, not its unknown keys."""
         error = self.assertRaises(InvalidError, check_document, {"schema": 2, "new": 1})
         self.assertEqual(keys_of(error), {"schema"})
 
     def test_deep_nesting(self):
-        """JSON nested beyond what can be read is refused like any other that is not right."""
+        """Excessively nested JSON is an ordinary validation error."""
         for key, text in (("args", "[" * 100_000), ("env", '{"a":' * 100_000)):
             plain = {"cwd": "/srv", "port": 3001, key: text}
             error = self.assertRaises(InvalidError, check_app, "x", plain)
@@ -164,7 +162,7 @@ class Faults(SynchronousTestCase):
 
     @given(plain_values)
     def test_anything_gets_an_answer(self, plain):
-        """Any JSON value is taken or refused with InvalidError, never otherwise."""
+        """Any JSON value is either accepted or rejected with ``InvalidError``."""
         try:
             document = check_document(plain)
         except InvalidError as error:
@@ -185,10 +183,10 @@ class Faults(SynchronousTestCase):
 
 
 class CommandLine(SynchronousTestCase):
-    """Values as texts, the way ``ood config --set`` gets them."""
+    """Values given as strings, as ``ood config --set`` passes them."""
 
     def test_texts(self):
-        """Each kind reads the text a person would write."""
+        """Each value type parses its usual text form."""
         app = App(cwd="/srv", port=3001, env={"OLD": "1"})
         changed = changed_app(
             "x",
@@ -211,20 +209,20 @@ class CommandLine(SynchronousTestCase):
         self.assertEqual(changed.env, {"NEW": "a=b"})
 
     def test_unset(self):
-        """A key that there is not can't be put back; an entry that is not there is no fault."""
+        """Unsetting an unknown key is an error. Unsetting a missing entry is not."""
         app = App(cwd="/srv", port=3001)
         with self.assertRaises(InvalidError) as caught:
             changed_app("x", app, {"domain": None})
         self.assertIn("did you mean domains", str(caught.exception))
         self.assertEqual(changed_app("x", app, {"env.GONE": None}), app)
-        # JSON's objects have no order: a whole value and an entry of it mean the same in any.
+        # JSON objects are unordered, so changes to a key and to its entry must work in any order.
         for changes in ({"env": None, "env.A": "1"}, {"env.A": "1", "env": None}):
             self.assertEqual(changed_app("x", app, changes).env, {"A": "1"})
         both = {"env.A": [], "env": None}
         self.assertRaises(InvalidError, changed_app, "x", app, both)
 
     def test_international_name(self):
-        """A name with umlauts becomes what a browser sends."""
+        """Internationalized domain names are converted to Punycode, as browsers do."""
         app = check_app("x", {"cwd": "/srv", "port": 1, "domains": ["Bücher.example"]})
         self.assertEqual(app.domains, ("xn--bcher-kva.example",))
         for name, there in (
@@ -239,7 +237,7 @@ class CommandLine(SynchronousTestCase):
                 check_app("x", {"cwd": "/srv", "port": 1, "domains": [wrong]})
 
     def test_hosts(self):
-        """An app named like a host answers to it; each one to NAME.localhost."""
+        """Every app serves NAME.localhost, and an app named like a host also serves that host."""
         app = App(cwd="/srv", port=3001, domains=("www.a.example",))
         self.assertEqual(
             app.hosts("a.example"), ("a.example", "www.a.example", "a.example.localhost")
@@ -247,7 +245,7 @@ class CommandLine(SynchronousTestCase):
         self.assertEqual(app.hosts("shop"), ("www.a.example", "shop.localhost"))
 
     def test_free_port(self):
-        """The first port that no app has."""
+        """``free_port`` returns the first port that no app uses and the predicate accepts."""
         document = Document(apps={"x": App(cwd="/srv", port=3001)})
         self.assertEqual(free_port(document), 3002)
         self.assertEqual(free_port(document, lambda port: port > 3002), 3003)
@@ -261,7 +259,7 @@ class Services(SynchronousTestCase):
     """The balancer's services in the document."""
 
     def test_read_back(self):
-        """Only what differs from a default is written, and it reads back as it was."""
+        """Only non-default values are written, and services survive a round trip."""
         document = check_document({"services": [SERVICE]})
         written = json.loads(msgspec.json.encode(document))
         self.assertEqual(written["services"], [SERVICE])
@@ -273,7 +271,7 @@ class Services(SynchronousTestCase):
         self.assertEqual(check_document(json.loads(msgspec.json.encode(document))), document)
 
     def test_every_fault(self):
-        """Each with its whole path, together with those of the rest of the document."""
+        """Service faults have their full path and are reported with the document's other faults."""
         wrong = {"host": "x", "port": 0, "servers": [{"host": "10.0.1.1", "port": "http"}]}
         plain = {"settings": {"apiPort": 0}, "services": [SERVICE, wrong]}
         error = self.assertRaises(InvalidError, check_document, plain)

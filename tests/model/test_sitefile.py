@@ -1,4 +1,4 @@
-"""The site's own file: what is taken from it, and what is said about the rest."""
+"""A site's own settings file: accepted keys, ignored keys and errors."""
 
 from __future__ import annotations
 
@@ -21,10 +21,8 @@ def read(**files: Any) -> SiteFile:
 
 
 class SiteFileTests(TestCase):
-    """Each place, each kind of fault."""
-
     def test_where(self) -> None:
-        """Its own file comes before the key in package.json; both may be missing."""
+        """ood.json takes precedence over the ``ood`` key of package.json, and both are optional."""
         package = {"name": "shop", "ood": {"instances": 2}}
         self.assertEqual(read(), SiteFile())
         self.assertEqual(read(package_json={"name": "ood"}), SiteFile())
@@ -34,7 +32,7 @@ class SiteFileTests(TestCase):
         self.assertEqual((both.name, both.config), ("ood.json", {"killTimeout": 10_000}))
 
     def test_faults(self) -> None:
-        """What is wrong is named with file and line, all of it at once."""
+        """All faults are reported at once, with file and line."""
         for text, words in (
             (
                 '{\n "instances": 0,\n "colour": 1\n}',
@@ -50,7 +48,7 @@ class SiteFileTests(TestCase):
                 self.assertIn(one, caught.exception.message)
 
     def test_beyond_the_site(self) -> None:
-        """What would give its developer more of the machine is left out, and said."""
+        """Keys that would give the developer access beyond the site are ignored with a note."""
         for key, value in (
             ("user", "root"),
             ("group", "adm"),
@@ -80,7 +78,7 @@ class SiteFileTests(TestCase):
         self.assertEqual(set(read(ood_json=own).config), set(own))
 
     def test_exported(self) -> None:
-        """What is written can be read again, and leaves the machine's matters out."""
+        """An export can be read back, and omits secrets and machine-specific settings."""
         env = {"NODE_ENV": "production", "API_TOKEN": "x", "DB": "postgres://me:pw@db/shop"}
         values = {"port": 3001, "user": "ood-shop", "source": "/x", "script": "a.js", "env": env}
         plain, left = exported(APP, {**values, "killTimeout": 5_000})

@@ -1,4 +1,4 @@
-"""Values as people write them: each spelling with what it means, or why it is refused."""
+"""Accepted and rejected spellings of setting values."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ NETWORKS: tuple[tuple[Any, tuple[str, ...]], ...] = (
     ("10.1.2.*", ("10.1.2.0/24",)),
     ("[::1]", ("::1/128",)),
     ("all", ("0.0.0.0/0", "::/0")),
-    (["127.0.0.0/32", "255.0.0.0/32"], ("127.0.0.0/32", "255.0.0.0/32")),  # as it was stored
+    (["127.0.0.0/32", "255.0.0.0/32"], ("127.0.0.0/32", "255.0.0.0/32")),  # the stored form
 )
 
 NO_NETWORKS = (
@@ -114,10 +114,8 @@ NO_NAMES = (
 
 
 class SpellingTests(SynchronousTestCase):
-    """One row for each spelling."""
-
     def test_read(self) -> None:
-        """What leaves no doubt is read."""
+        """Unambiguous spellings are accepted."""
         for key, text, wanted in READ:
             with self.subTest(f"{key} {text}"):
                 app = changed_app("site", APP, {key: text})
@@ -125,14 +123,14 @@ class SpellingTests(SynchronousTestCase):
                 self.assertEqual(getattr(app, field), wanted)
 
     def test_refused(self) -> None:
-        """What can be read in two ways, or in none, is refused by its cause."""
+        """Ambiguous and invalid spellings are rejected with the reason."""
         for key, text, words in REFUSED:
             with self.subTest(f"{key} {text}"):
                 error = self.assertRaises(InvalidError, changed_app, "site", APP, {key: text})
                 self.assertIn(words, error.faults[0].problem)
 
     def test_networks(self) -> None:
-        """Masks, ranges and IPv4 within IPv6 are the networks that they mean."""
+        """Netmasks, ranges and IPv4-mapped addresses are normalized to CIDR networks."""
         for text, wanted in NETWORKS:
             with self.subTest(str(text)):
                 app = changed_app("site", APP, {"deny": text})
@@ -140,27 +138,27 @@ class SpellingTests(SynchronousTestCase):
                 self.assertEqual(changed_app("site", APP, {"deny": wanted}).deny, wanted)
 
     def test_no_networks(self) -> None:
-        """What would leave a door open, or close all of them, is refused."""
+        """Invalid networks, and those that would match too much or too little, are rejected."""
         for text, words in NO_NETWORKS:
             with self.subTest(str(text)):
                 error = self.assertRaises(InvalidError, changed_app, "site", APP, {"deny": text})
                 self.assertIn(words, error.faults[0].problem)
 
     def test_doors_are_closed(self) -> None:
-        """Who is meant by a rule stays outside."""
+        """A denied client is blocked, however the network or its address is spelled."""
         for text in ("127.0.0.0 255.0.0.0", "::ffff:127.0.0.1", "127.0.0.1-127.0.0.9"):
             deny = changed_app("site", APP, {"deny": text}).deny
             self.assertFalse(AccessRules((), deny).enters("127.0.0.1"), text)
             self.assertFalse(AccessRules((), deny).enters("::ffff:127.0.0.1"), text)
 
     def test_upstreams(self) -> None:
-        """An address in brackets is no JSON, and a list in brackets is."""
+        """A bracketed IPv6 address is distinguished from a JSON list."""
         for text in ("[::1]:11620", '["[::1]:11620"]', "http://[::1]:11620/"):
             (found,) = changed_app("site", REMOTE, {"upstreams": text}).upstreams
             self.assertEqual(found.address, "[::1]:11620")
 
     def test_names(self) -> None:
-        """An app named like a host has the name that requests ask for."""
+        """App names are normalized like host names."""
         for text, wanted in NAMES:
             self.assertEqual(parse_app_name(text), wanted)
             plain = {"apps": {text: {"cwd": "/srv", "port": 3001}}}
@@ -170,7 +168,7 @@ class SpellingTests(SynchronousTestCase):
             self.assertIn(words, str(error))
 
     def test_same_name(self) -> None:
-        """Two spellings of one name are no two apps."""
+        """Two spellings of the same app name conflict."""
         plain = {name: {"cwd": "/srv", "port": 3001} for name in ("a.example", "A.example")}
         error = self.assertRaises(InvalidError, check_document, {"apps": plain})
         self.assertIn("is the same as the existing app a.example", str(error))

@@ -10,7 +10,7 @@ from ood.model.upstreams import UPSTREAMS, Tls, Upstream, parse_address, unverif
 
 class AddressTests(SynchronousTestCase):
     def test_forms(self) -> None:
-        """Every way to write an address ends in one."""
+        """Every spelling of an address is normalized to one canonical form."""
         for text, written in {
             "http://10.0.0.5:8080": "10.0.0.5:8080",
             "http://10.0.0.5:8080/": "10.0.0.5:8080",
@@ -30,7 +30,7 @@ class AddressTests(SynchronousTestCase):
             self.assertEqual(written, str(parse_address(written)))
 
     def test_refused(self) -> None:
-        """What can't be connected to is refused with what is wrong."""
+        """Invalid addresses are rejected with the reason."""
         for text, problem in {
             "ftp://10.0.0.5": "https://",
             "https://http://10.0.0.5": "must begin with",
@@ -52,7 +52,7 @@ class AddressTests(SynchronousTestCase):
 
 class UpstreamsTests(SynchronousTestCase):
     def test_forms(self) -> None:
-        """A text, a list and objects say the same."""
+        """The text, list and object forms are equivalent."""
         wanted = (Upstream("10.0.0.5:8080", 3), Upstream("unix:/x", backup=True))
         for value in (
             "10.0.0.5:8080 weight=3, unix:/x backup",
@@ -62,7 +62,7 @@ class UpstreamsTests(SynchronousTestCase):
             self.assertEqual(wanted, UPSTREAMS.parse(value))
 
     def test_refused(self) -> None:
-        """Lists that make no sense are refused."""
+        """Invalid lists are rejected with the reason."""
         for value, problem in (
             (["a:1", "http://a:1"], "twice"),
             (["a:1 backup"], "backup servers"),
@@ -79,7 +79,7 @@ class UpstreamsTests(SynchronousTestCase):
             self.assertIn(problem, str(self.assertRaises(ValueError, UPSTREAMS.parse, value)))
 
     def test_host(self) -> None:
-        """A server may have a Host of its own."""
+        """An upstream can have its own Host header."""
         for value in (
             "https://a host=B.example:8443",
             [{"address": "https://a", "host": "b.example:8443"}],
@@ -93,7 +93,7 @@ class UpstreamsTests(SynchronousTestCase):
 
 class TlsTests(SynchronousTestCase):
     def test_forms(self) -> None:
-        """A text and an object say the same of TLS, and nothing is written that nobody said."""
+        """TLS options are the same in text and object form, and defaults are not stored."""
         words = "serverName=API.example caFile=/ca certFile=/cert keyFile=/key"
         plain = {
             "address": "https://10.0.0.5:443",
@@ -112,13 +112,13 @@ class TlsTests(SynchronousTestCase):
         self.assertEqual(("https://api.example:443",), unverified([found]))
 
     def test_plain(self) -> None:
-        """Without https:// there is no TLS; that it would be verified does no harm."""
+        """Without https:// there is no TLS, and default TLS options are tolerated."""
         (found,) = UPSTREAMS.parse([{"address": "http://a", "verify": True, "caFile": ""}])
         self.assertIsNone(found.tls())
         self.assertEqual({"address": "a:80"}, to_plain(found))
 
     def test_names(self) -> None:
-        """The certificate has to be for the host, or for serverName, which may be an address."""
+        """The certificate is checked against the host or serverName, which can be an IP address."""
         for value, name in {
             "https://Api.example": "api.example",
             "https://[::1]:8443": "::1",
@@ -129,7 +129,7 @@ class TlsTests(SynchronousTestCase):
             self.assertEqual(name, found.tls().server_name)
 
     def test_refused(self) -> None:
-        """What makes no sense is refused with the reason."""
+        """Invalid or contradictory TLS options are rejected with the reason."""
         for value, problem in (
             ("http://a caFile=/ca", "requires an https:// address"),
             ("a:1 verify=false", "requires an https:// address"),
@@ -153,7 +153,7 @@ class TypeTests(SynchronousTestCase):
         return [f"{fault.key}: {fault.problem}" for fault in error.faults]
 
     def test_proxy(self) -> None:
-        """An app whose servers are elsewhere needs them, and no directory."""
+        """A proxy app needs upstreams and no directory."""
         app = check_app("x", {"port": 3001, "type": "proxy", "upstreams": "a:1, b:2"})
         self.assertEqual(("a:1", "b:2"), tuple(one.address for one in app.upstreams))
         self.assertEqual(app, check_app("x", to_plain(app)))
@@ -161,7 +161,7 @@ class TypeTests(SynchronousTestCase):
         self.assertIn("upstreams: is missing", fault)
 
     def test_no_program(self) -> None:
-        """Keys that say how a program is run are refused; what a server is asked for is not."""
+        """A proxy app rejects process settings but accepts health checks and stickiness."""
         there = {"type": "proxy", "upstreams": ["a:1"]}
         values = {
             "script": "x.js", "instances": 4, "env": {"A": "1"}, "handoff": "never", "watch": True,
@@ -174,14 +174,14 @@ class TypeTests(SynchronousTestCase):
         check_app("x", {"port": 3001, **there, **asked})
 
     def test_node(self) -> None:
-        """A program needs a directory, and has no upstreams."""
+        """A Node app needs a directory and can't have upstreams."""
         self.assertEqual(["cwd: is missing"], self.faults())
         self.assertEqual(["cwd: is missing"], self.faults(type="node", script="x.js"))
         (fault,) = self.faults(cwd="/srv", upstreams=["a:1"])
         self.assertIn("can't be used", fault)
 
     def test_a_change_of_the_type(self) -> None:
-        """It takes both keys at once."""
+        """``type`` and ``upstreams`` must be changed together."""
         app = App(cwd="/srv", port=3001)
         self.assertRaises(InvalidError, changed_app, "x", app, {"type": "proxy"})
         changed = changed_app("x", app, {"type": "proxy", "upstreams": "a:1"})

@@ -1,4 +1,4 @@
-"""Paths: one spelling for all that mean the same, and no way out of a prefix."""
+"""URL path normalization, and protection against escaping a prefix."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ targets = st.lists(
 
 class ReadTargetTests(SynchronousTestCase):
     def test_exact(self) -> None:
-        """What RFC 3986 calls the same is the same."""
+        """Paths that are equivalent under RFC 3986 are normalized to the same form."""
         for target, exact in (
             (b"/", b"/"),
             (b"/a/b", b"/a/b"),
@@ -40,7 +40,7 @@ class ReadTargetTests(SynchronousTestCase):
             self.assertEqual(exact, read_target(target).exact, target)
 
     def test_the_rest(self) -> None:
-        """A query is no path, and neither is a fragment, which some parsers cut off."""
+        """The query and the fragment, which some parsers strip, are not part of the path."""
         for target, exact, rest in (
             (b"/a?b=/../c", b"/a", b"?b=/../c"),
             (b"/admin#/x?y", b"/admin", b"#/x?y"),
@@ -50,7 +50,7 @@ class ReadTargetTests(SynchronousTestCase):
             self.assertEqual((exact, rest), (path.exact, path.rest))
 
     def test_sent(self) -> None:
-        """A path reaches the app as it came, but for dots, which are resolved."""
+        """The app gets the path unchanged, except that dot segments are resolved."""
         for target, sent in (
             (b"/img//https://x/y.png", b"/img//https://x/y.png"),
             (b"/%61", b"/%61"),
@@ -61,7 +61,7 @@ class ReadTargetTests(SynchronousTestCase):
             self.assertEqual(sent, read_target(target).sent)
 
     def test_hidden_dots(self) -> None:
-        """A .. that only some would see, and an escape that is none, are refused."""
+        """Malformed escapes, and ``..`` segments that only some parsers would see, are rejected."""
         for target in (
             b"/a/..%2fb", b"/a/%2e.%2F", b"/a%5c..%5cb", b"/a/..\\b", b"/x/%", b"/x/%4",
             b"/a/..;/b", b"/a/..%3bx/b", b"/a#/../b", b"/a/b%2fc#/..%2Fb",
@@ -69,7 +69,7 @@ class ReadTargetTests(SynchronousTestCase):
             self.assertRaises(ValueError, read_target, target)
 
     def test_wide(self) -> None:
-        """Whatever an app may take for /admin is /admin in the wide reading."""
+        """Every path that an app might treat as /admin matches it in the wide interpretation."""
         prefix = wide_prefix("/admin")
 
         def is_admin(target: bytes) -> bool:
@@ -90,7 +90,7 @@ class ReadTargetTests(SynchronousTestCase):
 
     @given(targets)
     def test_nothing_climbs(self, target: bytes) -> None:
-        """No reading that is left has a .. in it, and reading what is sent changes nothing."""
+        """No form of an accepted path contains ``..``, and normalization is idempotent."""
         try:
             path = read_target(target)
         except ValueError:
@@ -103,7 +103,7 @@ class ReadTargetTests(SynchronousTestCase):
 
 class ParsePathTests(SynchronousTestCase):
     def test_spellings(self) -> None:
-        """People write what they see."""
+        """Configured paths are percent-encoded and normalized."""
         self.assertEqual("/caf%C3%A9", parse_path("/café"))
         self.assertEqual("/a%20b", parse_path("/a b"))
         self.assertEqual("/a", parse_path("/%61"))
