@@ -1,4 +1,4 @@
-"""What every store does, wherever it keeps the document."""
+"""Tests that every store implementation must pass."""
 
 from pathlib import Path
 
@@ -12,12 +12,12 @@ from ood.model.schema.checks import read_document
 
 
 def with_email(email):
-    """Return the change that sets a setting which all machines of a cluster share."""
+    """Return a change to a setting that all machines of a cluster share."""
     return with_settings(acme_email=email)
 
 
 def with_settings(**values):
-    """Return the change that sets these settings."""
+    """Return a change that applies these settings."""
 
     def change(document):
         settings = msgspec.structs.replace(document.settings, **values)
@@ -35,7 +35,7 @@ def refuse(document):
 
 
 class StoreTests:
-    """For a test case with ``async def open()``, which opens the store of ``self.home``."""
+    """Mixin for test cases whose ``async def open()`` opens the store in ``self.home``."""
 
     async def setUp(self):
         self.home = Path(self.mktemp()).absolute()
@@ -51,11 +51,10 @@ class StoreTests:
         return [path.read_text() for path in directory.iterdir()] if directory.exists() else []
 
     async def test_interface(self):
-        """The store is an IStore."""
         verifyObject(IStore, self.store)
 
     async def test_update(self):
-        """A change is in force and in the file, and everybody was told, when it is done."""
+        """When an update completes, it is applied, saved and announced to subscribers."""
         told = []
         self.store.subscribe(told.append)
         app = App(cwd="/srv", port=3001)
@@ -67,7 +66,7 @@ class StoreTests:
         self.assertEqual(dict(self.in_file().apps), {})
 
     async def test_at_once(self):
-        """Changes that are asked for at the same time are made one after the other."""
+        """Concurrent updates are serialized."""
 
         def next_port(document):
             port = 3000 + len(document.apps)
@@ -80,7 +79,7 @@ class StoreTests:
         self.assertEqual(ports, [*range(3000, 3010)])
 
     async def test_unchanged_document_is_not_written(self):
-        """A change that changes nothing leaves no version behind, and nobody is told."""
+        """A no-op update creates no version and notifies no subscriber."""
         await self.store.update(with_email("a@a.example"))
         before, told = self.versions(), []
         self.store.subscribe(told.append)
@@ -88,13 +87,13 @@ class StoreTests:
         self.assertEqual((self.versions(), told), (before, []))
 
     async def test_refused_change(self):
-        """What the change raises reaches the caller; the store goes on."""
+        """An exception from the change reaches the caller, and the store stays usable."""
         await self.assertFailure(self.store.update(refuse), InvalidError)
         await self.store.update(with_email("a@a.example"))
         self.assertEqual(self.in_file().settings.acme_email, "a@a.example")
 
     async def test_failing_subscriber(self):
-        """A part that fails to take a document over does not undo the change."""
+        """A failing subscriber is logged and doesn't affect the update or other subscribers."""
         told = []
 
         def fail(document):
@@ -109,7 +108,7 @@ class StoreTests:
         self.assertEqual([document.settings.acme_email for document in told], ["a@a.example"])
 
     async def test_edit_is_taken_over(self):
-        """A change is made to what stands in the file, and everybody hears of both."""
+        """A manual edit of the file is loaded and announced, and the next change builds on it."""
         await self.store.update(with_email("a@a.example"))
         told = []
         self.store.subscribe(told.append)
@@ -128,7 +127,7 @@ class StoreTests:
         self.assertIn(edit, self.versions())
 
     async def test_edit_is_never_overwritten(self):
-        """While the file has a fault nothing is changed; removed, it is written anew."""
+        """Updates fail while the file is invalid. A deleted file is written again."""
         await self.store.update(with_email("a@a.example"))
         faulty = '{"settings": {"httpPort": 5}'
         self.path.write_text(faulty)
@@ -144,7 +143,7 @@ class StoreTests:
         self.assertEqual(self.in_file().settings.acme_email, "c@a.example")
 
     async def test_edit_and_refused_change(self):
-        """An edit is not taken over by a change that fails, but by the next one."""
+        """A manual edit is loaded by the next successful update, not by a failed one."""
         await self.store.update(with_email("a@a.example"))
         self.path.write_text('{"settings": {"acmeEmail": "b@a.example"}}')
         await self.assertFailure(self.store.update(refuse), InvalidError)
@@ -153,11 +152,11 @@ class StoreTests:
         self.assertEqual(self.store.document.settings.acme_email, "b@a.example")
 
     async def test_next_start(self):
-        """The next start finds what was changed."""
+        """Changes persist when the store is reopened."""
         after = await self.store.update(with_settings(acme_email="a@a.example", http_port=8081))
         await self.close()
         self.store = await self.open()
         self.assertEqual(self.store.document, after)
 
     async def close(self):
-        """End the store, if there is something to end."""
+        """Close the store, if it needs closing."""

@@ -1,8 +1,7 @@
-"""A disk whose power can be cut at every step, for the store's tests.
+"""A simulated disk that can lose power at any step.
 
-What a write leaves behind follows POSIX as Linux file systems keep it: content
-that was not synced may be missing or torn; names changed in a directory that
-was not synced may be lost, but only from the latest back.
+It follows POSIX as Linux file systems implement it. Unsynced content can be missing or torn.
+Unsynced directory changes can be lost, but only the most recent ones, in order.
 """
 
 import errno
@@ -11,14 +10,14 @@ from pathlib import Path
 
 
 class PowerCut(BaseException):
-    """The machine is off; nothing after this runs."""
+    """Simulated power loss. No further disk operation succeeds."""
 
 
 class Disk:
-    """:class:`ood.store.file.RealFiles` in memory."""
+    """An in-memory stand-in for :class:`ood.store.file.RealFiles`."""
 
     def __init__(self, names=None):
-        self.names_now = dict(names or {})  # path -> content (a list of one bytes, shared by links)
+        self.names_now = dict(names or {})  # path -> [bytes], shared between hard links
         self.pending = []  # name changes since the last sync, in order
         self.synced_names = dict(self.names_now)
         self.unsynced = []  # contents that a power cut may tear
@@ -74,7 +73,7 @@ class Disk:
     def rename(self, source, target):
         self._step()
         content = self.names_now[source]
-        # one step for whoever looks, now and after a power cut
+        # A rename is atomic, even across a power cut.
         self.pending.append(((source, target), content))
         del self.names_now[source]
         self.names_now[target] = content
@@ -89,7 +88,7 @@ class Disk:
         self.synced_names = dict(self.names_now)
 
     def after_power_cut(self):
-        """Yield every disk that may be found when the power is back."""
+        """Yield every state that the disk could be in after a power cut."""
         torn = [
             [content[0][:length] for length in {0, len(content[0]) // 2, len(content[0])}]
             for content in self.unsynced

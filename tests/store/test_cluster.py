@@ -1,4 +1,4 @@
-"""The store of a cluster, with a real etcd."""
+"""The cluster store, against a real etcd."""
 
 import errno
 import os
@@ -28,13 +28,13 @@ def with_app(name, **values):
 
 
 def one_more(document):
-    """Add an app, another one each time."""
+    """Add a new app with a unique name and port."""
     number = len(document.apps)
     return document.with_app(f"app{number}", App(cwd="/srv", port=3000 + number))
 
 
 class FullDisk(RealFiles):
-    """A disk that has no room for a while."""
+    """A disk whose writes fail with ENOSPC while ``full`` is set."""
 
     full = False
 
@@ -45,8 +45,6 @@ class FullDisk(RealFiles):
 
 
 class Conformance(StoreTests, TestCase):
-    """It is a store like others."""
-
     skip = MISSING or None
     timeout = 120
 
@@ -90,7 +88,7 @@ class TwoMachines(TestCase):
         return read_document((self.home(name) / "config.json").read_bytes())
 
     async def test_shared_and_own(self):
-        """Each machine has what all share in its file, and settings of its own."""
+        """Each machine's file holds the shared configuration plus its own settings."""
         told = []
         self.two.subscribe(told.append)
         await self.two.update(with_settings(http_port=8081))
@@ -100,10 +98,10 @@ class TwoMachines(TestCase):
         self.assertEqual(self.in_file("two"), self.two.document)
         self.assertEqual(self.two.document.settings.http_port, 8081)
         self.assertEqual([one.settings.acme_email for one in told], [None, "a@a.example"])
-        self.assertIs(told[0].apps["x"], told[1].apps["x"])  # nobody has to look at it again
+        self.assertIs(told[0].apps["x"], told[1].apps["x"])  # unchanged apps keep their identity
 
     async def test_at_once(self):
-        """Changes from both machines are all made, each to what the other has made."""
+        """Concurrent updates from both machines are all applied, each on top of the others."""
 
         stores = [self.one, self.two] * 20
         await gatherResults([store.update(one_more) for store in stores])
@@ -111,7 +109,7 @@ class TwoMachines(TestCase):
         self.assertEqual(len(self.one.document.apps), 41)
 
     async def test_edit_beside_a_change(self):
-        """What is edited on one machine and changed on the other is both taken over."""
+        """A manual edit on one machine is merged with a concurrent update on the other."""
         await self.one.update(with_app("y"))
         await until(lambda: "y" in self.in_file("two").apps)
         document = self.in_file("two")
@@ -126,7 +124,7 @@ class TwoMachines(TestCase):
         await until(lambda: self.in_file("two").apps == after)
 
     async def test_faulty_edit(self):
-        """It keeps no machine from what the others change, and is not overwritten."""
+        """An invalid file is not overwritten and doesn't block the other machine's updates."""
         path = self.home("two") / "config.json"
         path.write_text("{")
         await self.one.update(with_app("y"))
@@ -138,7 +136,7 @@ class TwoMachines(TestCase):
         self.assertEqual((self.in_file("two"), self.two.unsaved), (self.one.document, False))
 
     async def test_full_disk(self):
-        """What all have agreed on is in force without room for it, and saved once there is some."""
+        """Committed changes apply on a full disk and are saved once there is space."""
         self.disk.full = True
         await self.one.update(with_app("y"))
         await until(lambda: "y" in self.two.document.apps)
@@ -154,7 +152,7 @@ class TwoMachines(TestCase):
         self.assertIsNone(self.two.document.settings.http_port)
 
     async def test_away(self):
-        """A machine that was off takes over what happened, and undoes nothing of it."""
+        """A machine that was offline catches up without reverting anything."""
         await self.etcds.stop_values("two")
         await self.one.update(with_app("x", instances=4))
         await self.one.update(with_app("y"))
@@ -163,7 +161,7 @@ class TwoMachines(TestCase):
         self.assertEqual(self.one.document.apps["x"].instances, 4)
 
     async def test_edited_while_off(self):
-        """What somebody has edited meanwhile is shared, beside what others have changed."""
+        """An edit made while ood was stopped is merged with the other machine's changes."""
         await self.etcds.stop_values("two")
         edited = self.in_file("two").with_app("new", App(cwd="/new", port=3001))
         (self.home("two") / "config.json").write_bytes(encode(edited))
@@ -175,7 +173,7 @@ class TwoMachines(TestCase):
         await until(lambda: self.in_file("two") == self.one.document)
 
     async def test_edits_that_do_not_go_together(self):
-        """An edit made while ood was off waits until it goes with what others have changed."""
+        """An offline edit that conflicts with other changes is held back until it is fixed."""
         await self.etcds.stop_values("two")
         edited = self.in_file("two").with_app("new", App(cwd="/new", port=3001))
         path = self.home("two") / "config.json"
@@ -193,7 +191,7 @@ class TwoMachines(TestCase):
         self.assertEqual((self.in_file("two"), self.two.unsaved), (self.two.document, False))
 
     async def test_no_majority(self):
-        """Changes are refused with the reason; what concerns one machine alone is done."""
+        """Without a majority, shared changes fail with the reason and local settings still work."""
         await self.etcds.members["etcd"].process.stopService()
         began = clock.seconds()
         changes = [self.one.update(with_email(f"{name}@a.example")) for name in "abc"]
@@ -208,7 +206,7 @@ class TwoMachines(TestCase):
         self.assertIsNone(self.in_file("one").settings.acme_email)
 
     async def test_start_without_majority(self):
-        """What the machine knew is in force, and its own settings can be changed."""
+        """Without a majority, a machine starts from its file and can change its local settings."""
         process = self.etcds.members["etcd"].process
         await self.etcds.stop_values("two")
         await self.one.update(with_app("y"))
@@ -222,7 +220,7 @@ class TwoMachines(TestCase):
         self.assertEqual(self.two.document.settings.http_port, 8081)
 
     async def test_lost_answer(self):
-        """A change whose answer is lost anywhere on its way takes effect once."""
+        """An update is applied exactly once, at whatever point etcd's response is lost."""
         gate = Gate(self.etcds.members["etcd"].options.clients_port)
         self.addCleanup(gate.stop)
         values = self.etcds.values_of("one")
@@ -236,7 +234,7 @@ class TwoMachines(TestCase):
             self.assertEqual(len(self.one.document.apps), 2 + pieces)
 
     async def test_too_large(self):
-        """A document that etcd would not take is refused by name, before it is asked."""
+        """A document too large for etcd is rejected with a clear error."""
         env = {f"N{one}": os.urandom(50_000).hex() for one in range(30)}
         app = App(cwd="/srv", port=3000, env=env)
         change = self.one.update(lambda document: document.with_app("big", app))
@@ -246,7 +244,7 @@ class TwoMachines(TestCase):
         self.assertNotIn("big", self.one.document.apps)
 
     async def test_newer_version(self):
-        """What an older ood does not understand, it neither uses nor overwrites."""
+        """A document with unknown keys from a newer ood is neither used nor overwritten."""
         values = self.etcds.values_of("two")
         new = zlib.compress(msgspec.json.encode({"schema": 1, "settings": {"novelty": 1}}))
         await values.change({DOCUMENT: new})
@@ -256,13 +254,13 @@ class TwoMachines(TestCase):
             self.assertEqual([*store.document.apps], ["x"])
 
     async def test_refused(self):
-        """A change that is refused on one machine changes nothing on either."""
+        """A change that raises leaves both machines unchanged."""
         before = self.one.document
         await self.assertFailure(self.one.update(refuse), Exception)
         self.assertEqual((self.one.document, self.two.document), (before, before))
 
     async def test_damaged_copy(self):
-        """Without its notes, a machine takes the others' document."""
+        """If last-shared.json is corrupt, a machine adopts the cluster's document."""
         await self.etcds.stop_values("two")
         (self.home("two") / "last-shared.json").write_text("{")
         (self.home("two") / "config.json").write_bytes(encode(Document()))

@@ -1,4 +1,4 @@
-"""The file store: nothing is lost, nothing half-applied."""
+"""The file store: updates are durable and atomic."""
 
 import os
 import stat
@@ -26,7 +26,7 @@ SAMPLES = {
     "missing-comma": 'line 10, column 28: a comma is missing here, before "env"',
     "smartquotes": "line 10, column 7: “ is a typographic quote",
 }
-"""Files as people save them, each with its fault."""
+"""Sample files as editors save them, each with the expected error, if any."""
 
 
 def at_once(function):
@@ -40,8 +40,6 @@ def with_port(port):
 
 
 class Documents(SynchronousTestCase):
-    """What is written is what is read."""
-
     def test_round_trip(self):
         """A document survives encoding and decoding unchanged."""
         app = App(cwd="/srv/x", port=3001, env={"A": "1"}, instances="max", running=True)
@@ -64,7 +62,7 @@ class OnDisk(SynchronousTestCase):
         return FileStore(HOME, at_once, disk)
 
     def test_power_cut_at_every_step(self):
-        """Whatever step the power is cut at, the old or the new document is found."""
+        """After a power cut at any step, the store has either the old or the new document."""
         outcomes = set()
         for cut_at in range(1, 40):
             disk = Disk()
@@ -85,7 +83,7 @@ class OnDisk(SynchronousTestCase):
         self.assertEqual(outcomes, {1, 2})
 
     def test_acknowledged_is_durable(self):
-        """After update() has fired a power cut loses nothing."""
+        """A completed update survives a power cut."""
         disk = Disk()
         self.successResultOf(self.store(disk).update(with_port(7)))
         for later in disk.after_power_cut():
@@ -108,14 +106,14 @@ class OnDisk(SynchronousTestCase):
             self.assertEqual(store.document.settings.http_port, 1)
             self.assertEqual(self.store(disk).document.settings.http_port, 1)
             self.assertEqual(told, [])
-            # and the next change works
+            # The next update succeeds.
             self.successResultOf(store.update(with_port(3)))
             self.assertEqual(self.store(disk).document.settings.http_port, 3)
         else:
             self.fail("no update ran to its end")
 
     def test_full_disk_costs_the_oldest_version(self):
-        """A change on a full disk takes the oldest version's room, as long as some are left."""
+        """On a full disk, the oldest versions are deleted to make room, down to a minimum."""
         disk = Disk()
         store = self.store(disk)
         versions = VERSIONS_KEPT_FULL + 2
@@ -132,7 +130,7 @@ class OnDisk(SynchronousTestCase):
         self.assertEqual(self.store(disk).document.settings.http_port, 92)
 
     def test_change_that_need_not_last(self):
-        """It holds on a full disk, too, and is written with the next update that finds room."""
+        """With ``must_last=False``, a change applies on a full disk and is saved later."""
         disk = Disk()
         store = self.store(disk)
         self.successResultOf(store.update(with_port(1)))
@@ -151,7 +149,7 @@ class OnDisk(SynchronousTestCase):
         self.assertEqual(self.store(disk).document.settings.http_port, 2)
 
     def test_few_versions_are_kept_on_a_full_disk(self):
-        """The last versions are not given up for a change."""
+        """The most recent versions are never deleted to make room."""
         disk = Disk()
         store = self.store(disk)
         for port in range(1, VERSIONS_KEPT_FULL + 2):
@@ -162,7 +160,7 @@ class OnDisk(SynchronousTestCase):
         self.assertEqual(set(disk.names_now), before)
 
     def test_damaged_document_is_refused_and_left_alone(self):
-        """A damaged or newer document is an error that names it; nothing is written."""
+        """A corrupt or newer document causes an error that names the file. Nothing is written."""
         for content in (b"{", b"[]", b'{"schema": 99}', b'{"apps": {"x": {"cwd": 3}}}', b"\xff"):
             disk = Disk({CONFIG: [content]})
             error = self.assertRaises(StoreError, self.store, disk)
@@ -172,14 +170,12 @@ class OnDisk(SynchronousTestCase):
 
 
 class Conformance(StoreTests, TestCase):
-    """It is a store like others."""
-
     async def open(self):
         return FileStore(self.home, at_once)
 
 
 class EditedByHand(SynchronousTestCase):
-    """Somebody writes into the file while the service runs."""
+    """Manual edits of config.json."""
 
     def setUp(self):
         self.home = Path(self.mktemp())
@@ -189,7 +185,7 @@ class EditedByHand(SynchronousTestCase):
         self.successResultOf(self.store.update(with_port(1)))
 
     def test_samples(self):
-        """What editors save is read; a fault has its line, its column and its cause."""
+        """Valid samples are loaded, and errors give the line, column and cause."""
         for name, words in SAMPLES.items():
             with self.subTest(name):
                 content = (DIRECTORY / f"config-{name}.json").read_bytes()
@@ -205,7 +201,7 @@ class EditedByHand(SynchronousTestCase):
 
 
 class OnFileSystem(SynchronousTestCase):
-    """The same store over real files."""
+    """The store on a real file system."""
 
     def setUp(self):
         self.home = Path(self.mktemp())
@@ -213,7 +209,7 @@ class OnFileSystem(SynchronousTestCase):
         self.store = FileStore(self.home, at_once)
 
     def test_last_versions_are_kept(self):
-        """The last twenty documents before the present one can be put back."""
+        """The twenty previous versions of the document are kept."""
         for port in range(1, VERSIONS_KEPT + 6):
             self.successResultOf(self.store.update(with_port(port)))
         versions = sorted((self.home / "versions").iterdir())
@@ -224,7 +220,7 @@ class OnFileSystem(SynchronousTestCase):
         self.assertEqual(again.document, self.store.document)
 
     def test_only_the_owner_reads_it(self):
-        """Environment variables hold secrets: mode 0600 whatever the umask."""
+        """The file has mode 0600 regardless of the umask, because it can hold secrets."""
         previous = os.umask(0)
         self.addCleanup(os.umask, previous)
         self.successResultOf(self.store.update(with_port(1)))
@@ -232,7 +228,7 @@ class OnFileSystem(SynchronousTestCase):
         self.assertEqual(mode, 0o600)
 
     def test_what_can_not_be_read(self):
-        """A document that is no file is an error that says what to look at."""
+        """An unreadable config.json causes an error with the reason and a hint."""
         (self.home / "config.json").mkdir()
         error = self.assertRaises(StoreError, FileStore, self.home, at_once)
         self.assertIn("Is a directory", error.message)
