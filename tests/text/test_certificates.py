@@ -1,4 +1,4 @@
-"""Certificates and keys in every form that CAs, Windows and copying by hand give them."""
+"""Certificates and keys in the formats that CAs, Windows and copy-and-paste produce."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class FormsCase(TestCase):
 
 
 def saved(pem: bytes) -> dict[str, bytes]:
-    """Return PEM as editors, mail and the clipboard leave it."""
+    """Return variants of a PEM file as editors, mail and the clipboard alter it."""
     text = pem.decode()
     return {
         "CRLF": text.replace("\n", "\r\n").encode(),
@@ -57,10 +57,8 @@ def saved(pem: bytes) -> dict[str, bytes]:
 
 
 class ReadTests(FormsCase):
-    """What is read."""
-
     def test_certificates(self) -> None:
-        """The chain is the same in whatever form it comes."""
+        """The same certificates are read from every format."""
         forms = saved(self.pem) | {
             "PKCS#7": pkcs7.serialize_certificates(self.certificates, DER),
             "PKCS#7 as PEM": pkcs7.serialize_certificates(self.certificates, PEM),
@@ -76,7 +74,7 @@ class ReadTests(FormsCase):
                 self.assertEqual(read_certificates(content), self.chain[:1])
 
     def test_keys(self) -> None:
-        """So is the key."""
+        """The same key is read from every format."""
         forms = saved(self.key) | {
             "DER": self.private.private_bytes(DER, PKCS8, PLAIN),
             "old PEM": self.private.private_bytes(PEM, OLD, PLAIN),
@@ -89,7 +87,7 @@ class ReadTests(FormsCase):
                 self.assertEqual(read_key(content), self.key)
 
     def test_locked(self) -> None:
-        """A password is wanted, a wrong one is told from a fault, and the right one opens it."""
+        """Missing and wrong passwords get distinct errors, and the right one decrypts the key."""
         forms = {
             "PEM": self.private.private_bytes(PEM, PKCS8, LOCKED),
             "old PEM": self.private.private_bytes(PEM, OLD, LOCKED),
@@ -109,10 +107,8 @@ class ReadTests(FormsCase):
 
 
 class RefusedTests(FormsCase):
-    """What is not there is called what it is."""
-
     def test_certificates(self) -> None:
-        """Each with its cause."""
+        """The error for a file without a usable certificate says what the file contains."""
         request = b"-----BEGIN CERTIFICATE REQUEST-----\nMA==\n-----END CERTIFICATE REQUEST-----\n"
         damaged = b"-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n"
         for content, words in (
@@ -130,7 +126,7 @@ class RefusedTests(FormsCase):
                 read_certificates(content)
 
     def test_keys(self) -> None:
-        """Each with its cause."""
+        """The error for a file without a usable key says what the file contains."""
         ssh = self.private.private_bytes(PEM, OPENSSH, PLAIN)
         public = self.private.public_key().public_bytes(
             PEM, serialization.PublicFormat.SubjectPublicKeyInfo

@@ -1,4 +1,4 @@
-"""Every kind of file that people bring, saved in each ordinary way: the result is the same."""
+"""Every kind of input file is read the same in all common encodings and line endings."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ APP = '{\n  "cwd": "/srv/käse",\n  "env": {"GREETING": "Grüße aus Köln"}\n}\
 
 
 def _request(path: Path) -> Any:
-    """Return a request that carries a file."""
+    """Return a fake request whose body is the file's content."""
     return SimpleNamespace(
         content=io.BytesIO(path.read_bytes()), getHeader=lambda _: "application/json"
     )
@@ -76,10 +76,8 @@ INPUTS: dict[str, tuple[str, Callable[[Path], object]]] = {
 
 
 class InputTests(SynchronousTestCase):
-    """One row for each input."""
-
     def test_saved_in_every_way(self) -> None:
-        """Neither the encoding nor the line ends change what is read."""
+        """Neither the encoding nor the line endings affect the result."""
         for name, (text, read) in INPUTS.items():
             path = Path(self.mktemp()) / name
             path.parent.mkdir()
@@ -94,7 +92,7 @@ class InputTests(SynchronousTestCase):
                     self.assertEqual(read(path), wanted, f"{name} in {encoding}, as on {system}")
 
     def test_typed(self) -> None:
-        """A password on standard input is the text that it is in a file."""
+        """A password on stdin is decoded the same way as one in a file."""
         for encoding in ENCODINGS:
             for end in LINE_ENDS.values():
                 typed = io.BytesIO(f"Grüße{end}".encode(encoding))

@@ -1,6 +1,6 @@
-"""What people wrote is read in one place; a reader that goes its own way is found here.
+"""Static checks that all user-written text goes through the shared decoding code.
 
-Who decodes JSON by himself is found by ruff (``ood/ruff.toml``).
+Direct JSON decoding is caught by ruff (``ood/ruff.toml``).
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from unittest import TestCase
 SOURCE = Path(__file__).parents[2] / "ood"
 
 READERS = re.compile(rb"stdin\.|read_text|write_text|open\(|subprocess")
-"""What a file has that decodes texts; the others are not looked at."""
+"""Only source files that match this pattern can decode text, so the rest are skipped."""
 
 
 @cache
 def calls() -> tuple[tuple[str, int, str, ast.Call], ...]:
-    """Return the calls in ood that may decode: module, line, and what is called."""
+    """Return module, line, callee and AST node for the calls in files that may decode text."""
     sources = ((path, path.read_bytes()) for path in sorted(SOURCE.rglob("*.py")))
     return tuple(
         (str(path.relative_to(SOURCE)), node.lineno, ast.unparse(node.func), node)
@@ -31,16 +31,14 @@ def calls() -> tuple[tuple[str, int, str, ast.Call], ...]:
 
 
 class OneWayTests(TestCase):
-    """Where ood decodes."""
-
     def test_standard_input(self) -> None:
-        """Standard input goes through ood.cli.input: its encoding is not the terminal's."""
+        """Only ood.cli.input reads stdin, as piped input needn't use the terminal's encoding."""
         readers = (".stdin.read", ".stdin.readline", ".stdin.buffer.read", ".stdin.buffer.readline")
         found = {module for module, _, called, _ in calls() if called.endswith(readers)}
         self.assertEqual(found, {"cli/input.py"})
 
     def test_locale(self) -> None:
-        """No text is read or written as the locale of the moment has it."""
+        """No text I/O depends on the locale's encoding."""
         found = [
             f"{module}:{line}"
             for module, line, called, call in calls()
@@ -50,7 +48,7 @@ class OneWayTests(TestCase):
 
 
 def _encodes(called: str, call: ast.Call) -> bool:
-    """Tell whether a call takes the locale's encoding, if none is named."""
+    """Return whether a call defaults to the locale's encoding."""
     words = [one.value for one in call.args if isinstance(one, ast.Constant)]
     if called.endswith(".read_text"):
         return not call.args

@@ -1,4 +1,4 @@
-"""Text as editors save it, and JSON as people write it: each spelling with its result."""
+"""Encoding detection, and parsing of hand-written JSON."""
 
 from __future__ import annotations
 
@@ -72,45 +72,41 @@ SAMPLE_FAULTS = {
 
 
 class EncodingTests(TestCase):
-    """What bytes say."""
-
     def test_every_encoding(self) -> None:
-        """The text is the same in whatever encoding an editor saved it."""
+        """Every supported encoding decodes to the same text."""
         for encoding in ENCODINGS:
             with self.subTest(encoding):
                 self.assertEqual(decode(TEXT.encode(encoding)), TEXT)
 
     def test_refused(self) -> None:
-        """What can't be told is refused with its place, not guessed."""
+        """An ambiguous or corrupt encoding is rejected with its position instead of guessed."""
         for data, words in REFUSED:
             with self.subTest(words), self.assertRaises(TextError) as caught:
                 decode(data)
             self.assertIn(words, str(caught.exception))
 
     def test_line(self) -> None:
-        """A password is its line, without what editors add."""
+        """A password file is decoded without its BOM or line ending."""
         for name, password in (("password-bom.txt", "geheim"), ("password-latin1.txt", "Müller")):
             self.assertEqual(decode_line((SAMPLES / name).read_bytes()), password)
 
 
 class JsonTests(TestCase):
-    """JSON by hand."""
-
     def test_read(self) -> None:
-        """Comments and commas that leave no doubt are read."""
+        """Comments and trailing commas are accepted."""
         for text, value in READ:
             with self.subTest(text):
                 self.assertEqual(parse_json(text), value)
 
     def test_faults(self) -> None:
-        """Every fault is named with its place and what was expected."""
+        """Every syntax error is reported with its position and cause."""
         for text, words in FAULTS:
             with self.subTest(text[:40]), self.assertRaises(TextError) as caught:
                 parse_json(text)
             self.assertTrue(str(caught.exception).startswith(words), caught.exception)
 
     def test_samples(self) -> None:
-        """Files as editors save them give their value, or the place of their fault."""
+        """Each sample file either parses or reports the position of its error."""
         for path in sorted(SAMPLES.glob("*.json")):
             with self.subTest(path.name):
                 if path.name in SAMPLE_FAULTS:
@@ -121,13 +117,13 @@ class JsonTests(TestCase):
                     self.assertIsInstance(parse_json(path.read_bytes()), dict)
 
     def test_same_as_json(self) -> None:
-        """A comment changes nothing of what plain JSON says."""
+        """Adding a comment doesn't change how standard JSON is parsed."""
         value = {"a": [1, -2.5, 'ü\n\\ " 😀', {}, []], "b": {"c": None, "d": False}}
         for text in (json.dumps(value), json.dumps(value, ensure_ascii=False, indent=2)):
             self.assertEqual(parse_json(f"{text} // end"), value)
 
     def test_positions(self) -> None:
-        """Keys are found by their path, also in lists."""
+        """Key positions are indexed by path, including inside lists."""
         found = positions('{"a": {"b.c": 1,\n "d": [5, {"e": 2}]}}')
         self.assertEqual(found["a.b.c"], (1, 8))
         self.assertEqual(found["a.d.1.e"], (2, 12))
