@@ -1,4 +1,4 @@
-"""How long it takes until a new server serves all sites of one that is lost.
+"""Time to restore all sites of a lost server on a new one.
 
 python benchmarks/backups/run.py [--sites 10] [--megabytes 1000] [--json]
 """
@@ -29,12 +29,12 @@ require('http').createServer((question, answer) => {
   answer.end(String(bytes));
 }).listen(process.env.PORT);
 """
-"""Answers with the size of what the site has written."""
+"""An app that responds with the total size of its data files."""
 FILE_BYTES = 1 << 20
 
 
 def make_sites(service: RunningOod, count: int, size: int) -> None:
-    """Add sites with releases, and let each have files of its own."""
+    """Add sites that have a release and ``size`` bytes of data each."""
     source = service.directory / "source"
     source.mkdir()
     (source / "server.js").write_text(SERVER)
@@ -49,20 +49,20 @@ def make_sites(service: RunningOod, count: int, size: int) -> None:
 
 
 def remove_sites(service: RunningOod, count: int) -> None:
-    """Leave no site behind, nor its user."""
+    """Delete the sites and their system users."""
     for number in range(count):
         service.ood("delete", f"site{number}", "--purge")
 
 
 def answers(service: RunningOod, count: int, size: int) -> bool:
-    """Whether all sites answer, with all that they had."""
+    """Return whether every site responds and has all of its data."""
     expected = str(size // FILE_BYTES * FILE_BYTES)
     hosts = (f"site{number}.localhost" for number in range(count))
     return all(get(service.http_port, host).body.decode() == expected for host in hosts)
 
 
 def measure(count: int, size: int) -> dict[str, float]:
-    """Return the seconds that each part takes."""
+    """Return the duration of each phase in seconds."""
     with tempfile.TemporaryDirectory(prefix="ood-place-") as directory:
         place, key = f"{directory}/backups", Path(directory, "key")
         with RunningOod() as old:

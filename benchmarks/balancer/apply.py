@@ -1,9 +1,9 @@
-"""How fast services get into the kernel, beside ``ipvsadm -R``, in user-mode Linux.
+"""Time to load services into the kernel, compared with ``ipvsadm -R``, in user-mode Linux.
 
     python -m benchmarks.balancer.apply [--services 200] [--servers 5]
 
-The goal is a seventh of ipvsadm's time.  One guest runs both, in turns; every
-round begins with an empty table, and the table is compared in the end.
+The goal is a seventh of ipvsadm's time. One guest runs both alternately. Every round starts with an
+empty table, and the resulting tables are compared.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def as_ipvsadm(wanted):
 
 
 def take(deferred):
-    """Return a result; the clock stands still, so large plans are pushed on by hand."""
+    """Return a list that receives the result. For large plans the caller must advance the clock."""
     got = []
     deferred.addBoth(got.append)
     return got

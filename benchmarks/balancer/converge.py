@@ -1,10 +1,9 @@
-"""How much processor time it takes to converge 10,000 servers, natively.
+"""CPU time to converge 10,000 servers, measured natively.
 
     python -m benchmarks.balancer.converge [--services 2000] [--servers 5]
 
-The fake kernel answers, and its own work is subtracted: it is what the real
-kernel would do.  The goal is a second for the whole of it: validating the
-document, reading the table, comparing and applying.
+A fake kernel stands in for the real one, so its CPU time is subtracted. The goal is one second in
+total for validating the document, reading the table, comparing and applying.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ ROUNDS = 3
 
 
 class TimedKernel(FakeKernel):
-    """Counts the time that the kernel's part takes."""
+    """A fake kernel that records its own CPU time."""
 
     spent = 0.0
 
@@ -38,7 +37,7 @@ class TimedKernel(FakeKernel):
 
 
 def timed(kernel, work):
-    """Return what ``work`` returns, and the seconds it took without the kernel's."""
+    """Return the result of ``work`` and its CPU time, excluding the fake kernel's."""
     kernel.spent = 0.0
     began = time.process_time()
     value = work()

@@ -1,12 +1,11 @@
-"""The userspace TCP relay beside HAProxy and nginx's stream module, in one run.
+"""The userspace TCP relay compared with HAProxy and nginx's stream module.
 
     python -m benchmarks.balancer.relay [--rounds 3] [--seconds 3]
 
-Each proxy has one thread and relays to the same servers: one that pours bytes
-(throughput) and nginx (connections a second, asked by ``ab`` without
-keep-alive).  Rounds alternate between the proxies, so that a busy machine
-disturbs all of them alike; the median of the rounds counts.  Goals: throughput
-at least 0.8 times, connections a second at least 0.5 times HAProxy's.
+Each proxy has one thread and relays to the same two servers: an endless byte stream (throughput)
+and nginx (connections per second, from ``ab`` without keep-alive). Rounds alternate between the
+proxies so that background load affects them equally, and the median is reported. The goals are at
+least 0.8 times HAProxy's throughput and 0.5 times its connection rate.
 """
 
 from __future__ import annotations
@@ -107,7 +106,7 @@ http {{
 
 
 class Processes:
-    """What the benchmark started, and ends by itself."""
+    """Child processes that the benchmark must stop."""
 
     def __init__(self):
         self.running = []
@@ -144,7 +143,7 @@ def wait_for(port):
 
 
 def throughput(port, seconds):
-    """Return bytes a second over several connections; the reader does not even copy."""
+    """Return bytes per second over several connections."""
     total = [0] * STREAMS
     ended = []
     until = time.monotonic() + seconds
@@ -152,7 +151,7 @@ def throughput(port, seconds):
     def drink(index):
         with socket.create_connection(("127.0.0.1", port)) as client:
             while time.monotonic() < until:
-                # the kernel throws the bytes away: the reader costs next to nothing
+                # MSG_TRUNC discards the bytes in the kernel, so reading is almost free.
                 size = LIBC.recv(client.fileno(), None, CHUNK_BYTES, socket.MSG_TRUNC)
                 if size <= 0:
                     ended.append(port)
@@ -170,7 +169,7 @@ def throughput(port, seconds):
 
 
 def connections(port):
-    """Return connections a second."""
+    """Return connections per second."""
     done = subprocess.run(
         [
             "ab",

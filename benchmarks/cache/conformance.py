@@ -30,7 +30,7 @@ from tests.support.ports import free_ports  # noqa: E402
 
 HERE = Path(__file__).parent
 RUN_SECONDS = 900
-"""The suite waits for responses to become stale."""
+"""Generous, because the suite waits for responses to become stale."""
 STOP_SECONDS = 10
 ENVIRONMENT = {**os.environ, "PATH": f"{os.environ['PATH']}:/usr/sbin"}
 RESULTS = {
@@ -38,12 +38,12 @@ RESULTS = {
     "optimal": ("pass", "optional_fail"),
     "check": ("yes", "no"),
 }
-"""By kind of test, the good and the bad result; others depend on a test that failed."""
+"""The good and bad result for each kind of test. Other results mean that a prerequisite failed."""
 
 
 @contextmanager
 def running(command: list[str], port: int, **more: str) -> Iterator[None]:
-    """Run a server until it is not needed any more."""
+    """Run a server for the duration of the block."""
     process = subprocess.Popen(
         command,
         env={**ENVIRONMENT, **more},
@@ -79,7 +79,7 @@ def nginx(origin: int, directory: Path) -> Iterator[int]:
 
 @contextmanager
 def varnish(origin: int, directory: Path) -> Iterator[int]:
-    """Run Varnish with the options that the suite's own Docker image has."""
+    """Run Varnish with the options from the suite's Docker image."""
     (port,) = free_ports(1)
     options = "-F -j none -p default_ttl=0 -p default_grace=0 -p default_keep=3600 -s malloc,64M"
     path = directory / "varnish"
@@ -101,7 +101,7 @@ SIDES = {"ood": ood, "nginx": nginx, "varnish": varnish}
 
 
 def run(name: str, suite: Path, only: str) -> dict[str, Any]:
-    """Run the suite against one cache, with a server of its own behind it."""
+    """Run the suite against one cache, with a fresh origin server."""
     (origin,) = free_ports(1)
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ood-bench-")))
@@ -124,7 +124,7 @@ def run(name: str, suite: Path, only: str) -> dict[str, Any]:
 
 
 def table(results: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return the numbers of results as Markdown."""
+    """Return the result counts as a Markdown table."""
     lines = [f"| | {' | '.join(results)} |", "|---" * (len(results) + 1) + "|"]
     for kind, (good, bad) in RESULTS.items():
         cells = []

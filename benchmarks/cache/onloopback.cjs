@@ -1,4 +1,4 @@
-// Has the suite's server listen on loopback only; it takes any address by itself.
+// Makes the suite's server listen on loopback only; by default it listens on all addresses.
 const { Server } = require('node:net')
 
 const listen = Server.prototype.listen

@@ -22,5 +22,5 @@ for (const { tests } of chosen) {
     found[id] = { kind, result, name, why: results[id] === true ? '' : results[id][1] }
   }
 }
-// Connections that caches keep open would hold this process.
+// Connections that caches keep open would keep this process alive.
 process.stdout.write(`${JSON.stringify(found)}\n`, () => process.exit())

@@ -1,11 +1,11 @@
-"""Random failures of a cluster's machines and network, under visitors of its floating address.
+"""Inject random machine and network failures while a client polls a cluster's floating address.
 
     python benchmarks/cluster/failures.py [--seconds 600] [--machines 5] [--seed 1]
 
-Each failure is mended before the next one. Afterwards all machines must agree: on who has the
-address, and on a setting that was changed all the time on any of them. If they don't, what each of
-them knows and logged last is printed, and the status is 1; so it is if visitors found no site for
-more than 5 s. The same seed repeats the same kinds of failures.
+Each failure is repaired before the next. The machines must then agree on the owner of the address
+and on a setting that is changed, on a random machine, during every failure. If they don't, each
+machine's state and recent log are printed and the exit status is 1. It is also 1 if the site was
+unreachable for more than 5 s. The same seed repeats the same kinds of failures.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ from tests.support.vrrp import ADDRESS, has_address  # noqa: E402
 
 SITE = "site"
 PAUSE_SECONDS_MAX = 5.0
-"""Longest time that visitors may find no site."""
+"""Longest acceptable outage."""
 ANSWER_SECONDS = 1.0
-"""Patience of a visitor, who then tries again."""
+"""Client timeout before a retry."""
 BETWEEN_SECONDS = 0.05
 FAILURE_SECONDS = (3.0, 12.0)
-"""How long a failure lasts: too short for another machine to take over, or long enough."""
+"""Range of failure durations, from too short for a failover to long enough for one."""
 OTHERS_PART = 0.5
-"""Part of the failures that may hit any machine; the others hit the one with the address."""
+"""Fraction of failures that hit a random machine. The rest hit the owner of the address."""
 SETTLED_SECONDS = 120.0
-"""Time until all machines agree again, on a computer that is busy with all of them."""
+"""Time allowed for the machines to agree again, given that they all share one host."""
 LOG_LINES = 60
-"""Last lines of each log that are printed if they don't."""
+"""Lines printed from the end of each log when the machines disagree."""
 
 
 class Visitor(threading.Thread):
-    """Asks for the site all the time, each time on a new connection.
+    """Polls the site, with a new connection for each request.
 
-    :ivar pause: the longest time without an answer since :meth:`begin`.
+    :ivar pause: the longest time without a response since :meth:`begin`.
     """
 
     def __init__(self, machines: Machines) -> None:
@@ -83,9 +83,9 @@ class Visitor(threading.Thread):
 
 
 class Failures:
-    """Breaks one thing after the other.
+    """Injects one failure at a time.
 
-    :ivar changes: how many changes of the setting were confirmed.
+    :ivar changes: number of confirmed changes to the setting.
     """
 
     def __init__(self, machines: Machines, seed: int) -> None:
@@ -104,7 +104,7 @@ class Failures:
         self.changes = 0
 
     def next(self) -> str:
-        """Break something for a while, and mend it; return what it was."""
+        """Inject a failure, repair it after a while, and return its description."""
         what, mend = self._random.choice(self._kinds)()
         until = time.monotonic() + self._random.uniform(*FAILURE_SECONDS)
         machines = [one for one in self._machines.values() if one.running]
@@ -114,7 +114,7 @@ class Failures:
         return what
 
     def _any(self) -> Machine:
-        """Return the machine that has the address, or one at random, which may be the same."""
+        """Pick either the owner of the address or a random machine."""
         machines = [*self._machines] if self._random.random() < OTHERS_PART else self._having()
         return self._machines[self._random.choice(machines)]
 
@@ -154,10 +154,10 @@ class Failures:
         self._machines.part(names[:size], names[size:])
         return f"{' '.join(sorted(names[:size]))} are cut off", self._machines.heal
 
-    # -- what all machines must agree on
+    # -- state that all machines must agree on
 
     def _change(self, machine: Machine) -> None:
-        """Change the setting on a machine, which may refuse."""
+        """Try to change the setting on a machine. The machine may refuse."""
         self._attempts += 1
         value = str(self._attempts)
         if machine.run("config", "--app", SITE, "--set", "hsts", value).returncode == 0:
@@ -165,7 +165,7 @@ class Failures:
             self.changes += 1
 
     def agree(self) -> None:
-        """Wait until all machines answer, and know the same; fail if a change was lost."""
+        """Wait until all machines are reachable and agree. Fail if a confirmed change was lost."""
         for machine in self._machines.values():
             sees = partial(machine.sees, *self._machines)
             wait_until(sees, f"{machine.name} sees all machines", SETTLED_SECONDS)
@@ -175,7 +175,7 @@ class Failures:
         wait_until(lambda: len(self._having()) == 1, "one has the address", SETTLED_SECONDS)
 
     def tell(self) -> None:
-        """Print what each machine knows, and what it and its etcd logged last."""
+        """Print each machine's view of the cluster and the end of its ood and etcd logs."""
         for machine in self._machines.values():
             known = machine.run("cluster")
             etcd = (machine.home / "cluster/etcd/etcd.log").read_text(errors="replace")
@@ -193,7 +193,7 @@ class Failures:
 
 
 def begin(machines: Machines, directory: Path) -> None:
-    """Make a cluster that has a site and the address."""
+    """Create a cluster with a site and a floating address."""
     (directory / "index.html").write_text("hello")
     directory.chmod(0o755)
     machines.start()

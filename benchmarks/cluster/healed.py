@@ -1,9 +1,9 @@
-"""How long visitors go to the wrong machine after a parted network has healed.
+"""How long clients reach the wrong machine after a network partition heals.
 
     python benchmarks/cluster/healed.py [--rounds 6] [--json]
 
-Two machines have keepalived with ood's configuration, and both the floating address while they are
-parted. ``benchmarks/README.md`` says how to read the figures.
+Two machines run keepalived with ood's configuration, and both hold the floating address during the
+partition. ``benchmarks/README.md`` explains the figures.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from tests.support.vrrp import FloatingName  # noqa: E402
 
 REFRESH = f"vrrp_garp_master_refresh {GARP_SECONDS}"
 CONFIGURATIONS = {"repeated": ("", ""), "once": (REFRESH, "")}
-"""What differs from ood's configuration: whether the address is announced again and again."""
+"""Edits to ood's configuration: with and without repeated gratuitous ARP."""
 KEEPS, LOSES = "server1", "server2"
 QUIET_SECONDS = 5.0
-"""So long everybody has to go to the right machine."""
+"""A round ends once all requests have reached the right machine for this long."""
 
 
 def measure(floating: FloatingName, machines: Machines) -> float:
-    """Return the seconds from the end of a split to the last visitor who was led astray."""
+    """Return the seconds from the end of a partition to the last misdirected request."""
     machines.part({KEEPS}, {LOSES})
     wait_until(lambda: floating.answering() == LOSES, "a visitor goes to the other machine")
     machines.heal()

@@ -1,9 +1,9 @@
-"""What each further machine of a cluster costs, with few apps and with many.
+"""Cost of each additional machine in a cluster, with few apps and with many.
 
     python benchmarks/cluster/run.py [--apps 30,300] [--machines 1,3,7] [--json]
 
-The machines are network namespaces, each with an ood and an etcd of its own.
-``benchmarks/README.md`` says how to read the figures.
+The machines are network namespaces, each with its own ood and etcd. ``benchmarks/README.md``
+explains the figures.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ ROUNDS = 20
 COMMANDS = 5
 IDLE_SECONDS = 10
 ALONE = 0
-"""In place of a number of machines: one that is in no cluster."""
+"""The cluster size that stands for a standalone machine."""
 PROGRAM = "program"
 """The app that has a worker on each machine."""
 FIRST_HSTS = 1_000_000
-"""Neither this number nor those after it are anywhere else in ``config.json``."""
+"""This number and its successors appear nowhere else in ``config.json``."""
 UNITS = {"took": "ms", "idle": "% CPU", "memory": "MiB"}
-"""By the last word of a figure's name; all others are milliseconds of processor time."""
+"""Units by the last word of a figure's name. The default is milliseconds of CPU time."""
 
 Figures = dict[str, float]
 Case = tuple[int, int]
@@ -49,10 +49,10 @@ Case = tuple[int, int]
 
 
 class Cluster:
-    """Machines that come into a cluster one after the other.
+    """A cluster that machines join one at a time.
 
-    :ivar first: the one that is asked.
-    :ivar members: those that run.
+    :ivar first: the machine that receives the API requests.
+    :ivar members: the running machines.
     """
 
     def __init__(self, machines: Machines, apps: int) -> None:
@@ -65,7 +65,7 @@ class Cluster:
         self.first.add_script(PROGRAM, SERVER)
 
     def grow(self, size: int) -> None:
-        """Return when ``size`` machines run all apps."""
+        """Add machines until ``size`` of them run all apps."""
         if size == ALONE:
             return
         if not etcd_of(self.first):
@@ -82,7 +82,7 @@ class Cluster:
         wait_until(self._program_runs, "all machines run the program")
 
     def _run_everywhere(self) -> None:
-        """Bind no app to the first machine: all of them see its files."""
+        """Unpin the apps from the first machine. All machines can see its files."""
         file = self.first.home / "config.json"
         document = json.loads(file.read_text())
         for app in document["apps"].values():
@@ -95,14 +95,14 @@ class Cluster:
         return [one["state"] for one in workers] == ["online"] * len(self.members)
 
     def ask(self, path: str, body: str = "") -> bytes:
-        """Ask the first machine's API, or change something if there is a body."""
+        """Send the first machine's API a GET, or a PATCH if there is a body."""
         token = (self.first.home / "api-token").read_text().strip()
         port = self.first.api_port
         with self.first.network():
             return fetch(port, f"127.0.0.1:{port}", path, token, body)
 
     def change(self) -> None:
-        """Change an app; return when every machine has that in force."""
+        """Change an app and wait until every machine has applied the change."""
         number = next(self._numbers)
         self.ask("/api/v1/apps/app0", json.dumps({"hsts": number}))
         for machine in self.members:
@@ -110,35 +110,35 @@ class Cluster:
 
 
 def has_written(machine: Machine, text: str) -> bool:
-    """Tell whether a machine's configuration has ``text``, without asking its ood."""
+    """Return whether a machine's ``config.json`` contains ``text``, without using its API."""
     return text in (machine.home / "config.json").read_text()
 
 
 def etcd_of(machine: Machine) -> list[psutil.Process]:
-    """Return the etcd of a machine; alone it has none."""
+    """Return a machine's etcd process. A standalone machine has none."""
     return [one for one in psutil.Process(machine.pid).children() if one.name() == "etcd"]
 
 
 def most_memory(processes: Iterable[psutil.Process]) -> float:
-    """Return the memory of the largest process."""
+    """Return the RSS of the largest process in MiB."""
     return max((one.memory_info().rss for one in processes), default=0) / MEBIBYTE
 
 
 def commands_seconds() -> float:
-    """Return the processor time of all commands that have ended."""
+    """Return the CPU time of all finished child processes."""
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime
 
 
 def idle_shares(*meters: Meter) -> list[float]:
-    """Return how much of a processor each of them takes while nothing is asked for."""
+    """Return the fraction of a CPU that each meter's processes use while idle."""
     before = [one.seconds() for one in meters]
     elapsed = milliseconds(lambda: time.sleep(IDLE_SECONDS)) / 1000
     return [(one.seconds() - used) / elapsed for one, used in zip(meters, before, strict=True)]
 
 
 def measure(cluster: Cluster) -> Figures:
-    """Return the figures of a cluster as it is now."""
+    """Measure the cluster at its current size."""
     oods = [one for machine in cluster.members for one in own_processes(machine.pid)]
     etcds = [one for machine in cluster.members for one in etcd_of(machine)]
     meter = Meter(*oods, *etcds)
@@ -157,7 +157,7 @@ def measure(cluster: Cluster) -> Figures:
     ood_share, etcd_share = idle_shares(Meter(*oods), Meter(*etcds))
     figures: Figures = {}
     for name, each in times.items():
-        # On a busy machine it takes longer, and what goes on all the time would count for more.
+        # Subtract idle CPU use, which would count for more when a busy host slows the work down.
         figures[name] = used[name] - statistics.mean(each) * (ood_share + etcd_share)
         figures[f"{name} took"] = statistics.median(each)
     return {
@@ -171,7 +171,7 @@ def measure(cluster: Cluster) -> Figures:
 
 
 def measure_command(machine: Machine) -> Figures:
-    """Return what ``ood status`` takes as a command, with Python's start."""
+    """Measure the ``ood status`` command, including Python's startup."""
     before = commands_seconds()
     times = [milliseconds(lambda: machine.ood("status")) for _ in range(COMMANDS)]
     used = (commands_seconds() - before) * 1000 / COMMANDS
@@ -192,9 +192,9 @@ def measure_all(apps: int, sizes: list[int]) -> Iterator[tuple[Case, Figures]]:
 
 
 def too_much(results: dict[Case, Figures]) -> Iterator[str]:
-    """Yield what grows faster than the number of apps, or of other machines.
+    """Yield the figures that grow faster than the number of apps or peers.
 
-    Durations are left out: they depend on what else the computer does.
+    Wall-clock durations are skipped because they depend on the host's load.
     """
     for (one, few), (other, many) in itertools.combinations(results, 2):
         more_apps, more_machines = few == many, one == other and few > 1
@@ -209,7 +209,7 @@ def too_much(results: dict[Case, Figures]) -> Iterator[str]:
 
 
 def numbers(text: str) -> list[int]:
-    """Return the numbers in a list such as ``1,3,7``, the smallest first."""
+    """Parse and sort a list such as ``1,3,7``."""
     return sorted(int(one) for one in text.split(","))
 
 

@@ -1,5 +1,5 @@
 'use strict';
-// A WebSocket that sends back what it gets: enough of RFC 6455 for messages below 126 bytes.
+// A WebSocket echo server: enough of RFC 6455 for messages below 126 bytes.
 const { createHash } = require('node:crypto');
 
 const MAGIC = '258EAFA5-E914-47DA-95CA-C5AB0DC85B11';

@@ -1,5 +1,5 @@
 'use strict';
-// Load by WebSockets: node echoes.js PORT CLIENTS SECONDS; each client sends when its echo has come.
+// WebSocket load: node echoes.js PORT CLIENTS SECONDS. Each client sends again after each echo.
 const net = require('node:net');
 const { performance } = require('node:perf_hooks');
 
@@ -47,8 +47,8 @@ function client() {
     steps[Math.min(STEPS - 1, Math.floor(((performance.now() - sent) * 1000) / STEP_MICROSECONDS))]++;
     send();
   });
-  socket.on('error', () => {}); // its close is counted
-  socket.on('close', () => errors++); // none is to end before all do
+  socket.on('error', () => {}); // counted by the close handler
+  socket.on('close', () => errors++); // no connection should close during the run
 }
 
 /** @returns {number} milliseconds within which 99 of 100 echoes came */

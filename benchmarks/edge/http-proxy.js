@@ -1,5 +1,5 @@
 'use strict';
-// What Node users write themselves: http-proxy-3 in a cluster, with kept-alive connections to the app.
+// A typical home-made Node proxy: http-proxy-3 in a cluster, with keep-alive connections to the app.
 const cluster = require('node:cluster');
 const http = require('node:http');
 

@@ -1,4 +1,4 @@
-"""Ways to load a server, and reading what the load generators print."""
+"""Load generators and parsers for their reports."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CONNECTIONS = 64
 IDLE_CONNECTIONS = 1_000
 H2_CLIENTS, H2_STREAMS = 10, 10
 SIZES = {"/": 17, "/10k": 10 << 10, "/1m": 1 << 20}
-"""What ``server.js`` answers."""
+"""Response body sizes of ``server.js``, by path."""
 UPLOAD_BYTES = 64 << 10
 GRACE_SECONDS = 30
 STRANGERS = 8
@@ -29,16 +29,16 @@ PROGRAMS = {
     "node": "nodejs",
     "openssl": "openssl",
 }
-"""What is needed, and the Debian package that has it."""
+"""Required programs and their Debian packages."""
 
 
 @dataclass(frozen=True)
 class Load:
-    """What a load generator saw.
+    """The result of one load generator run.
 
-    :ivar errors: requests that failed or were not answered 2xx or 3xx; one at least if there
-        was no request.
-    :ivar p99_ms: 99 of 100 answers came within this; NaN where nobody measured.
+    :ivar errors: requests that failed or got a status other than 2xx or 3xx. At least 1 if no
+        request completed.
+    :ivar p99_ms: 99th percentile latency, or NaN if the generator doesn't measure it.
     """
 
     requests: int
@@ -47,14 +47,14 @@ class Load:
     p99_ms: float
 
     def __post_init__(self) -> None:
-        """Take no answers for what they are."""
+        """Count a run without responses as an error."""
         if not self.requests and not self.errors:
             object.__setattr__(self, "errors", 1)
 
 
 @dataclass(frozen=True)
 class Ports:
-    """Where a side listens."""
+    """The ports that a side listens on."""
 
     http: int
     https: int
@@ -76,17 +76,17 @@ def _wrk(url: str, seconds: int, *more: str) -> Load:
 
 
 def plain(path: str = "/", *more: str) -> Generator:
-    """Return wrk on HTTP."""
+    """Return a generator that runs wrk over HTTP."""
     return lambda ports, seconds: _wrk(f"http://127.0.0.1:{ports.http}{path}", seconds, *more)
 
 
 def tls(path: str = "/", *more: str) -> Generator:
-    """Return wrk on HTTPS."""
+    """Return a generator that runs wrk over HTTPS."""
     return lambda ports, seconds: _wrk(f"https://127.0.0.1:{ports.https}{path}", seconds, *more)
 
 
 def strangers(ports: Ports, seconds: int) -> Load:
-    """Load by openssl's s_time: several clients, each connection with a handshake in full."""
+    """Run several ``openssl s_time`` clients, with a full handshake for each connection."""
     options = ["-connect", f"127.0.0.1:{ports.https}", "-new", "-time", str(seconds), "-www", "/"]
     running = [
         subprocess.Popen(
@@ -103,16 +103,16 @@ def strangers(ports: Ports, seconds: int) -> Load:
 
 
 def h2(ports: Ports, seconds: int) -> Load:
-    """Load by h2load: several clients with several streams each."""
+    """Run h2load with several clients and several streams per client."""
     url = f"https://127.0.0.1:{ports.https}/"
     options = [f"-c{H2_CLIENTS}", f"-m{H2_STREAMS}", "-t1", f"-D{seconds}"]
     return parse_h2load(_run(["h2load", *options, url], seconds))
 
 
 def verify(ports: Ports) -> None:
-    """Check that a side passes on whole what it is asked for: figures of others mean nothing.
+    """Check that a side relays complete bodies. Otherwise its figures would be meaningless.
 
-    :raises AssertionError: it does not.
+    :raises AssertionError: a request or response was not relayed intact.
     """
     host = f"127.0.0.1:{ports.http}"
     for path, size in SIZES.items():
@@ -124,7 +124,7 @@ def verify(ports: Ports) -> None:
 
 
 def echoes(ports: Ports, seconds: int) -> Load:
-    """Load by WebSockets."""
+    """Generate load with WebSocket echoes."""
     node = shutil.which("node")
     assert node
     script = str(HERE / "echoes.js")
@@ -134,7 +134,7 @@ def echoes(ports: Ports, seconds: int) -> Load:
 
 
 def beside_idle(ports: Ports, seconds: int) -> Load:
-    """Load while a thousand further connections are open and silent."""
+    """Generate load while another 1,000 connections sit idle."""
     request = b"GET / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
     with ExitStack() as stack:
         for _ in range(IDLE_CONNECTIONS):
@@ -162,7 +162,7 @@ def parse_wrk(text: str) -> Load:
 
 
 def parse_s_time(texts: list[str], seconds: int, failed: int) -> Load:
-    """Add up what several of openssl's clients report, which stop at their first error."""
+    """Sum the reports of several ``s_time`` clients. Each client stops at its first error."""
     pattern = r"(\d+) connections in \d+ real seconds"
     requests = sum(int(_number(pattern, text)) for text in texts)
     return Load(requests, requests / seconds, failed, float("nan"))

@@ -1,8 +1,8 @@
-"""ood as an edge, against nginx, HAProxy, Caddy and http-proxy-3, in turns.
+"""Compare ood as a reverse proxy with nginx, HAProxy, Caddy and http-proxy-3.
 
     python benchmarks/edge/run.py [--mode MODE]... [--side SIDE]... [--rounds 5] [--seconds 3]
 
-``benchmarks/README.md`` says how to read the figures.
+``benchmarks/README.md`` explains the figures.
 """
 
 from __future__ import annotations
@@ -37,17 +37,17 @@ from sides import (  # noqa: E402
 )
 
 WARM_UP_SECONDS = 1
-"""Long enough for V8 to have compiled what is hot."""
+"""Long enough for V8 to compile the hot code."""
 BEFORE = "ood-before"
 BASES = {"ood-cached": "nginx-cached"}
-"""What the ratios of each side are to, if not to nginx."""
+"""The baseline for each side's ratios. The default is nginx."""
 
 
 @dataclass(frozen=True)
 class Mode:
-    """A way to load.
+    """A workload.
 
-    :ivar tls: only for sides that speak TLS.
+    :ivar tls: the workload only applies to sides that support TLS.
     """
 
     doc: str
@@ -86,7 +86,7 @@ MODES: Mapping[str, Mode] = {
 }
 Side = OodSide | RivalSide
 EVERY_REQUEST = ("bodyLimit", "1G")
-"""A rule that has to see each request, and changes none."""
+"""A rule that must inspect every request but changes none."""
 SIDES: dict[str, Callable[[], Side]] = {
     "ood": OodSide,
     "ood-proxied": partial(OodSide, "ood-proxied", *EVERY_REQUEST),
@@ -102,14 +102,14 @@ WITHOUT_TLS = {"http-proxy-3"}
 
 @dataclass
 class Series:
-    """What one side did in one mode, run by run."""
+    """The results of one side in one mode, one entry per run."""
 
     loads: list[Load] = field(default_factory=list)
     cpu: list[float] = field(default_factory=list)
     proxy_cpu: list[float] = field(default_factory=list)
 
     def each(self, seconds: list[float]) -> list[float]:
-        """Return microseconds for a request, run by run."""
+        """Return microseconds per request for each run."""
         pairs = zip(seconds, self.loads, strict=True)
         return [spent / max(one.requests, 1) * 1e6 for spent, one in pairs]
 
@@ -128,7 +128,7 @@ class Series:
 
 
 def metric(side: Side, mode: Mode, seconds: int, series: Series) -> None:
-    """Load ``side`` once and note what came of it."""
+    """Run the workload against ``side`` once and record the result."""
     everybody, proxies = side.processes(), side.proxies()
     before = cpu_seconds(everybody), cpu_seconds(proxies)
     series.loads.append(mode.load(side.ports, seconds))
@@ -137,7 +137,7 @@ def metric(side: Side, mode: Mode, seconds: int, series: Series) -> None:
 
 
 def compare(sides: list[Side], mode: Mode, rounds: int, seconds: int) -> dict[str, Any]:
-    """Load the sides in turns; return their summaries, with ratios to those of :data:`BASES`."""
+    """Load the sides alternately and return their summaries, with ratios to :data:`BASES`."""
     series = {side.name: Series() for side in sides}
     for side in sides:
         mode.load(side.ports, WARM_UP_SECONDS)
@@ -153,7 +153,7 @@ def compare(sides: list[Side], mode: Mode, rounds: int, seconds: int) -> dict[st
 
 
 def ratios(one: Series, base: Series) -> dict[str, float]:
-    """Return ratios of neighbours in time, so that a machine that slows down hits both."""
+    """Compare runs from the same round, so that a slowdown of the host affects both sides."""
     rates = ([load.per_second for load in series.loads] for series in (one, base))
     return {
         "ratio": _ratio(*rates),
@@ -163,14 +163,14 @@ def ratios(one: Series, base: Series) -> dict[str, float]:
 
 
 def _ratio(upper: list[float], lower: list[float]) -> float:
-    """Return the median of the quotients; NaN where there was nothing to divide by."""
+    """Return the median quotient, or NaN if every divisor is zero."""
     pairs = zip(upper, lower, strict=True)
     found = [a / b for a, b in pairs if b > 0]
     return round(statistics.median(found), 2) if found else math.nan
 
 
 def show(name: str, result: dict[str, Any]) -> None:
-    """Print one mode's result for people."""
+    """Print one mode's result as text."""
     print(f"\n{name}: {MODES[name].doc}")
     for side, one in result.items():
         print(
@@ -204,7 +204,7 @@ def _cell(one: Mapping[str, Any]) -> str:
 
 
 def started(names: list[str]) -> list[Side]:
-    """Start the sides that can be run here."""
+    """Start the sides that are installed."""
     sides: list[Side] = []
     for name in names:
         side = SIDES[name]()

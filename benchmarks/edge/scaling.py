@@ -1,9 +1,9 @@
-"""What a second edge brings: requests per second with one and with two, beside nginx's workers.
+"""Requests per second with one edge and with two, compared with one and two nginx workers.
 
     python benchmarks/edge/scaling.py [--mode MODE]... [--rounds 3] [--seconds 5] [--percent 20]
 
-Each of these processes gets a part of a core only, so that the load generator and Node never run
-short of processor time, as on a machine with many cores.
+Each edge or nginx worker is limited to a fraction of a core. That way the load generator and Node
+never run short of CPU, as on a machine with many cores.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from loads import Generator  # noqa: E402
 from sides import NginxSide, OodSide  # noqa: E402
 
 PATIENT = ("--timeout", "30s")
-"""A process that gets so little may leave a client waiting for seconds."""
+"""A throttled process can keep a client waiting for seconds."""
 MODES: Mapping[str, Generator] = {
     "keep-alive": loads.plain("/", *PATIENT),
     "close": loads.plain("/", "-H", "Connection: close", *PATIENT),
@@ -39,7 +39,7 @@ NEEDED = {**loads.PROGRAMS, "cpulimit": "cpulimit", "nginx": "nginx"}
 
 @contextmanager
 def limited(processes: list[psutil.Process], percent: int) -> Iterator[None]:
-    """Give each process that part of a core."""
+    """Limit each process to ``percent`` of a core."""
     guards = [
         subprocess.Popen(
             ["cpulimit", f"--limit={percent}", f"--pid={one.pid}"], stdout=subprocess.DEVNULL
@@ -55,7 +55,7 @@ def limited(processes: list[psutil.Process], percent: int) -> Iterator[None]:
 
 
 def rate(side: OodSide | NginxSide, mode: str, seconds: int, percent: int) -> float:
-    """Return the requests per second that ``side`` answers with limited processes."""
+    """Return the requests per second that ``side`` serves while throttled."""
     with limited(side.takers(), percent):
         load = MODES[mode](side.ports, seconds)
     if load.errors:

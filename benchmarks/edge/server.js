@@ -1,5 +1,5 @@
 'use strict';
-// The least a Node site can do: the benchmark is about the way to it.
+// A minimal Node site, since the benchmark measures the proxy in front of it.
 const http = require('node:http');
 
 const bodies = new Map([
@@ -21,7 +21,7 @@ const server = http.createServer((request, response) => {
   response.writeHead(200, { 'Content-Type': 'text/plain', 'Content-Length': body.length });
   response.end(body);
 });
-// Rivals keep their connections to Node for longer than its default of 5 s.
+// The other proxies keep connections to Node open for longer than its default of 5 s.
 server.keepAliveTimeout = 65_000;
 server.on('upgrade', (request, socket) => require('./echo.cjs')(request, socket));
 server.listen(Number(process.env.PORT), process.env.HOST);

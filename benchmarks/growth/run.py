@@ -1,8 +1,8 @@
-"""What each further app costs: the same service with 10, 100 and 1,000 of them.
+"""Cost of each additional app: the same service with 10, 100 and 1,000 apps.
 
     python benchmarks/growth/run.py [--apps 10,100,1000] [--json]
 
-``benchmarks/README.md`` says how to read the figures.
+``benchmarks/README.md`` explains the figures.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ MEBIBYTE = 1 << 20
 ANSWER_SECONDS = 60
 PAUSE_SECONDS = 0.002
 LINEAR = 1.2
-"""How much more than tenfold a tenfold number of apps may cost: the machine is never quiet."""
+"""Tolerance over linear growth, to allow for noise."""
 UNITS = {"memory": "MiB", "reader": "% CPU", "wait": "ms"}
-"""All other figures are milliseconds of the service's processor time."""
+"""All other figures are milliseconds of the service's CPU time."""
 CONSTANT = "request"
-"""What must not grow at all."""
+"""The figure that must not grow at all."""
 
 
 class PlainOod(RunningOod):
-    """A service that is started as anybody starts it.
+    """A service started from the command line, as in production.
 
-    Tests fork it from a process that has everything loaded, unless its command is another.
+    Unless ``command`` is overridden, the test support forks the service from a preloaded process.
     """
 
     def command(self) -> list[str]:
@@ -53,9 +53,9 @@ class PlainOod(RunningOod):
 
 
 class Visitor:
-    """Asks for a page again and again while other things happen.
+    """Requests a page repeatedly in a background thread.
 
-    :ivar times: how long each answer took.
+    :ivar times: the latency of each response.
     """
 
     def __init__(self, port: int, host: str) -> None:
@@ -78,7 +78,7 @@ class Visitor:
 
 
 def fetch(port: int, host: str, path: str = "/", token: str = "", body: str = "") -> bytes:
-    """Ask on a new connection, or change something if there is a body; return the answer's."""
+    """Send a GET, or a PATCH if there is a body, on a new connection. Return the response body."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_SECONDS)
     fields = {"Host": host, "Content-Type": "application/json"}
     if token:
@@ -103,17 +103,17 @@ def milliseconds(work: Callable[[], object]) -> float:
 
 
 class Meter:
-    """Tells how much processor time processes take: the same on a machine that is busy."""
+    """Measures CPU time, which unlike wall-clock time is stable on a busy machine."""
 
     def __init__(self, *processes: psutil.Process) -> None:
         self._processes = processes
 
     def seconds(self) -> float:
-        """Return what they have taken since their start."""
+        """Return the total CPU time of the processes since they started."""
         return sum(sum(one.cpu_times()[:2]) for one in self._processes)
 
     def each(self, work: Callable[[], object], rounds: int = ROUNDS) -> float:
-        """Return how many milliseconds of it ``work`` takes."""
+        """Return the milliseconds of CPU time per call of ``work``."""
         work()
         before = self.seconds()
         for _ in range(rounds):
@@ -121,7 +121,7 @@ class Meter:
         return (self.seconds() - before) * 1000 / rounds
 
     def share(self, work: Callable[[], object]) -> float:
-        """Return how many percent of a processor it takes while ``work`` goes on."""
+        """Return the CPU use, in percent of a core, while ``work`` runs."""
         before = self.seconds()
         elapsed = milliseconds(work) / 1000
         return 100 * (self.seconds() - before) / elapsed
@@ -143,7 +143,7 @@ def measure(count: int) -> dict[str, float]:
         def api(path: str, body: str = "") -> bytes:
             return fetch(service.api_port, host, path, token, body)
 
-        seconds = itertools.count(1)  # a change that changes nothing costs nothing
+        seconds = itertools.count(1)  # a no-op change would cost nothing
 
         def change() -> bytes:
             return api("/api/v1/apps/app0", json.dumps({"hsts": next(seconds)}))
@@ -167,7 +167,7 @@ def measure(count: int) -> dict[str, float]:
 
 
 def verdict(name: str, before: float, after: float, factor: float) -> str:
-    """Return what is wrong with a figure's growth, if anything is."""
+    """Return "too much" if a figure grew faster than allowed, otherwise an empty string."""
     allowed = LINEAR * (1 if name == CONSTANT else factor)
     return "too much" if after > before * allowed else ""
 

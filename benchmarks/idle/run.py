@@ -1,8 +1,8 @@
-"""What ood costs when nothing happens: memory and processor time, and how fast ``ood`` answers.
+"""Memory and CPU use of an idle ood, and the response time of ``ood status``.
 
 python benchmarks/idle/run.py [--json]
 
-Needs root, since nobody else may see which pages of memory processes share.
+Needs root, because only root can see which physical pages processes share.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ IN_MEMORY, OF_FILE, PAGE_NUMBER = 1 << 63, 1 << 61, (1 << 55) - 1
 
 
 class FreshOod(RunningOod):
-    """A service with an interpreter of its own; a fork of the tests would share their memory."""
+    """A service with its own interpreter. A forked service would share its parent's memory."""
 
     def command(self) -> list[str]:
         return super().command()
 
 
 def own_processes(pid: int) -> list[psutil.Process]:
-    """Return the service and what takes connections, but no workers."""
+    """Return the service and the processes that it forked, excluding workers."""
     service = psutil.Process(pid)
     forked = [one for one in service.children(recursive=True) if one.exe() == service.exe()]
     return [service, *forked]
@@ -56,7 +56,7 @@ def pages(pid: int, bits: int = IN_MEMORY) -> set[int]:
     maps = Path(f"/proc/{pid}/maps").read_text()
     with open(f"/proc/{pid}/pagemap", "rb") as pagemap:
         for line in maps.splitlines():
-            if line.endswith("[vsyscall]"):  # no memory of the process
+            if line.endswith("[vsyscall]"):  # not backed by process memory
                 continue
             begin, end = (int(one, 16) // PAGE_BYTES for one in line.split()[0].split("-"))
             entries = os.pread(pagemap.fileno(), (end - begin) * 8, begin * 8)
@@ -84,12 +84,12 @@ def memory(processes: Sequence[psutil.Process]) -> dict[str, float]:
 
 
 def seconds_used(processes: list[psutil.Process]) -> float:
-    """Return the processor time that they have used."""
+    """Return the total CPU time of the processes."""
     return sum(times.user + times.system for times in (one.cpu_times() for one in processes))
 
 
 def idle(pid: int) -> dict[str, Any]:
-    """Watch all of ood's own processes doing nothing."""
+    """Measure ood's own processes while they are idle."""
     processes = own_processes(pid)
     before = seconds_used(processes)
     time.sleep(IDLE_SECONDS)
@@ -103,7 +103,7 @@ def idle(pid: int) -> dict[str, Any]:
 
 
 def add_sites(ood: RunningOod) -> None:
-    """Add a site of each kind and another one, and visit them."""
+    """Add two Node sites, a static site and a proxy site, and request each once."""
     for name in ("first", "second"):
         ood.add(name, SITE)
     ood.ood("init", "files", "--static", str(SITE / "public"))
@@ -115,7 +115,7 @@ def add_sites(ood: RunningOod) -> None:
 
 
 def status_seconds(ood: RunningOod) -> dict[str, Any]:
-    """Time ``ood status`` from the outside, start of the interpreter included."""
+    """Time ``ood status``, including interpreter startup."""
     times = []
     for _ in range(COMMANDS):
         begun = time.monotonic()
@@ -131,7 +131,7 @@ def main() -> None:
     arguments = parser.parse_args()
     environment = {"PYTHONDONTWRITEBYTECODE": ""}
     with FreshOod(environment=environment):
-        pass  # the first start may compile modules, which takes memory, too
+        pass  # the first start may compile modules, which uses extra memory
     with FreshOod(environment=environment) as ood:
         result = {}
         for number in (1, 2):

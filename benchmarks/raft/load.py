@@ -1,7 +1,7 @@
-"""Loads a member of ood.raft: n connections, one command under way on each.
+"""Load generator for ood.raft: n connections, each with one outstanding command.
 
-A bare epoll loop instead of a client of the library, so that on a small machine
-the client costs the members as little as h2load costs etcd.
+It uses a bare epoll loop instead of the library's client, so that on a small machine it takes as
+little CPU from the members as h2load takes from etcd.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def connect(address: str, cluster: str) -> socket.socket:
 
 
 def leader_of(addresses: list[str], cluster: str, seconds: float = 20.0) -> str:
-    """Return the leader's address, waiting for one."""
+    """Wait for a leader and return its address."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         for address in addresses:

@@ -1,13 +1,12 @@
-"""Committed writes beside etcd and PySyncObj, in turns on the same machine.
+"""Compare the rate of committed writes with etcd and PySyncObj on the same machine.
 
 ::
 
     apt-get install etcd-server nghttp2-client; pip install pysyncobj
     PYTHONPATH=. python benchmarks/raft/run.py --rounds 3 --seconds 3
 
-ood.raft and etcd sync to disk before they answer; PySyncObj can't.  Each round
-starts every system anew, one after the other, so that a noisy neighbour meets
-all of them; medians count.
+ood.raft and etcd sync to disk before they reply; PySyncObj can't. Each round starts every system
+afresh, one after the other, so that a noisy neighbour affects them all. Medians are reported.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ def metric(kind: type[System], outstanding: list[int], seconds: float, where: st
     system = kind(Path(tempfile.mkdtemp(dir=where)))
     try:
         system.start()
-        system.load(16, 0.5)  # warm
+        system.load(16, 0.5)  # warm up
         loads = {count: summary(system.load(count, seconds), seconds) for count in outstanding}
         return {"loads": loads, "failover": failover(system)}
     finally:
@@ -39,7 +38,7 @@ def metric(kind: type[System], outstanding: list[int], seconds: float, where: st
 
 
 def is_here(name: str) -> bool:
-    """Tell whether a system can be measured; say what is missing if it can't."""
+    """Return whether a system is installed, and print any missing requirements."""
     missing = [tool for tool in NEEDS.get(name, ()) if not shutil.which(tool)]
     if name == "PySyncObj" and importlib.util.find_spec("pysyncobj") is None:
         missing.append("pysyncobj (pip install pysyncobj)")

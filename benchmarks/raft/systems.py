@@ -1,4 +1,4 @@
-"""The systems that are compared: each three members on loopback."""
+"""The compared systems, each with three members on loopback."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LEADER_SECONDS = 20.0
 
 
 class System(ABC):
-    """Three members of one kind."""
+    """A three-member cluster."""
 
     name = ""
 
@@ -43,11 +43,11 @@ class System(ABC):
 
     @abstractmethod
     def start(self) -> None:
-        """Start three members; return when one leads."""
+        """Start three members and wait for a leader."""
 
     @abstractmethod
     def leader(self) -> str:
-        """Return who leads."""
+        """Return the name of the leader."""
 
     @abstractmethod
     def load(self, outstanding: int, seconds: float) -> list[float]:
@@ -58,7 +58,7 @@ class System(ABC):
         """Try one write through a member; return whether it was committed."""
 
     def failover(self) -> float:
-        """Kill the leader; return how long it is until a write is committed."""
+        """Kill the leader and return the seconds until the next write commits."""
         leader = self.leader()
         others = [member for member in self.processes if member != leader]
         began = time.monotonic()
@@ -77,7 +77,7 @@ class System(ABC):
 
 
 class Ood(System):
-    """``examples/raft-kv`` of this library."""
+    """ood.raft, run as ``examples/raft-kv``."""
 
     name = "ood.raft"
 
@@ -114,7 +114,7 @@ class Ood(System):
 
 
 class Etcd(System):
-    """Debian's etcd over gRPC; h2load is the client, one connection for each write."""
+    """Debian's etcd over gRPC. The client is h2load, with one connection per outstanding write."""
 
     name = "etcd"
 

@@ -1,8 +1,8 @@
-"""How soon clients that keep their connections are spread evenly over an app's workers.
+"""How quickly keep-alive clients are spread evenly over an app's workers.
 
     python benchmarks/rebalancing/run.py [--clients 64] [--json]
 
-``benchmarks/README.md`` says how to read the figures.
+``benchmarks/README.md`` explains the figures.
 """
 
 from __future__ import annotations
@@ -27,26 +27,25 @@ const server = require('http').createServer((q, r) => r.end(String(process.pid))
 server.keepAliveTimeout = 120_000;
 server.listen(process.env.PORT);
 """
-"""An app that says which process answers."""
+"""An app that responds with its pid."""
 REQUEST = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 PAUSE_SECONDS = 0.05
 BUSY = 10
-"""A busy client asks this many times as often."""
+"""Factor by which a busy client's request rate increases."""
 WINDOW_SECONDS = 1.0
-"""Shares are of so long."""
+"""Window over which each worker's share is measured."""
 EVEN = 1.25
-"""The busiest worker answers at most so many times what the average one does."""
+"""The load counts as even if the busiest worker serves at most this multiple of the average."""
 EVEN_WINDOWS = 3
-"""It stays so."""
+"""Number of consecutive windows for which the load must stay even."""
 WATCHED_SECONDS = 40
 
 
 class Clients:
-    """Clients with one connection each, in a thread of their own.
+    """Clients with one connection each, running in a background thread.
 
-    :ivar answers: by process.
-    :ivar failed: requests without an answer, and connections that were closed.
-    :ivar busy: the process whose clients, as they are when it is set, ask more from then on.
+    :ivar answers: number of responses by pid.
+    :ivar failed: number of unanswered requests and closed connections.
     """
 
     def __init__(self, port: int, count: int) -> None:
@@ -68,7 +67,7 @@ class Clients:
         self._thread.join()
 
     def hurry(self, pid: int) -> None:
-        """Have the clients that ``pid`` serves now ask more often from now on."""
+        """Raise the request rate of the clients that ``pid`` currently serves."""
         for client, at in self._at.items():
             if at == pid:
                 self._pauses[client] = PAUSE_SECONDS / BUSY
@@ -94,12 +93,12 @@ class Clients:
 
 
 def pids(service: RunningOod) -> list[int]:
-    """Return the workers' processes."""
+    """Return the workers' pids."""
     return [one["pid"] for one in service.json("status", "site")["workers"]]
 
 
 def spread(clients: Clients, workers: list[int]) -> dict[str, Any]:
-    """Watch until the load is even and stays so; return the shares at first and in the end."""
+    """Wait until the load stays even. Return the initial and final shares and the time taken."""
     begun, found, even = time.monotonic(), [], 0
     while even < EVEN_WINDOWS and time.monotonic() - begun < WATCHED_SECONDS:
         before = clients.answers.copy()
@@ -113,7 +112,7 @@ def spread(clients: Clients, workers: list[int]) -> dict[str, Any]:
 
 
 def measure(count: int) -> dict[str, Any]:
-    """Scale, restart, and have some clients ask more."""
+    """Measure rebalancing after scaling, after a restart, and after some clients speed up."""
     results = {}
     with RunningOod() as service:
         service.add_script("site", WHO, "--instances", "2")

@@ -1,4 +1,4 @@
-"""How long ``ood deploy`` and ``ood rollback`` take while clients keep asking.
+"""Duration of ``ood deploy`` and ``ood rollback`` under load.
 
 python benchmarks/releases/run.py [WORKERS]
 """
@@ -19,14 +19,14 @@ ROUNDS = 10
 
 
 def measured(service: RunningOod, *arguments: str) -> float:
-    """Return how many seconds a command takes, its own start included."""
+    """Return the duration of a command in seconds, including its startup."""
     began = time.monotonic()
     service.ood(*arguments)
     return time.monotonic() - began
 
 
 def main() -> None:
-    """Measure, with the number of workers from the command line."""
+    """Run the benchmark with the number of workers given on the command line."""
     workers = sys.argv[1] if len(sys.argv) > 1 else "2"
     with RunningOod() as service:
         site = write_site(service.directory / "site", "first")

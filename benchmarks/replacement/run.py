@@ -1,9 +1,8 @@
-"""ood against PM2: how soon a killed worker is replaced, how long a reload takes, and what it
-costs clients.
+"""Compare ood with PM2: time to replace a killed worker, reload time, and errors during reloads.
 
     python benchmarks/replacement/run.py [--part duration] [--rounds 10] [--pm2 PROGRAM] [--json]
 
-``benchmarks/README.md`` says how to read the figures.
+``benchmarks/README.md`` explains the figures.
 """
 
 from __future__ import annotations
@@ -34,23 +33,23 @@ WHO = """
 const http = require('http');
 http.createServer((q, r) => r.end(String(process.pid))).listen(process.env.PORT);
 """
-"""An app that says which process answers."""
+"""An app that responds with its pid."""
 OLD_ENOUGH_SECONDS = 2.5
-"""Longer than ood's minUptime and PM2's min_uptime: a worker that ran well dies."""
+"""Longer than ood's minUptime and PM2's min_uptime, so the killed worker counts as stable."""
 GIVE_UP_SECONDS = 30
 ANSWER_SECONDS = 1
-"""How long a client waits until it tries again: PM2 may leave it without an answer for ever."""
+"""Client timeout before a retry. PM2 can leave a request unanswered forever."""
 PAUSE_SECONDS = 0.001
 KEEP_ALIVE, SHORT, RELOADS = 48, 8, 3
 PARTS = ("replacement", "duration", "reload")
 SIZES = (1, 2, 8)
-"""Workers of the apps whose reloads are timed."""
+"""Worker counts for which reloads are timed."""
 
 
 def answering(port: int) -> int | None:
-    """Return the process that answers a request on a new connection; None if none does.
+    """Return the pid that answers a request on a new connection, or None.
 
-    By hand, not by a library: the client shares the processors with those it measures.
+    This uses a raw socket because the client shares the CPUs with the processes being measured.
     """
     try:
         with socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS) as sock:
@@ -66,7 +65,7 @@ def answering(port: int) -> int | None:
 
 
 def replaced_seconds(side: Side) -> float:
-    """Kill a worker; return how long it took until a process that is new answered."""
+    """Kill a worker and return the seconds until a new process responds."""
     side.settle()
     time.sleep(OLD_ENOUGH_SECONDS)
     before = side.pids()
@@ -87,7 +86,7 @@ def summary(seconds: list[float]) -> dict[str, float]:
 
 
 def replacement(workers: int, program: str, rounds: int) -> dict[str, Any]:
-    """Kill one of ``workers`` on each side in turns."""
+    """Kill one of ``workers`` workers on each side alternately."""
     sides: list[Side] = [
         OodSide(WHO, workers),
         OodSide(WHO, workers, spare=True),
@@ -104,7 +103,7 @@ def replacement(workers: int, program: str, rounds: int) -> dict[str, Any]:
 
 
 def reload(side: Side) -> dict[str, int]:
-    """Replace all workers some times under load; return what clients noticed."""
+    """Reload several times under load and return the clients' request and failure counts."""
     load = Load(side.port, KEEP_ALIVE, SHORT)
     load.start()
     try:
@@ -128,7 +127,7 @@ def reloads(program: str) -> dict[str, Any]:
 
 
 def durations(workers: int, program: str) -> dict[str, Any]:
-    """Time reloads of ``workers`` without load, on each side in turns."""
+    """Time reloads of ``workers`` workers without load, on each side alternately."""
     sides: list[Side] = [OodSide(SERVER, workers), Pm2Side(SERVER, workers, program)]
     times: dict[str, list[float]] = {side.name: [] for side in sides}
     with ExitStack() as stack:
@@ -151,7 +150,7 @@ def show_times(title: str, sides: dict[str, Any]) -> None:
 
 
 def show(results: dict[str, Any]) -> None:
-    """Print the results for people."""
+    """Print the results as text."""
     for workers, sides in results.get("replacement", {}).items():
         show_times(f"SIGKILL of one of {workers}: until a new process answers", sides)
     for workers, sides in results.get("duration", {}).items():

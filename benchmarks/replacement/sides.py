@@ -1,4 +1,4 @@
-"""The two sides that are compared: an app under ood, and the same one under PM2."""
+"""The compared sides: the same app under ood and under PM2."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class OodSide:
         return workers
 
     def pids(self) -> list[int]:
-        """Return the workers that get requests."""
+        """Return the pids of the workers, excluding the spare."""
         return [one["pid"] for one in self._status()[: self._workers]]
 
     def settle(self) -> None:
@@ -57,12 +57,12 @@ class OodSide:
         self._service.ood("restart", APP)
 
     def stop(self) -> None:
-        """End it all."""
+        """Stop the service."""
         self._service.close()
 
 
 class Pm2Side:
-    """PM2 in cluster mode, with a home of its own.
+    """PM2 in cluster mode, with its own ``PM2_HOME``.
 
     :param program: the ``pm2`` command.
     """
@@ -114,7 +114,7 @@ class Pm2Side:
         return found
 
     def pids(self) -> list[int]:
-        """Return the workers."""
+        """Return the pids of the workers."""
         return [one["pid"] for one in self._workers_now()]
 
     def settle(self) -> None:
@@ -131,7 +131,7 @@ class Pm2Side:
         self._pm2("reload", APP)
 
     def stop(self) -> None:
-        """End it all."""
+        """Stop PM2 and remove its directory."""
         try:
             self._pm2("kill")
         finally:
@@ -151,7 +151,7 @@ def pm2_program(given: str | None, directory: Path) -> str:
 
 
 def pm2_version(program: str) -> str:
-    """Return PM2's version; asked for it, PM2 would start its daemon in the user's home."""
+    """Read PM2's version from package.json. Asking PM2 would start a daemon in the user's home."""
     package = Path(program).resolve().parents[1] / "package.json"
     version: str = json.loads(package.read_text())["version"]
     return version

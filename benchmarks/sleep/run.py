@@ -1,8 +1,8 @@
-"""Sites that sleep and wake, and workers that follow the load.
+"""Memory of sleeping sites, their wake-up time, and autoscaling under rising load.
 
 python benchmarks/sleep/run.py [--part memory|waking|growing] [--json]
 
-``benchmarks/README.md`` says how to read the figures.
+``benchmarks/README.md`` explains the figures.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ SITES = 100
 ROUNDS = 9
 NORMAL_SECONDS, RISE_SECONDS, HIGH_SECONDS = 10, 10, 25
 RATE = 15
-"""Requests a second before the load grows."""
+"""Requests per second before the load rises."""
 SLEEPY = {"instances": "0-1", "idleTimeout": "1s"}
 PLAIN = """
 const http = require('http');
@@ -51,18 +51,18 @@ http.createServer((request, response) => {
   response.end('ok');
 }).listen(process.env.PORT);
 """
-"""A server that needs 8 ms of a processor for each request: too much for one worker at last."""
+"""A server that uses 8 ms of CPU per request, which overloads one worker at the peak rate."""
 
 
 class FreshOod(RunningOod):
-    """A service with an interpreter of its own; a fork of this one would share its memory."""
+    """A service with its own interpreter. A forked service would share this process's memory."""
 
     def command(self) -> list[str]:
         return super().command()
 
 
 def ask(port: int, token: str, path: str, body: dict[str, Any]) -> None:
-    """Send a request to ood's API; a hundred commands would take minutes."""
+    """Send a request to ood's API. Running a hundred CLI commands would take minutes."""
     fields = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
     url = f"http://127.0.0.1:{port}/api/v1{path}"
     with urlopen(Request(url, json.dumps(body).encode(), fields)) as response:
@@ -76,7 +76,7 @@ def memory(ood: RunningOod) -> float:
 
 
 def sleeping() -> dict[str, float]:
-    """Measure ood with many sites that all sleep."""
+    """Measure ood's memory with many sleeping sites."""
     with FreshOod() as ood:
         ood.ood("config", "-s", "edges", "1")
         wait_until(lambda: len(ood.edges()) == 1, "there is one edge")
@@ -99,7 +99,7 @@ def sleeping() -> dict[str, float]:
 
 
 def first_byte_ms(port: int, host: str) -> float:
-    """Return how long an answer takes, for whose server nobody may listen yet."""
+    """Return the time to first byte, retrying until the server listens."""
     begun = time.monotonic()
     while True:
         try:
@@ -128,7 +128,7 @@ def started_ms(script: Path) -> float:
 
 
 def waking() -> dict[str, Any]:
-    """Compare the first answer of a site that sleeps with that of ``node server.js``, in turns."""
+    """Compare the first response time of a sleeping site with that of ``node server.js``."""
     found = {}
     with RunningOod() as ood:
         plain = ood.directory / "plain"
@@ -153,7 +153,7 @@ def waking() -> dict[str, Any]:
 
 
 def growing() -> dict[str, Any]:
-    """Let the load of a site with one worker grow tenfold."""
+    """Raise the load tenfold on a site that starts with one worker."""
     with RunningOod() as ood:
         ood.add_script("busy", BUSY, "--instances", "1-max")
         seconds = (NORMAL_SECONDS, RISE_SECONDS, HIGH_SECONDS)

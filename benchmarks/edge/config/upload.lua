@@ -1,4 +1,4 @@
--- 64 KiB bodies up.
+-- Uploads 64 KiB bodies.
 wrk.method = "POST"
 wrk.path = "/upload"
 wrk.body = string.rep("x", 65536)

@@ -1,4 +1,4 @@
--- Requests that all differ, as those of browsers with extensions and languages of their own.
+-- Makes every request different, like browsers with their own extensions and languages.
 local count = 0
 
 request = function()
