@@ -1,4 +1,4 @@
-# What somebody should look at.  Each text names the command that tells more.
+# Alerts for ood. Each description names the command that shows the details.
 groups:
   - name: ood
     rules:

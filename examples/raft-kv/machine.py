@@ -1,8 +1,8 @@
-"""A key-value store as a state machine: the whole of what is replicated.
+"""The replicated state machine: a key-value store.
 
-Commands are msgpack arrays: ``["put", key, value]``, ``["delete", key]``,
-``["append", key, value]``, ``["cas", key, expected, value]``.  Each returns
-the key's value before the command (for ``cas``: whether it was done).
+Commands are msgpack arrays: ``["put", key, value]``, ``["delete", key]``, ``["append", key,
+value]``, ``["cas", key, expected, value]``. Each returns the key's previous value, except ``cas``,
+which returns whether it succeeded.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class KeyValue:
         self.values: dict[str, Any] = {}
 
     def apply(self, command: bytes) -> Any:
-        """Carry out one command."""
+        """Apply one command."""
         name, key, *arguments = decode(command)
         before = self.values.get(key)
         if name == "put":
@@ -43,13 +43,13 @@ class KeyValue:
         return before
 
     def query(self, key: bytes) -> Any:
-        """Return a key's value; the node sees to it that it is up to date."""
+        """Return a key's value. The node ensures that the state is up to date first."""
         return self.values.get(key.decode())
 
     def snapshot(self) -> bytes:
-        """Return everything."""
+        """Serialize the state."""
         return encode(self.values)
 
     def restore(self, snapshot: bytes) -> None:
-        """Replace everything."""
+        """Replace the state with a snapshot."""
         self.values = decode(snapshot)

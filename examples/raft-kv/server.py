@@ -37,7 +37,7 @@ from ood.raft.tls import TlsOptions
 
 
 class Page(Resource):
-    """Answers by a coroutine; errors become a status and one line of text."""
+    """A resource rendered by a coroutine. Errors become a status code and one line of text."""
 
     isLeaf = True
 
@@ -46,7 +46,7 @@ class Page(Resource):
         self.node = node
 
     def render(self, request: Request) -> Any:
-        """Start the answer."""
+        """Start the response."""
         answer = Deferred.fromCoroutine(self.answer(request))
         answer.addErrback(self.failed, request)
         answer.addCallback(self.finish, request)
@@ -57,14 +57,14 @@ class Page(Resource):
         raise LookupError(request.path.decode())
 
     def failed(self, failure: Any, request: Request) -> bytes:
-        """Say what went wrong."""
+        """Set the status code for an error and return its message as the body."""
         error = failure.value
         status = error.http_status if isinstance(error, OodError) else 500
         request.setResponseCode(404 if isinstance(error, LookupError) else status)
         return f"{error}\n".encode()
 
     def finish(self, body: bytes, request: Request) -> None:
-        """Send it, if somebody still listens."""
+        """Send the body unless the client has disconnected."""
         if request.channel is not None:
             request.write(body)
             request.finish()
@@ -89,10 +89,10 @@ class KeyPage(Page):
 
 
 class StatusPage(Page):
-    """``GET /status``: the node in figures, as JSON."""
+    """``GET /status``: the node's statistics as JSON."""
 
     async def answer(self, request: Request) -> bytes:
-        """Return them."""
+        """Return the statistics."""
         request.setHeader("content-type", "application/json")
         return msgspec.json.encode(self.node.stats()) + b"\n"
 
@@ -101,7 +101,7 @@ class MetricsPage(Page):
     """``GET /metrics``: for Prometheus."""
 
     async def answer(self, request: Request) -> bytes:
-        """Return them."""
+        """Return the metrics."""
         request.setHeader("content-type", "text/plain; version=0.0.4")
         return prometheus(self.node.stats()).encode()
 
@@ -110,7 +110,7 @@ class MembersPage(Page):
     """``PUT /members/<address>`` joins, ``DELETE /members/<id>`` removes."""
 
     async def answer(self, request: Request) -> bytes:
-        """Change the members."""
+        """Add or remove a member."""
         what = b"/".join(request.postpath).decode()
         if request.method == b"PUT":
             return f"{await self.node.join(what)} is a member\n".encode()
@@ -132,7 +132,7 @@ def site(node: Node) -> Site:
 
 
 def arguments() -> argparse.Namespace:
-    """Return the command line."""
+    """Parse the command line."""
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--id", required=True)
     parser.add_argument("--cluster", default="kv")
@@ -184,14 +184,14 @@ async def run(options: argparse.Namespace) -> None:
 
 
 def ended(event: object, node: Node) -> None:
-    """A node that stopped by itself ends the process: its disk failed."""
+    """Exit if the node stopped by itself, which means that its disk failed."""
     if isinstance(event, Stopped) and event.reason:
         print(f"{node.id} stopped: {event.reason}", file=sys.stderr, flush=True)
         reactor.callLater(0, reactor.stop)  # type: ignore[attr-defined]
 
 
 def main() -> None:
-    """Run until a signal."""
+    """Run until a signal arrives."""
     observer = textFileLogObserver(sys.stderr)
     globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
     started = Deferred.fromCoroutine(run(arguments()))

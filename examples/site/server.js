@@ -1,5 +1,5 @@
 'use strict';
-// The example site: plain Node, no dependencies. Nothing in it knows of ood; what the page shows
+// The example site: plain Node, no dependencies, nothing specific to ood. The page's data
 // comes from the process itself and from the PORT and NODE_APP_INSTANCE of its environment.
 
 const fs = require('node:fs');
@@ -9,7 +9,7 @@ const path = require('node:path');
 const port = Number(process.env.PORT) || 3000;
 const instance = Number(process.env.NODE_APP_INSTANCE) || 0;
 const TICK_MS = 1000;
-// A worker that is replaced first finishes its requests: one that never ends would hold that up.
+// A worker finishes its requests before it is replaced, so an endless stream would delay that.
 // The browser opens the next stream by itself, and may then reach another worker.
 const STREAM_MS = 5000;
 const RECONNECT_MS = 100;
@@ -71,7 +71,7 @@ const server = http.createServer((request, response) => {
 
 server.listen(port, () => console.log(`worker ${instance} listens on port ${port}`));
 
-// Answer what was asked, then go.
+// Finish pending requests, then exit.
 process.on('SIGTERM', () => {
   console.log(`worker ${instance} stops after ${requests} requests`);
   server.close(() => process.exit(0));

@@ -25,7 +25,7 @@ function connected(yes) {
 
 const ticks = new EventSource('ticks');
 ticks.onopen = () => connected(true);
-// Each stream ends after some seconds and the next one follows; only a failed attempt counts.
+// Each stream ends after a few seconds and is reopened, so only a failed attempt is an error.
 let attempts = 0;
 ticks.onerror = () => {
   attempts += 1;
@@ -51,7 +51,7 @@ async function ask() {
 at('ask').addEventListener('click', async () => {
   at('ask').disabled = true;
   at('answers').replaceChildren();
-  // Side by side, so that the browser opens several connections.
+  // Send in parallel, so that the browser opens several connections.
   await Promise.all(Array.from({ length: ASKED_TIMES }, ask));
   at('ask').disabled = false;
 });
