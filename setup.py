@@ -1,10 +1,10 @@
-"""Where pip builds ood, and what it compiles: setup.cfg has the rest.
+"""Build directories and optional compilation. Everything else is in setup.cfg.
 
-setuptools would build in ``build/`` of the checkout and install whatever lies there, so
-that files which an update moved or removed would be installed again; and after an
-installation by root, nobody else could build there.
+By default setuptools builds in the checkout's ``build/`` and installs whatever it finds there,
+including stale files that an update moved or removed. After an installation by root, other users
+also can't build there.
 
-With ``OOD_COMPILE=1`` mypyc makes machine code of the modules that ``[mypyc]`` in setup.cfg names.
+With ``OOD_COMPILE=1``, mypyc compiles the modules listed under ``[mypyc]`` in setup.cfg.
 """
 
 import atexit
@@ -28,26 +28,26 @@ config.read(ROOT / "setup.cfg", encoding="utf-8")
 
 
 def fresh_directory() -> str:
-    """Return a new directory, which goes when the build ends."""
+    """Return a temporary directory that is removed when the build exits."""
     path = tempfile.mkdtemp(prefix="ood-build-")
     atexit.register(shutil.rmtree, path, ignore_errors=True)
     return path
 
 
 class Build(build):
-    """A build that begins with nothing."""
+    """A build that starts in an empty directory."""
 
     def initialize_options(self) -> None:
-        """Choose the directory."""
+        """Build in a temporary directory."""
         super().initialize_options()
         self.build_base = fresh_directory()
 
 
 class EggInfo(egg_info):
-    """Metadata for a wheel, beside the build; an editable installation has it in the checkout."""
+    """Writes a wheel's metadata outside the checkout. Editable installs keep theirs inside."""
 
     def initialize_options(self) -> None:
-        """Choose the directory."""
+        """Use a temporary directory unless the install is editable."""
         super().initialize_options()
         if "editable_wheel" not in self.distribution.commands:
             self.egg_base = fresh_directory()
@@ -56,7 +56,7 @@ class EggInfo(egg_info):
 def modules() -> list[str]:
     """Return the files to compile, relative to the checkout.
 
-    :raises SystemExit: one is gone.
+    :raises SystemExit: a listed file doesn't exist.
     """
     names = config["mypyc"]["modules"].split()
     for name in names:
@@ -66,7 +66,7 @@ def modules() -> list[str]:
 
 
 def missing_tool() -> str | None:
-    """Return what there is not of what compiling needs beside Python packages."""
+    """Return a missing prerequisite for compiling (C compiler or ``Python.h``), or None."""
     compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
     if shutil.which(compiler) is None:
         return f"C compiler ({compiler})"
@@ -75,10 +75,10 @@ def missing_tool() -> str | None:
 
 
 class BuildExtensions(build_ext):
-    """Has mypyc write the C code first."""
+    """Generates the C code with mypyc, then compiles it."""
 
     def run(self) -> None:
-        """Compile; other steps of a build, which also look at this command, do without mypyc."""
+        """Compile. Only this method needs mypyc, so other build steps can inspect the command."""
         from mypyc.build import mypycify  # noqa: PLC0415 - only here it has to be installed
 
         self.distribution.ext_modules[:] = mypycify(
@@ -88,14 +88,14 @@ class BuildExtensions(build_ext):
             debug_level="0",
             target_dir=fresh_directory(),
         )
-        command = build_ext(self.distribution)  # a new one, which knows of that code
+        command = build_ext(self.distribution)  # a new command sees the generated extensions
         command.inplace = self.inplace
         command.ensure_finalized()
         command.run()
 
 
 def compiling() -> dict[str, object]:
-    """Return what ``setup`` has to know to compile ood; nothing if that is not wanted."""
+    """Return the ``setup`` arguments for compiling ood, or none if it stays plain Python."""
     if os.environ.get("OOD_COMPILE", "0") in ("", "0"):
         return {}
     missing = missing_tool()
@@ -103,8 +103,8 @@ def compiling() -> dict[str, object]:
         print(f"OOD_COMPILE: there is no {missing}, so ood stays plain Python", file=sys.stderr)
         return {}
     requires = ""
-    if find_spec("mypyc") is None:  # pip asks first what it has to install for the build
-        # mypyc wants the types of what ood imports, too.
+    if find_spec("mypyc") is None:  # pip is asking for the build requirements
+        # mypyc also needs the types of ood's dependencies.
         requires = config["mypyc"]["requires"] + config["options"]["install_requires"]
     return {"ext_modules": [Extension("ood", [])], "setup_requires": requires.split()}
 

@@ -1,16 +1,16 @@
-# Shared by the scripts beside this file; POSIX sh, sourced with these set: $script, the
-# script's own name as people call it; $root, the checkout; $log, a file for the output of tools.
+# POSIX sh functions shared by the scripts in this directory. Before sourcing, set $script (the
+# script's name for messages), $root (the checkout) and $log (a file for the output of tools).
 # shellcheck shell=sh disable=SC2154
 
-# With packages of another environment in its path, pip takes them for installed.
+# pip would treat another environment's packages on these paths as already installed.
 unset PYTHONPATH PYTHONHOME
 
-# say LINE...: tell what happens; standard error, so that output stays the output.
+# say LINE...: print progress to stderr, leaving stdout for results.
 say() {
     printf '%s\n' "$@" >&2
 }
 
-# die LINE: say in one line what is wrong and what to do, and end.
+# die LINE: print a one-line error and exit.
 die() {
     say "$script: $1"
     exit 1
@@ -20,7 +20,7 @@ have() {
     command -v "$1" >/dev/null 2>&1
 }
 
-# as_root COMMAND...: run it as root if that needs no password; status 127 if it does.
+# as_root COMMAND...: run COMMAND as root, or return 127 if that would need a password.
 as_root() {
     if [ "$(id -u)" -eq 0 ]; then
         "$@"
@@ -31,7 +31,7 @@ as_root() {
     fi
 }
 
-# apt_install PACKAGE...: install Debian packages if this user may and this is Debian.
+# apt_install PACKAGE...: install Debian packages, if apt and root access are available.
 apt_install() {
     have apt-get || return 127
     as_root true || return 127
@@ -60,7 +60,7 @@ find_python() {
     die "there is no Python 3.10 or newer; run: sudo apt-get install python3 python3-venv"
 }
 
-# need_venv: Debian's python3 comes without what makes virtual environments.
+# need_venv: install the venv module if it is missing. Debian packages it separately.
 need_venv() {
     "$python" -c 'import ensurepip, venv' 2>/dev/null && return
     package=python3-venv
@@ -70,15 +70,15 @@ need_venv() {
     die "this Python can't make virtual environments; run: sudo apt-get install $package"
 }
 
-# find_compiler: see that there are a C compiler and the headers of $python, if this user may.
+# find_compiler: check for a C compiler and the headers of $python, and install them if possible.
 find_compiler() {
     headers=$("$python" -c 'import sysconfig; print(sysconfig.get_path("include"))')
     { have cc && [ -e "$headers/Python.h" ]; } && return
     apt_install gcc libc6-dev python3-dev && [ -e "$headers/Python.h" ]
 }
 
-# install_ood DIRECTORY EXTRAS: have ood from this checkout, with EXTRAS ("[a,b]"), in the
-# virtual environment DIRECTORY. What is there already and still right is left alone.
+# install_ood DIRECTORY EXTRAS: install ood from this checkout, with EXTRAS ("[a,b]"), into the
+# virtual environment DIRECTORY. An installation that is up to date is left alone.
 install_ood() {
     wanted=$(
         "$python" --version
@@ -93,7 +93,7 @@ install_ood() {
     say "Installing ood$2 into $1 (a minute or two) ..."
     rm -f "$1/ood-installed"
     "$python" -m venv --clear "$1" >>"$log" 2>&1 || failed "python -m venv $1"
-    # editable_mode=compat: the other kinds hide twisted/plugins from Twisted. It needs pip 22.1.
+    # editable_mode=compat (pip 22.1 or newer): the other modes hide twisted/plugins from Twisted.
     {
         "$1/bin/python" -m pip install -q --disable-pip-version-check 'pip>=22.1' &&
             "$1/bin/python" -m pip install -q --disable-pip-version-check \
@@ -102,13 +102,13 @@ install_ood() {
     printf '%s\n' "$wanted" >"$1/ood-installed"
 }
 
-# failed WHAT: show the end of the log and end.
+# failed WHAT: print the end of the log and exit.
 failed() {
     tail -n 15 "$log" >&2
     die "$1 failed; its last lines are above"
 }
 
-# node_major: print the major version of the system's Node, 0 without one.
+# node_major: print the major version of the system's Node, or 0 if there is none.
 node_major() {
     node -p 'process.versions.node.split(".")[0]' 2>/dev/null || echo 0
 }
