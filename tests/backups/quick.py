@@ -1,7 +1,7 @@
-"""Repositories that restic opens at once.
+"""Restic repositories that open quickly.
 
-Restic makes the way from a password to a key as long as half a second of computing, for each
-command anew.  Here it takes no time; everything else is as restic makes it.
+Restic tunes its key derivation to take half a second, and pays that on every command. These
+repositories use the cheapest scrypt parameters and are otherwise the same as restic's own.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from cryptography.hazmat.primitives.poly1305 import Poly1305
 
 KEY = "ABCD-EFGH-IJKL-MNOP-QRST-UVWX-YZ23-4567"
 POLYNOMIAL = "25b468838dcb75"
-"""An irreducible one, by which restic cuts files."""
+"""Irreducible polynomial for restic's chunker."""
 
 
 def _sealed(key: bytes, plain: dict[str, Any]) -> bytes:
-    """Encrypt a value as restic's documentation of its design says."""
+    """Encrypt a value as specified in restic's design document."""
     encrypt, mac, r = key[:32], key[32:48], key[48:]
     nonce = os.urandom(16)
     cipher = Cipher(algorithms.AES(encrypt), modes.CTR(nonce)).encryptor()

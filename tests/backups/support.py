@@ -1,4 +1,4 @@
-"""Sites that are directories, and the service that backs them up."""
+"""Fake sites backed by directories, and a machine that backs them up."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ NIGHT = datetime(2026, 3, 4, 0, 30, tzinfo=timezone.utc)
 
 @implementer(ISiteData)
 class Sites:
-    """Each site is a directory.
+    """Fake site data with one directory per site.
 
-    :ivar broken: names of sites that can't be saved.
-    :ivar needed: sites that have to exist before another one does.
+    :ivar broken: names of sites that fail to save.
+    :ivar needed: maps a site to another site that must exist before it can be loaded.
     """
 
     def __init__(self, directory: Path, store: FileStore) -> None:
@@ -46,7 +46,7 @@ class Sites:
         self._store = store
 
     async def add(self, name: str, files: Mapping[str, str]) -> None:
-        """Write a site's files, and put it into the document."""
+        """Write a site's files and add the site to the document."""
         for path, text in files.items():
             (self.directory / name / path).parent.mkdir(parents=True, exist_ok=True)
             (self.directory / name / path).write_text(text)
@@ -78,7 +78,7 @@ class Sites:
 class Machine:
     """A machine with sites and their backups.
 
-    :ivar now: the time of day.
+    :ivar now: the current wall-clock time.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -108,7 +108,6 @@ class Machine:
         self.backups.startService()
 
     async def change(self, changes: Mapping[str, Any]) -> None:
-        """Change settings."""
         await self.store.update(
             lambda document: msgspec.structs.replace(
                 document, settings=changed_settings(document.settings, changes)
@@ -116,7 +115,7 @@ class Machine:
         )
 
     async def make(self, **later: float) -> None:
-        """Make a backup, after some time."""
+        """Advance the wall clock by ``later``, then make a backup."""
         self.now += timedelta(**later)
         await self.backups.make(self.steps.append)
 
@@ -125,7 +124,7 @@ class Machine:
 
 
 class BackupCase(TestCase):
-    """Has restic, and machines that stop at the end."""
+    """Skips without restic, and stops its machines on cleanup."""
 
     def setUp(self) -> None:
         if not is_installed():

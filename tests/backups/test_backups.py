@@ -1,4 +1,4 @@
-"""Backups with a real restic: made, kept, tested and restored."""
+"""Backup creation, retention, verification and restore with a real restic."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SHOP = {"index.html": "a shop", "data/orders": "one\n"}
 
 class BackupTests(BackupCase):
     async def test_back_and_forth(self) -> None:
-        """A site comes back as it was, and nothing of it stays on the way."""
+        """A restore brings the site back unchanged and leaves no staging files."""
         here = self.machine()
         await here.sites.add("shop", SHOP)
         await here.sites.add("blog", {"index.html": "a blog"})
@@ -34,7 +34,7 @@ class BackupTests(BackupCase):
         await here.sites.add("shop", {"data/orders": "one\ntwo\n"})
         here.now += timedelta(hours=9)
         restored = await here.restore("shop")
-        # At once, because the next night's backup may begin.
+        # Check immediately, before the next nightly backup can start.
         self.assertEqual(list((here.home / "backups" / "work").rglob("*.html")), [])
         self.assertEqual(here.sites.read("shop"), SHOP)
         self.assertEqual((restored.sites, restored.replaced), (("shop",), ("shop",)))
@@ -42,7 +42,7 @@ class BackupTests(BackupCase):
         self.assertEqual([site.name for site in saved.sites], ["blog", "shop"])
 
     async def test_kept(self) -> None:
-        """All of a day are kept, and of older ones as many as the settings say."""
+        """All backups from the last day are kept; older ones follow the retention settings."""
         here = self.machine()
         await here.change({"backupDaily": 2, "backupWeekly": 0, "backupMonthly": 0})
         await here.make()
@@ -54,7 +54,7 @@ class BackupTests(BackupCase):
         self.assertEqual(names, ["20260308-013000", "20260306-013000"])
 
     async def test_new_machine(self) -> None:
-        """Who has the key gets everything on another machine, which then goes on there."""
+        """The recovery key restores everything on a new machine, which takes over the backups."""
         old, new = self.machine(), self.machine()
         place = str(Path(self.mktemp()).absolute())
         await old.sites.add("shop", SHOP)
@@ -79,7 +79,7 @@ class BackupTests(BackupCase):
         await new.make(hours=1)
 
     async def test_routes(self) -> None:
-        """Sites come back in whatever order their routes need."""
+        """Sites are restored in the dependency order of their routes."""
         here = self.machine()
         for name in ("api", "blog", "shop"):
             await here.sites.add(name, SHOP)
@@ -91,7 +91,7 @@ class BackupTests(BackupCase):
         self.assertEqual((restored.sites, restored.failed), (("shop", "blog", "api"), {}))
 
     async def test_one_site_fails(self) -> None:
-        """Others are saved, and nobody can take the backup for a good one."""
+        """If one site fails, the others are saved but the backup is reported as failed."""
         here = self.machine()
         await here.sites.add("shop", SHOP)
         await here.sites.add("blog", SHOP)
@@ -106,7 +106,7 @@ class BackupTests(BackupCase):
             await here.restore("blog")
 
     async def test_killed_restic(self) -> None:
-        """Its lock doesn't keep the next one away."""
+        """The stale lock of a killed restic does not block the next backup."""
         here = self.machine()
         await here.sites.add("shop", SHOP)
         await here.make()
@@ -134,7 +134,7 @@ class BackupTests(BackupCase):
         self.assertFalse(half.exists())
 
     async def test_check(self) -> None:
-        """A backup that can't be restored is found out."""
+        """The check detects a backup that can't be restored."""
         here = self.machine()
         await here.sites.add("shop", {"about": "without its page"})
         await here.make()
@@ -150,7 +150,7 @@ class BackupTests(BackupCase):
 
     @unittest.skipIf(is_missing(), "sshd or ssh is not installed (openssh-server)")
     async def test_sftp(self) -> None:
-        """Backups go to another machine, and errors say what to do there."""
+        """Backups work over SFTP, and a rejected login suggests ssh-copy-id."""
         here, server = self.machine(), SshServer()
         self.addCleanup(server.stop)
         self.patch(
@@ -169,7 +169,7 @@ class BackupTests(BackupCase):
 
     @unittest.skipUnless(os.geteuid() == 0, "others can't make a file that nobody can read")
     async def test_unreadable(self) -> None:
-        """A file that can't be read is named, and what lacks it is no backup."""
+        """An unreadable file is named in the error, and the incomplete backup is not listed."""
         here = self.machine()
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
@@ -186,7 +186,7 @@ class BackupTests(BackupCase):
 
     @unittest.skipUnless(os.geteuid() == 0, "only root can mount a small disk")
     async def test_full_disk(self) -> None:
-        """A backup stops before its disk is full, leaves nothing half, and works again later."""
+        """A backup aborts before filling the disk, cleans up, and succeeds once the data fits."""
         here = self.machine()
         disk = Path(self.mktemp()).absolute()
         disk.mkdir()

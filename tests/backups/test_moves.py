@@ -1,4 +1,4 @@
-"""Sites that move between two machines, without processes: real files, and the command's tar."""
+"""Moving sites between two machines, with real files and tar but no running services."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.data.test_killed import changes, done, moments
 
 UPSTREAM = "http://192.0.2.1:80"
 STEPS, EXPECTED = 8, 6
-"""Steps of a move, and those before the decision."""
+"""Number of steps in a move, and number of steps before the commit point."""
 
 
 class Mover(Machine):
@@ -57,7 +57,7 @@ class Mover(Machine):
         await self.sites.discard(name)
 
     def left(self) -> list[str]:
-        """Return which of its directories have something of a site."""
+        """Return the names of the directories that still hold data of the site."""
         return sorted({path.parent.name for path in self.home.glob("*/shop*")})
 
 
@@ -70,7 +70,7 @@ def send(what: tuple[str, ...], directory: str) -> None:
 async def move(
     old: Mover, new: Mover, last: int = STEPS, between: Callable[[], None] = lambda: None
 ) -> tuple[Deferred[MoveState], Deferred[MoveState]]:
-    """Do what the command does, up to a step; return both first requests.
+    """Run a move as the CLI does, up to step ``last``; return both ``begin`` Deferreds.
 
     :param between: called after the first copy.
     """
@@ -127,7 +127,7 @@ class MoveTests(SynchronousTestCase):
         return self.successResultOf(Deferred.fromCoroutine(move(*arguments, **options)))
 
     def test_whole(self) -> None:
-        """All is there, also what was changed after the first copy, and only that is sent again."""
+        """The whole site arrives, including changes made after the first copy."""
         verifyObject(IMoves, self.old.moves)
         data = self.old.apps / "shop/data"
         self.old.write(data / "kept.txt", "kept")
@@ -151,7 +151,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual(self.new.left(), ["apps", "databases"])
 
     def test_back(self) -> None:
-        """It can return, or be taken back as it was when it left."""
+        """A moved site can move back, and the copy from before the move can be restored."""
         before = self.old.state()
         self.moved(self.old, self.new)
         self.new.make(release=NEW)
@@ -167,11 +167,11 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual(self.old.state(), before)
 
     def test_broken_off(self) -> None:
-        """If the command leaves before the decision, all is as before."""
+        """If the CLI disconnects before the commit point, both machines are unchanged."""
         before, document = self.old.state(), self.new.store.document
         for last in range(EXPECTED + 1):
             leaving, arriving = self.moved(self.old, self.new, last=last)
-            if last == EXPECTED:  # who gets the site can't know then, unless it is told
+            if last == EXPECTED:  # at this step the target must be told to abandon the move
                 told = self.new.moves.take("shop", MoveStep(step=moves.ABANDON))
                 self.successResultOf(told)
             for ending in (leaving, arriving):
@@ -183,7 +183,7 @@ class MoveTests(SynchronousTestCase):
             self.assertEqual(self.new.left(), [], last)
 
     def test_deleted_before(self) -> None:
-        """What a deleted site with that name has left stays if the move is broken off."""
+        """An aborted move preserves the data of a deleted site with the same name."""
         self.new.make(release=NEW)
         before = self.new.state()
         self.new.store.update(lambda document: document.without_app("shop"))
@@ -197,7 +197,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual(self.new.state(), before)
 
     def test_refused(self) -> None:
-        """A name is not taken from another site, and steps have an order."""
+        """A move is refused if the name is taken, and steps are refused out of order."""
         self.new.make()
         refused = self.new.moves.begin("shop", MoveOrder(arriving=True), lambda _: None)
         self.assertIn("already", self.failureResultOf(refused, ConflictError).value.message)
@@ -208,7 +208,7 @@ class MoveTests(SynchronousTestCase):
         leaving.cancel()
 
     def test_routes(self) -> None:
-        """Sites that need each other aren't taken apart."""
+        """Sites linked by a route can't be moved separately."""
         self.old.make("stock", port=3002)
         self.old.make(release=NEW, routes={"/stock": Route("stock")})
         for name in ("shop", "stock"):
@@ -217,7 +217,7 @@ class MoveTests(SynchronousTestCase):
             self.assertIn("shop sends requests to stock", told)
 
     def test_silence(self) -> None:
-        """Where a connection ends without a sign, the site doesn't stay half-way."""
+        """If the CLI goes silent, the target times out and removes the partial site."""
         *_, arriving = self.moved(self.old, self.new, last=5)
         self.assertIn("shop", self.new.store.document.apps)
         self.new.clock.pump([SILENT_SECONDS / 6] * 8)
@@ -225,7 +225,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual(self.new.left(), [])
 
     def test_killed(self) -> None:
-        """One machine has the site, whole, at whatever change to a file both are killed."""
+        """One machine has the complete site, whichever file operation both are killed at."""
         before = self.old.state()
 
         def work(top: Path) -> None:

@@ -1,4 +1,4 @@
-"""Which backups are meant, and which have had their time."""
+"""Snapshot selection and expiry, and detection of abandoned locks."""
 
 from __future__ import annotations
 
@@ -30,27 +30,27 @@ class ChosenTests(SynchronousTestCase):
         return [one.id for one in found.sites]
 
     def test_newest(self) -> None:
-        """Each site comes from its newest backup; deleted ones only if they are named."""
+        """Each site is restored from its newest backup; deleted sites only if they are named."""
         self.assertEqual(self.ids(), ["5", "3"])
         self.assertEqual(select_snapshots(SNAPSHOTS, RestoreOrder(), "a").missing, ("new",))
         self.assertEqual(self.ids(sites=("old",)), ["2"])
         self.assertRaises(NotFoundError, self.ids, sites=("new",))
 
     def test_at(self) -> None:
-        """A date or the beginning of a name is enough."""
+        """A backup can be selected by date or by a prefix of its name."""
         for at in ("20260302", "2026-03-02", "20260302-0200"):
             self.assertEqual(self.ids(at=at, sites=("shop",)), ["1"])
         self.assertRaises(NotFoundError, self.ids, at="2025")
 
     def test_machines(self) -> None:
-        """A new machine asks whose backups are meant, if there are several."""
+        """A new machine asks which machine to restore if the repository holds several."""
         with self.assertRaises(QuestionError) as caught:
             self.ids(here="c")
         self.assertEqual([choice.value for choice in caught.exception.choices], ["a", "b"])
         self.assertEqual(self.ids(here="c", machine="b"), ["7"])
 
     def test_outlived(self) -> None:
-        """Backups of deleted sites go after a year, those of others never for that reason."""
+        """Only backups of deleted sites expire by age, after a year."""
         later = TUESDAY + timedelta(days=366)
         self.assertEqual(expired_snapshots(SNAPSHOTS, "a", {"shop", "blog"}, later), ["2"])
         self.assertEqual(expired_snapshots(SNAPSHOTS, "a", {"shop", "blog"}, TUESDAY), [])
@@ -58,7 +58,7 @@ class ChosenTests(SynchronousTestCase):
 
 class LockTests(SynchronousTestCase):
     def test_abandoned(self) -> None:
-        """Here the process tells, elsewhere only time does."""
+        """A local lock is abandoned when its process is gone, a remote lock when it is old."""
         lock = Lock(time=MONDAY, hostname="a", pid=7)
         soon, late = MONDAY + timedelta(minutes=1), MONDAY + timedelta(hours=1)
         self.assertTrue(is_abandoned(lock, "a", soon, runs=False))

@@ -1,4 +1,4 @@
-"""When backups are made, and who hears of their failures."""
+"""Backup scheduling, retries and failure notifications."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DAY = 86_400.0
 
 
 class ScheduleTests(SynchronousTestCase):
-    """A backup takes no time here, and fails if ``fault`` says why."""
+    """Backups complete instantly here, and fail if ``fault`` is set."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp())
@@ -69,14 +69,14 @@ class ScheduleTests(SynchronousTestCase):
         return [event.text for event in self.events.after(0) or ()]
 
     def test_each_night(self) -> None:
-        """There is one backup a night, at the machine's own time, and one test a week."""
+        """Backups run nightly at a machine-specific time and are verified weekly."""
         self.wait(8 * DAY)
         self.assertEqual([(one.hour, one.minute) for one in self.made], [(1, 35)] * 8)
         self.assertEqual([one.day for one in self.checked], [5, 12])
         self.assertEqual(self.told(), [])
 
     def test_missed(self) -> None:
-        """A night in which the machine was off is made up for, once."""
+        """Nights missed while the machine was off result in a single catch-up backup."""
         self.wait(DAY)
         self.successResultOf(self.schedule.stop())
         self.clock.advance(3 * DAY)
@@ -84,7 +84,7 @@ class ScheduleTests(SynchronousTestCase):
         self.assertEqual(len(self.made), 2)
 
     def test_killed(self) -> None:
-        """What the last service didn't complete is tried again."""
+        """A backup that the previous service did not finish is retried."""
         self.successResultOf(self.schedule.stop())
         self.record.change(begun=True)
         self.schedule = self.begin()
@@ -92,7 +92,7 @@ class ScheduleTests(SynchronousTestCase):
         self.assertEqual(len(self.made), 1)
 
     def test_failures(self) -> None:
-        """It is tried again some times, then people are told, and again when it works."""
+        """A failed backup is retried, then reported; recovery is reported too."""
         self.fault = "the NAS is off"
         self.wait(DAY)
         self.assertEqual(len(self.made), 1 + len(RETRY_SECONDS))
@@ -104,7 +104,7 @@ class ScheduleTests(SynchronousTestCase):
 
 class StateTests(SynchronousTestCase):
     def test_states(self) -> None:
-        """Nothing but a recent good backup counts as one."""
+        """The state is good only after a recent successful backup."""
         for expected, record in (
             (WAITING, BackupRecord(since=BEGIN)),
             (LATE, BackupRecord(since=BEGIN - timedelta(days=2))),
