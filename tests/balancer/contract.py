@@ -1,7 +1,7 @@
-"""What a kernel has to do for the kernel engine: each function is one clause.
+"""The contract between the kernel engine and the kernel, one function per clause.
 
-A clause takes an engine over an empty table.  The fake kernel and the real one
-have to keep all of them.
+Each clause takes an engine with an empty table. Both the fake kernel and the real one must satisfy
+every clause.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def clause(function):
 
 
 def outcome(deferred):
-    """Return what a Deferred that has fired already holds."""
+    """Return the result of a Deferred that has already fired."""
     got = []
     deferred.addBoth(got.append)
     assert got, "the engine answers at once"
@@ -49,7 +49,7 @@ def outcome(deferred):
 
 
 def execute(engine, *steps):
-    """Do the steps; return the reasons of those that failed."""
+    """Execute the steps and return the failure reasons."""
     return [failure.reason for failure in outcome(engine.execute(steps))]
 
 
@@ -98,7 +98,7 @@ def server(host, **fields):
 
 @clause
 def servers_are_listed_newest_first(engine):
-    """The order that the schedulers go by."""
+    """Servers are listed newest first, which is the order the schedulers use."""
     keys = [ServerKey(bytes([127, 0, 9, last]), 80) for last in (2, 3, 4)]
     execute(engine, AddService(SERVICE, RR), *(AddServer(SERVICE, key, PLAIN) for key in keys))
     assert list(read(engine)[SERVICE].servers) == keys[::-1]
@@ -114,7 +114,7 @@ def doubles_are_refused(engine):
 
 @clause
 def missing_ones_are_refused(engine):
-    """What does not exist can't be edited; removing it is no failure."""
+    """Editing a missing service or server fails; removing it succeeds."""
     no_service = "there is no such service"
     no_server = "there is no such server, or the kernel lacks the scheduler"
     assert execute(engine, EditService(SERVICE, RR)) == [no_service]
@@ -138,7 +138,7 @@ def ranges_are_checked(engine):
 
 @clause
 def a_failure_stops_nothing(engine):
-    """The steps around one that fails are done."""
+    """A failing step does not affect the steps before and after it."""
     steps = (AddService(SERVICE, RR), AddService(SERVICE, RR), AddServer(SERVICE, SERVER, PLAIN))
     assert execute(engine, *steps) == ["it exists already"]
     assert list(read(engine)[SERVICE].servers) == [SERVER]
@@ -146,7 +146,7 @@ def a_failure_stops_nothing(engine):
 
 @clause
 def edits_keep_what_stands(engine):
-    """Editing a service leaves its servers; editing a server leaves its service."""
+    """Editing a service preserves its servers, and editing a server preserves its service."""
     execute(engine, AddService(SERVICE, RR), AddServer(SERVICE, SERVER, PLAIN))
     settings = VirtualSettings("wlc", 1, 60, 0xFFFFFF00)
     weight = ServerSettings(0, 5, 9, 3)

@@ -38,10 +38,10 @@ from ood.balancer.core.state import (
 from ood.model.services import SCHEDULERS
 
 FAMILY = 0x1C
-"""The number of the IPVS family in this kernel."""
+"""Generic netlink family ID of IPVS in the fake kernel."""
 
 DUMP_BYTES = 16384
-"""Bytes of a dump in one datagram."""
+"""Maximum size of one datagram of a dump."""
 
 INT_MAX = 2**31 - 1
 

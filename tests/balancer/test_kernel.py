@@ -1,4 +1,4 @@
-"""The kernel engine over the fake kernel: the contract, batches, errors of the socket."""
+"""The kernel engine against the fake kernel: contract, batching and socket errors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.balancer.fakekernel import FakeKernel, acknowledgement, done, encode_
 
 
 class ContractTests(SynchronousTestCase):
-    """The fake kernel keeps the contract; the real one is asked in tests/integration."""
+    """Runs the contract against the fake kernel; tests/integration covers the real one."""
 
 
 for _name, _clause in CONTRACT.items():
@@ -41,20 +41,20 @@ class BatchTests(SynchronousTestCase):
         self.engine = KernelEngine(self.clock, lambda: self.kernel)
 
     def test_requests_share_datagrams(self):
-        """A batch of requests is one datagram."""
+        """Each batch of requests is sent in one datagram."""
         before = self.kernel.datagrams
         self.successResultOf(self.engine.execute(add_many(2 * BATCH_REQUESTS - 1)))
         self.assertEqual(self.kernel.datagrams - before, 2)
 
     def test_the_reactor_gets_turns(self):
-        """A plan that is large is done in parts, with turns for others in between."""
+        """A large plan is executed in chunks, yielding to the reactor in between."""
         working = self.engine.execute(add_many(STEPS_PER_TURN + 1))
         self.assertNoResult(working)
         self.clock.advance(0)
         self.assertEqual(self.successResultOf(working), ())
 
     def test_closing_leaves_the_table(self):
-        """The kernel keeps its services when ood goes."""
+        """Closing the engine leaves the services in the kernel."""
         self.successResultOf(self.engine.execute(add_many(1)))
         self.successResultOf(self.engine.close())
         self.assertTrue(self.kernel.closed)
@@ -63,7 +63,7 @@ class BatchTests(SynchronousTestCase):
 
 class PersistenceTests(SynchronousTestCase):
     def test_weight_zero(self):
-        """The kernel is told to free persistent clients once a server of theirs is quiesced."""
+        """Quiescing a server of a persistent service tells the kernel to release its clients."""
         setting = Path(self.mktemp())
         for timeout, told in ((0, False), (300, True)):
             engine = KernelEngine(Clock(), FakeKernel, setting)
@@ -78,7 +78,7 @@ class PersistenceTests(SynchronousTestCase):
 
 
 class Scripted:
-    """A transport that says what a test wants."""
+    """A transport that returns canned answers."""
 
     def __init__(self, *answers):
         self.answers = list(answers)
@@ -97,19 +97,19 @@ class Scripted:
 
 class UnavailableTests(SynchronousTestCase):
     def test_without_the_module(self):
-        """A kernel without ip_vs is reported with what to do."""
+        """The error for a kernel without ip_vs says to load the module."""
         with self.assertRaises(IpvsUnavailableError) as caught:
             NetlinkChannel(Scripted(acknowledgement(1, 2)), "IPVS")
         self.assertIn("load the module ip_vs", str(caught.exception))
 
     def test_silence(self):
-        """A kernel that does not answer is an error, not a wait without end."""
+        """A kernel that does not answer causes an error instead of a hang."""
         with self.assertRaises(IpvsUnavailableError) as caught:
             NetlinkChannel(Scripted(), "IPVS")
         self.assertIn("did not answer", str(caught.exception))
 
     def test_an_interrupted_dump_is_repeated(self):
-        """When the table changes under a dump, it is read again."""
+        """A dump is repeated if the table changes while it is being read."""
         interrupted = bytearray(done(2))
         interrupted[6:8] = (2 | 0x10).to_bytes(2, "little")
         row = request(28, 1, 0x10 | 2, 2, b"")

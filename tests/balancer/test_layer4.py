@@ -1,4 +1,4 @@
-"""Changes are kept and applied, or neither."""
+"""A change to the L4 services is both stored and applied, or neither."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def services(*ports, scheduler="rr"):
 
 
 class UserspaceBalancer:
-    """Checks what the relay can do."""
+    """Accepts only services that the relay supports."""
 
     def check(self, services):
         faults = [fault for service in services for fault in refused(service)]
@@ -59,14 +59,14 @@ class Layer4Tests(SynchronousTestCase):
         self.assertIn("tcp-10_0_0_1-80", self.successResultOf(self.layer4.statistics()))
 
     def test_a_store_that_fails(self):
-        """What could not be kept is not applied."""
+        """A change that can't be stored is not applied."""
         self.commit = lambda wanted: fail(StoreError("the disk is full"))
         self.layer4 = Layer4(self.balancer, lambda: self.kept, self.commit)
         self.failureResultOf(self.layer4.replace(services(80)), StoreError)
         self.assertEqual(self.ports(), [])
 
     def test_an_engine_that_refuses(self):
-        """What could not be applied, be it a part, is undone and not kept."""
+        """A change that fails even in part is rolled back and not stored."""
         self.successResultOf(self.layer4.replace(services(80)))
         self.patch(testing, "SCHEDULERS", ("rr",))
         wanted = services(80) + services(81, scheduler="wrr")
@@ -75,7 +75,7 @@ class Layer4Tests(SynchronousTestCase):
         self.assertEqual((self.kept, self.ports()), (services(80), [80]))
 
     def test_open_forwarders(self):
-        """A server that takes any forwarder gets one that the engine can do."""
+        """A server with no forwarder specified gets one that the engine supports."""
         for balancer, forwarder in ((self.balancer, "m"), (UserspaceBalancer(), "r")):
             layer4 = Layer4(balancer, lambda: (), self.commit)
             completed = layer4.completed(self.open_service({}))
@@ -88,14 +88,14 @@ class Layer4Tests(SynchronousTestCase):
         return read
 
     def test_like_the_others(self):
-        """A further server is reached like those that are there."""
+        """An added server inherits the forwarder of the existing servers."""
         for forwarder in ("g", "i", "m"):
             wanted = self.open_service({"forwarder": forwarder}, {"forwarder": "auto"})
             completed = self.layer4.completed(wanted)
             self.assertEqual([one.forwarder for one in completed.servers], [forwarder] * 2)
 
     def test_what_an_engine_refuses(self):
-        """A service that the engine refuses is not stored; one that is keeps no other out."""
+        """An unsupported service is rejected, but one already stored does not block changes."""
         relayed = read_services([{"host": "10.0.0.1", "port": 80, "proxy_protocol": 1}])
         self.failureResultOf(self.layer4.replace(relayed), InvalidError)
         self.assertEqual(self.kept, ())
@@ -104,7 +104,7 @@ class Layer4Tests(SynchronousTestCase):
         self.assertEqual(self.kept, relayed + services(81))
 
     def test_old_troubles(self):
-        """A service that fails anyway does not keep others from being changed."""
+        """A service that was already failing does not block changes to others."""
         schedulers = self.patch(testing, "SCHEDULERS", ("rr",))
         broken = services(81, scheduler="wrr")
         self.successResultOf(self.balancer.configure(broken))

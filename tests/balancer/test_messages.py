@@ -1,4 +1,4 @@
-"""Netlink and IPVS messages: what is written is read back, and junk is refused."""
+"""Netlink and IPVS messages round-trip, and malformed input is rejected."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ virtual_settings = st.builds(
     st.integers(0, 31).map(lambda flags: flags & ipvs.OUR_FLAGS),
     u32,
     u32,
-    st.just(0),  # the kernel knows no PROXY protocol
+    st.just(0),  # the kernel has no PROXY protocol support
 )
 server_keys = st.builds(ServerKey, addresses, ports)
 server_settings = st.builds(ServerSettings, st.sampled_from((0, 2, 3)), u32, u32, u32)
@@ -50,7 +50,7 @@ server_settings = st.builds(ServerSettings, st.sampled_from((0, 2, 3)), u32, u32
 class FramingTests(SynchronousTestCase):
     @given(st.lists(st.tuples(st.integers(4, 60000), st.binary(max_size=50)), max_size=5))
     def test_many_in_a_datagram(self, sent):
-        """Requests that share a datagram are told apart."""
+        """Several requests in one datagram are parsed separately."""
 
         def padded(number, kind, body):
             one = request(kind, 7, 4, number, body)
@@ -61,19 +61,19 @@ class FramingTests(SynchronousTestCase):
         self.assertEqual(found, sent)
 
     def test_acknowledgements(self):
-        """An errno comes back as it was."""
+        """An acknowledgement carries its sequence number and errno."""
         (message,) = messages(acknowledgement(9, 17))
         self.assertEqual((message.type, message.sequence, message.error), (ERROR, 9, 17))
 
     @given(st.dictionaries(st.integers(0, 0x3FFF), st.binary(max_size=20)))
     def test_attributes(self, values):
-        """Attributes of any length, padded or not, come back."""
+        """Attributes of any length round-trip, with or without padding."""
         data = b"".join(attribute(kind, value) for kind, value in values.items())
         self.assertEqual(attributes(data), values)
 
     @given(st.binary(max_size=200))
     def test_junk(self, data):
-        """Bytes that are no messages raise the one error that says so."""
+        """Arbitrary bytes raise nothing but NetlinkError."""
         with contextlib.suppress(NetlinkError):
             list(messages(data))
         with contextlib.suppress(NetlinkError):
@@ -100,7 +100,7 @@ class IpvsTests(SynchronousTestCase):
         self.assertEqual(record.server, (settings, counts, traffic))
 
     def test_a_server_by_the_byte(self):
-        """The packed form is the one that attributes make one by one."""
+        """The packed server struct equals the same attributes encoded one by one."""
         key = ServerKey(bytes([10, 0, 0, 1]), 0x1F90)
         settings = ServerSettings(3, 5, 9, 4)
         numbers = [(3, 3), (4, 5), (5, 9), (6, 4)]
@@ -113,7 +113,7 @@ class IpvsTests(SynchronousTestCase):
         self.assertEqual(ipvs.server_fields(key, settings), attribute(2, by_one))
 
     def test_narrow_statistics(self):
-        """Kernels without 64-bit counters have 32-bit ones."""
+        """The 32-bit counters are used on kernels without 64-bit ones."""
         narrow = b"".join(
             attribute(kind, (kind * 7).to_bytes(4, "little")) for kind in range(1, 11)
         )

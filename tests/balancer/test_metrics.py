@@ -1,4 +1,4 @@
-"""What services carry, as ``/metrics`` has it."""
+"""L4 traffic metrics for ``/metrics``."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -7,10 +7,8 @@ from ood.balancer.report import service_metrics
 
 
 class MeasureTests(SynchronousTestCase):
-    """One service with one server that is quiesced."""
-
     def test_numbers(self):
-        """Totals of both, by their ids; the weight of the server only."""
+        """Services and servers have counters labelled by ID; only servers have a weight."""
         server = {**TrafficCounts(connections=2)._asdict(), "weight_in_use": 0}
         service = {**TrafficCounts(connections=3, bytes_in=9)._asdict(), "servers": {"a-1": server}}
         found = {

@@ -40,7 +40,7 @@ def server(**fields):
 
 class ReadingTests(SynchronousTestCase):
     def test_the_seeds_spelling(self):
-        """Thresholds are taken in both spellings and answered in one."""
+        """Thresholds are accepted in both spellings and returned in snake case."""
         read = read_service(SEED_SERVICE)
         self.assertEqual(read.servers[0].upper_threshold, 5)
         (answered,) = read.document()["servers"]
@@ -58,14 +58,14 @@ class ReadingTests(SynchronousTestCase):
         )
 
     def test_defaults(self):
-        """What is left out or empty is tcp, wlc, g and weight 1."""
+        """Missing or empty fields default to tcp, wlc, g and weight 1."""
         for empty in ({}, {"type": "", "scheduler": "", "netmask": ""}):
             read = read_service(service(servers=[server(forwarder="")], **empty))
             self.assertEqual((read.type, read.scheduler, read.persistence), ("tcp", "wlc", 0))
             self.assertEqual((read.servers[0].forwarder, read.servers[0].weight), ("g", 1))
 
     def test_what_is_answered_can_be_sent(self):
-        """A document that the API answers is read back as the same service."""
+        """A document returned by the API parses back to the same service."""
         check = {"type": "http", "path": "/up", "on_failure": "quiesce"}
         full = service(
             scheduler="sh", flags=["sh-port"], drain=5, check=check, servers=[server(weight=0)]
@@ -75,12 +75,12 @@ class ReadingTests(SynchronousTestCase):
         self.assertEqual(read.check, Check(type="http", path="/up", on_failure="quiesce"))
 
     def test_extras_are_not_shown_unset(self):
-        """Older clients see the fields that they know."""
+        """Unset extension fields are omitted, so older clients see only fields they know."""
         known = {"id", "host", "port", "type", "scheduler", "persistence", "netmask", "servers"}
         self.assertEqual(set(read_service(service()).document()), known)
 
     def test_hosts_take_their_shortest_form(self):
-        """Two spellings of one IPv6 address are one service."""
+        """IPv6 addresses are normalized, so two spellings identify the same service."""
         long = read_service(service(host="fd00:0:0:0:0:0:0:1"))
         self.assertEqual(long.host, "fd00::1")
 
@@ -92,7 +92,6 @@ class FaultTests(SynchronousTestCase):
         return {fault.key: fault.problem for fault in caught.exception.faults}
 
     def test_every_fault_is_named_at_once(self):
-        """Nobody has to try again for each of them."""
         raw = {
             "host": "nowhere",
             "port": 70000,
@@ -133,7 +132,7 @@ class FaultTests(SynchronousTestCase):
         read_service(service(servers=[server(forwarder="m", port=81)]))
 
     def test_other_family(self):
-        """A relay connects IPv4 and IPv6; nothing else does."""
+        """Only a relay can connect IPv4 to IPv6."""
         for host, other in (("fd00::9", "10.0.0.1"), ("10.0.0.9", "fd00::1")):
             plain = {"host": other, "port": 80}
             (found,) = read_service(service(host=host, servers=[plain])).servers
@@ -145,7 +144,7 @@ class FaultTests(SynchronousTestCase):
                 self.assertEqual(list(self.faults(wrong)), ["servers[0].host"])
 
     def test_doubles(self):
-        """Two services, or two servers of one, with the same id are refused."""
+        """Duplicate service IDs, and duplicate server IDs within a service, are rejected."""
         self.assertEqual(
             self.faults([service(), service()], read_services),
             {"[1]": "tcp-127_0_0_1-80 is already [0]"},
@@ -154,7 +153,7 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(list(self.faults(raw)), ["servers[1]"])
 
     def test_contradicting_spellings(self):
-        """Both spellings with different values are not guessed at."""
+        """Giving both spellings with different values is an error."""
         raw = server(upper_threshold=3, UpperThreshold=4)
         value = read_service(service())
         self.assertEqual(
@@ -162,7 +161,7 @@ class FaultTests(SynchronousTestCase):
         )
 
     def test_netmasks(self):
-        """A mask has to be a mask, of the service's family."""
+        """A netmask must be valid for the service's address family."""
         for good in ("255.255.255.0", "255.255.255.255", "128.0.0.0"):
             read_service(service(netmask=good))
         for bad in ("255.0.255.0", "0.0.0.0", "24", "x"):
@@ -172,7 +171,7 @@ class FaultTests(SynchronousTestCase):
             self.assertEqual(list(self.faults(service(host="::1", netmask=bad))), ["netmask"])
 
     def test_addresses_without_an_id(self):
-        """IPv4 within IPv6 would make ids ambiguous; scopes mean nothing to IPVS."""
+        """Rejects IPv4-mapped addresses (ambiguous IDs) and scoped ones (unknown to IPVS)."""
         for host in ("::ffff:10.0.0.1", "fe80::1%eth0"):
             self.assertEqual(list(self.faults(service(host=host))), ["host"])
 
@@ -186,7 +185,7 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(set(self.faults(wrong)), {"mark", "host", "port"})
 
     def test_apps(self):
-        """An app of ood as a server has a name instead of an address."""
+        """A server that refers to an ood app has a name instead of an address."""
         read = read_service(service(servers=[{"app": "example.com", "weight": 3}]))
         (one,) = read.servers
         self.assertEqual((one.id, one.forwarder), ("app-example.com", "m"))
@@ -198,13 +197,13 @@ class FaultTests(SynchronousTestCase):
         )
 
     def test_apps_take_tcp(self):
-        """An app behind a UDP service or a mark would never be reached."""
+        """Apps are rejected behind UDP and fwmark services, which could never reach them."""
         for kind in ({"type": "udp"}, {"type": "fwmark", "mark": 1, "host": "", "port": 0}):
             raw = {**service(servers=[{"app": "a.example"}]), **kind}
             self.assertEqual(set(self.faults(raw)), {"servers[0].app"})
 
     def test_apps_are_looked_up(self):
-        """Where an app answers is known when it runs; else it is left out."""
+        """A running app resolves to its port; a stopped app is left out."""
         apps = [{"app": "one.example"}, {"app": "two.example"}, server(forwarder="m")]
         for host in ("127.0.0.1", "::1"):
             read = read_service(service(host=host, servers=apps[:2]))
@@ -216,7 +215,7 @@ class FaultTests(SynchronousTestCase):
         self.assertIs(read.resolved({}.get), read)
 
     def test_checks(self):
-        """A check's faults are named like all others."""
+        """Faults in a health check are reported by key, like all others."""
         raw = service(check={"type": "script", "interval": 0, "path": "up", "on_failure": "panic"})
         keys = {"check.interval", "check.script", "check.path", "check.on_failure"}
         self.assertEqual(set(self.faults(raw)), keys)
@@ -224,14 +223,14 @@ class FaultTests(SynchronousTestCase):
 
 class IdTests(SynchronousTestCase):
     def test_known_ids(self):
-        """The ids that clients of the seed system build themselves."""
+        """IDs have the format that clients of the seed system construct themselves."""
         self.assertEqual(Service(host="127.0.0.3", port=1234).id, "tcp-127_0_0_3-1234")
         self.assertEqual(Server(host="192.168.0.1", port=8080).id, "192_168_0_1-8080")
         self.assertEqual(Service(host="fd00::1", port=80, type="udp").id, "udp-fd00__1-80")
 
     @given(st.ip_addresses())
     def test_hosts_come_back(self, ip):
-        """No two addresses share an id, and each id gives its address back."""
+        """Every address round-trips through its ID."""
         host = str(ip)
         if getattr(ip, "ipv4_mapped", None):
             return
@@ -239,14 +238,14 @@ class IdTests(SynchronousTestCase):
         self.assertTrue(is_service_id(f"tcp-{host_id(host)}-1"))
 
     def test_what_is_no_id(self):
-        """Malformed ids are told from unknown ones."""
+        """Malformed service IDs are recognized as such."""
         for text in ("", "tcp", "tcp-1_2_3-4", "sctp-1_2_3_4-5", "tcp-1_2_3_4-x", "tcp-01_2_3_4-5"):
             self.assertFalse(is_service_id(text), text)
         self.assertTrue(is_service_id("fwmark6-12"))
 
     @given(st.dictionaries(st.text(), st.none() | st.text() | st.integers() | st.lists(st.text())))
     def test_any_object_is_read_or_refused(self, raw):
-        """Whatever is sent, the answer is a service or a list of faults."""
+        """Any JSON object yields either a service or a list of faults."""
         try:
             read_service({"host": "10.0.0.1", "port": 80, **raw})
         except InvalidError as error:

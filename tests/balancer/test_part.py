@@ -1,4 +1,4 @@
-"""The balancer as a part of the service: loaded late, told once, split by engine."""
+"""The balancer part: lazy loading, health events, and splitting services between engines."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SERVICE = {"host": "127.0.0.1", "port": PORT, "servers": []}
 
 
 class Watched:
-    """A reactor that only remembers what it was to watch."""
+    """A fake reactor that only records the last descriptor passed to it."""
 
     def addReader(self, reader):
         self.reader = reader
@@ -41,7 +41,7 @@ class Watched:
 
 
 class PartTests(SynchronousTestCase):
-    """The routes over a store of its own."""
+    """The L4 routes backed by a real store."""
 
     def setUp(self):
         self.clock, self.fault = Clock(), ""
@@ -85,7 +85,7 @@ class PartTests(SynchronousTestCase):
         return {one["id"]: one["statistics"]["applied"] for one in listed}
 
     def test_health_is_told(self):
-        """A server that became unwell is an event, and so is its coming back."""
+        """A server going down and coming back up each publish an event."""
         check = {"type": "script", "script": ["/bin/true"], "interval": 1, "retries": 0, "rise": 1}
         servers = [{"host": "127.0.0.1", "port": 29_001}]
         self.send("PUT", "/services", [{**SERVICE, "check": check, "servers": servers}])
@@ -100,12 +100,12 @@ class PartTests(SynchronousTestCase):
         self.assertEqual([event.data["up"] for event in told], [False, True])
 
     def test_late(self):
-        """Without services no engine runs, and other changes of the document start none."""
+        """No engine starts without services, even when the document changes."""
         self.store.update(lambda _: check_document({"settings": {"apiPort": 2017}}))
         self.assertEqual(list(self.part), [])
 
     def test_kept_and_applied(self):
-        """What the API is told is in the store and in the engine."""
+        """A change made through the API reaches both the store and the engine."""
         self.assertEqual(self.send("PUT", "/services", [SERVICE])[0], 200)
         self.assertEqual(self.store.document.services, read_services([SERVICE]))
         self.assertEqual(self.statistics(), {NAME: True})
@@ -113,12 +113,12 @@ class PartTests(SynchronousTestCase):
         self.assertEqual(self.store.document, Document())
 
     def test_told_by_the_store(self):
-        """A document that comes from elsewhere is applied just the same."""
+        """A change made directly in the store is applied too."""
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
         self.assertEqual(self.statistics(), {NAME: True})
 
     def test_moved(self):
-        """What is served here can change before and after there are services."""
+        """The filter for locally served services can change before and after services exist."""
         self.part.serve(lambda _: False)
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
         self.assertEqual(self.statistics(), {NAME: False})
@@ -126,7 +126,7 @@ class PartTests(SynchronousTestCase):
         self.assertEqual(self.statistics(), {NAME: True})
 
     def test_apps(self):
-        """An app's server is there while the app runs."""
+        """An app's server receives connections only while the app is running."""
         app = {"cwd": "/", "port": 3001, "running": True}
         service = {**SERVICE, "servers": [{"app": "shop.example"}]}
         document = check_document({"apps": {"shop.example": app}, "services": [service]})
@@ -143,19 +143,19 @@ class PartTests(SynchronousTestCase):
         return sum(server.settings.weight > 0 for server in service.servers.values())
 
     def test_own_addresses(self):
-        """A service can't have an address that ood listens on; nothing is kept."""
+        """A service on an address that ood listens on is rejected and not stored."""
         status, answer = self.send("POST", "/services", {**SERVICE, "port": 80})
         self.assertEqual((status, answer), (400, {"error": "Socket in use: '127.0.0.1:80'"}))
         self.assertEqual(self.store.document, Document())
 
     def test_unknown_paths_and_methods(self):
-        """A path or method that is none is answered in the form of all failures."""
+        """An unknown path gets a 404 in the usual error format; an unknown method gets 405."""
         self.assertEqual(self.send("GET", "/services/x/y"), (404, {"error": "No Such Route"}))
         self.assertEqual(self.send("PATCH", "/services")[0], 405)
 
 
 class SplitTests(SynchronousTestCase):
-    """The kernel's engine and the relay side by side."""
+    """The kernel engine and the relay running side by side."""
 
     def setUp(self):
         self.clock = Clock()
@@ -179,7 +179,7 @@ class SplitTests(SynchronousTestCase):
         return [sorted(key.mark for key in table) for table in tables]
 
     def test_each_where_it_can_run(self):
-        """A service moves to the relay with its first app, and back with its last."""
+        """A service moves to the relay when it gains an app, and back when it loses it."""
         self.successResultOf(self.balancer.configure(self.services()))
         self.assertEqual(self.carried(), [[0, 7], []])
         self.successResultOf(self.balancer.configure(self.services({"app": "shop.example"})))
@@ -190,7 +190,7 @@ class SplitTests(SynchronousTestCase):
         self.assertEqual(self.carried(), [[0, 7], []])
 
     def test_served_elsewhere(self):
-        """A machine has only the services that are for it, and shows the others as not applied."""
+        """A machine applies only the services it serves and reports the others as not applied."""
         here = {7}
         self.balancer.serves = lambda service: service.mark in here
         self.successResultOf(self.balancer.configure(self.services()))
@@ -203,7 +203,7 @@ class SplitTests(SynchronousTestCase):
         self.assertEqual(self.carried(), [[0, 7], []])
 
     def test_relayed(self):
-        """What only a relay can do is done by it, beside the kernel."""
+        """Services that the kernel can't carry go to the relay."""
         for server, fields in (
             ({"forwarder": "r"}, {}),
             ({"host": "127.0.0.2", "forwarder": "m"}, {"proxy_protocol": 1}),
@@ -218,7 +218,7 @@ class SplitTests(SynchronousTestCase):
         self.assertIn("one address, not all", str(fault))
 
     def test_itself(self):
-        """A relay that had itself as a server would call itself for ever."""
+        """A relay with itself as a server is rejected, because it would loop forever."""
         for host in (SERVICE["host"], "0.0.0.0"):
             itself = {"host": "127.0.0.1", "port": SERVICE["port"], "forwarder": "r"}
             wanted = read_services([{**SERVICE, "host": host, "servers": [itself]}])
@@ -226,7 +226,7 @@ class SplitTests(SynchronousTestCase):
             self.assertIn("in circles", str(error))
 
     def test_refusals(self):
-        """Only the kernel can gateway, so an app and such a server don't go together."""
+        """Only the kernel supports gatewaying, so such a server can't be mixed with an app."""
         both = self.services({"app": "shop.example"}, {"host": "10.0.0.9", "port": PORT})
         error = self.assertRaises(InvalidError, self.balancer.check, both)
         self.assertIn("for services that need a relay, the userspace engine", str(error))

@@ -1,4 +1,4 @@
-"""Plans: they arrive, in an order that drops nothing, and leave others alone."""
+"""Plans converge, drop no connections, and leave foreign services alone."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def _apply(
 
 class OrderTests(SynchronousTestCase):
     def test_a_new_service(self):
-        """It is added with its servers in their order."""
+        """A new service is added first, then its servers in order."""
         made = plan({TCP: wanted((ONE, PLAIN), (TWO, HEAVY))}, {})
         self.assertEqual(
             made.steps,
@@ -115,7 +115,7 @@ class OrderTests(SynchronousTestCase):
         )
 
     def test_joining_comes_before_leaving(self):
-        """There is always a server to go to: join, edit, then quiesce who leaves."""
+        """Servers are added and edited before any is quiesced, so one is always available."""
         desired = {TCP: wanted((TWO, HEAVY), (THREE, PLAIN))._replace(settings=WLC)}
         made = plan(desired, {TCP: standing((ONE, PLAIN), (TWO, PLAIN))})
         self.assertEqual(
@@ -130,12 +130,12 @@ class OrderTests(SynchronousTestCase):
         self.assertEqual(made.draining, {(TCP, ONE): 130.0})
 
     def test_nothing_to_do(self):
-        """What is as it shall be gets no step."""
+        """A service already in the desired state needs no steps."""
         made = plan({TCP: wanted((ONE, PLAIN))}, {TCP: standing((ONE, PLAIN))})
         self.assertEqual((made.steps, made.draining), ((), {}))
 
     def test_others_are_left_alone(self):
-        """A service that is not ours stays as it is."""
+        """A service that ood does not own is left unchanged."""
         self.assertEqual(plan({}, {TCP: standing((ONE, PLAIN))}).steps, ())
 
 
@@ -148,37 +148,37 @@ class DrainTests(SynchronousTestCase):
         return plan(desired, actual, draining={(key, ONE): 130.0}, now=now)
 
     def test_it_waits_for_connections(self):
-        """A quiesced server stays while something is alive on it, until its time is up."""
+        """A quiesced server stays while it has active connections, until its drain deadline."""
         waiting = self.leaving(110.0, BUSY)
         self.assertEqual((waiting.steps, waiting.draining), ((), {(TCP, ONE): 130.0}))
         self.assertEqual(self.leaving(130.0, BUSY).steps, (RemoveServer(TCP, ONE),))
 
     def test_it_goes_when_nothing_is_alive(self):
-        """Closed TCP connections are not waited for; UDP flows are."""
+        """Draining waits for UDP flows but not for closed TCP connections."""
         over = Counts(inactive=5)
         self.assertEqual(self.leaving(110.0, over).steps, (RemoveServer(TCP, ONE),))
         self.assertEqual(self.leaving(110.0, over, UDP).steps, ())
         self.assertEqual(self.leaving(110.0, Counts(), UDP).steps, (RemoveServer(UDP, ONE),))
 
     def test_quiet_first(self):
-        """Even an idle server is quiesced first: a connection may be on its way."""
+        """Even an idle server is quiesced first, since a connection may be in flight."""
         actual = {TCP: standing((ONE, PLAIN), counts=Counts())}
         self.assertEqual(plan({TCP: wanted()}, actual).steps, (EditServer(TCP, ONE, QUIET),))
 
     def test_quiet_again(self):
-        """Who drains and was given weight by somebody else is quiesced again, not removed."""
+        """A draining server whose weight was raised externally is quiesced again, not removed."""
         actual = {TCP: standing((ONE, HEAVY), counts=Counts())}
         made = plan({TCP: wanted()}, actual, draining=self.draining, now=140.0)
         self.assertEqual(made.steps, (EditServer(TCP, ONE, QUIET),))
 
     def test_at_once(self):
-        """Drain 0 and dead servers wait for nothing."""
+        """A server is removed immediately if it is dead or the drain time is 0."""
         actual = {TCP: standing((ONE, PLAIN))}
         for desired in (wanted(drain=0), wanted(dead=[ONE])):
             self.assertEqual(plan({TCP: desired}, actual).steps, (RemoveServer(TCP, ONE),))
 
     def test_a_service_that_leaves(self):
-        """Its servers drain; it goes with the last of them."""
+        """A removed service drains its servers and is deleted along with the last one."""
         actual = {TCP: standing((ONE, PLAIN))}
         first = plan({}, actual, owned={TCP: 30})
         self.assertEqual(first.steps, (EditServer(TCP, ONE, QUIET),))
@@ -187,7 +187,7 @@ class DrainTests(SynchronousTestCase):
         self.assertEqual(second.steps, (RemoveServer(TCP, ONE), RemoveService(TCP)))
 
     def test_coming_back(self):
-        """A server that is wanted again gets its weight back."""
+        """A draining server that is configured again gets its weight back."""
         actual = {TCP: standing((ONE, QUIET))}
         made = plan({TCP: wanted((ONE, PLAIN))}, actual, draining=self.draining)
         self.assertEqual(made.steps, (EditServer(TCP, ONE, PLAIN),))
@@ -197,7 +197,7 @@ class DrainTests(SynchronousTestCase):
 class ArrivalTests(SynchronousTestCase):
     @given(desired_states, actual_states)
     def test_plans_arrive(self, desired, actual):
-        """Applied again and again, with time passing, any state comes to the desired one."""
+        """Repeated planning converges from any state to the desired one as time passes."""
         owned = dict.fromkeys(actual, 30)
         draining, now = {}, 0.0
         for _ in range(3):
@@ -212,7 +212,7 @@ class ArrivalTests(SynchronousTestCase):
 
     @given(desired_states, actual_states)
     def test_no_live_server_is_removed_early(self, desired, actual):
-        """A server with live connections is removed only if it is dead or drains 0 seconds."""
+        """A server is removed without draining only if it is dead or the drain time is 0."""
         for step in make_plan(desired, actual, dict.fromkeys(actual, 30), {}, 0.0).steps:
             if isinstance(step, RemoveServer):
                 service = desired[step.service]
@@ -221,7 +221,7 @@ class ArrivalTests(SynchronousTestCase):
 
 class DesiredTests(SynchronousTestCase):
     def test_dead_servers(self):
-        """A dead server is taken out, or given weight 0 where the check says so."""
+        """A dead server is removed, or gets weight 0 if the check says to quiesce it."""
         server = {"host": "10.0.1.1", "port": 80, "forwarder": "m"}
         for action, present in (("remove", {}), ("quiesce", {ONE: QUIET})):
             check = {"type": "tcp", "on_failure": action}

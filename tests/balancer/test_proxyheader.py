@@ -1,4 +1,4 @@
-"""What servers are told of their clients, read by ood's own reader of it."""
+"""PROXY protocol headers sent to servers, checked with ood's own parser."""
 
 from __future__ import annotations
 
@@ -23,6 +23,6 @@ class ProxyHeaderTests(SynchronousTestCase):
         self.assertEqual(data, b"PROXY TCP4 192.0.2.7 10.0.0.1 4711 80\r\n")
 
     def test_link_local(self):
-        """The interface in a client's address is this machine's business."""
+        """The zone of a link-local client address is meaningful only locally and is dropped."""
         data = proxy_header(1, ("fe80::1%eth0", 4711), ("fe80::2", 80))
         self.assertEqual(data, b"PROXY TCP6 fe80::1 fe80::2 4711 80\r\n")

@@ -1,4 +1,4 @@
-"""Steps in words, and rates that settle."""
+"""Descriptions of plan steps, and rate estimation."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WEIGHT = ServerSettings(0, 4)
 
 class WordsTests(SynchronousTestCase):
     def test_steps(self):
-        """Every kind of step names its service as a person would."""
+        """Every kind of step has a readable description that names its service."""
         for step, words in (
             (AddService(SIX, VirtualSettings("rr")), "add udp [::1]:53 (rr)"),
             (EditService(MARK, VirtualSettings("wlc")), "change firewall mark 7 (wlc)"),
@@ -38,7 +38,7 @@ class WordsTests(SynchronousTestCase):
 
 class RateTests(SynchronousTestCase):
     def test_a_steady_rate_is_found(self):
-        """Samples approach the rate by quarters, and it fades when nothing comes."""
+        """Each sample moves the estimate a quarter of the way to the rate; idle, it decays to 0."""
         meter = Meter()
         found = []
         for _ in range(40):

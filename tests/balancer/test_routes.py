@@ -1,4 +1,4 @@
-"""The L4 routes: answers, errors and messages as clients of the seed system know them."""
+"""The L4 routes return the responses and errors that clients of the seed system expect."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TOKEN = "s3cret"
 
 @implementer(ILayer4Admin)
 class Memory:
-    """The L4 services of an installation, without a store behind them."""
+    """In-memory L4 services, with no store behind them."""
 
     def __init__(self):
         self.kept = ()
@@ -70,7 +70,7 @@ class RoutesCase(SynchronousTestCase):
         )
 
     def send(self, method, path, body=None, headers=None, raw=None):
-        """Return status and body; the body has to be JSON that ends with a newline."""
+        """Return status and body, checking that the body is newline-terminated JSON."""
         headers = {"X-AUTH-TOKEN": TOKEN} if headers is None else headers
         data = raw if raw is not None else (b"" if body is None else json.dumps(body).encode())
         asking = self.treq.request(method, f"http://api{path}", data=data, headers=headers)
@@ -95,7 +95,7 @@ class ServicesTests(RoutesCase):
         self.assertEqual(self.send("GET", "/services"), (200, []))
 
     def test_adding(self):
-        """A service is answered as it stands, and listed in order."""
+        """Adding a service returns it with defaults filled in; services are listed in order."""
         status, first = self.add(server())
         self.assertEqual((status, first["id"], first["persistence"]), (200, ID, 0))
         self.add(port=81)
@@ -104,7 +104,7 @@ class ServicesTests(RoutesCase):
         self.assertEqual(self.send("GET", f"/services/{ID}"), (200, first))
 
     def test_secrets_of_checks(self):
-        """Who may not see all is not told what checks send."""
+        """A check's payload is hidden from callers who may not see secrets."""
         probe = {"type": "tcp", "port": 6379, "send": "AUTH s3cret", "expect": "OK"}
         _, made = self.add(check=probe)
         self.assertEqual(made["check"]["send"], "AUTH s3cret")
@@ -115,7 +115,7 @@ class ServicesTests(RoutesCase):
             self.assertNotIn("s3cret", json.dumps(shown))
 
     def test_adding_again(self):
-        """The same once more is no change; something else is refused, with what differs."""
+        """Re-adding a service is a no-op; a different one gets a 409 listing the differences."""
         self.add(server(weight=3), drain=5)
         _, standing = self.send("GET", f"/services/{ID}")
         for same in ({}, {"servers": []}, {"servers": [server(weight=3)]}):
@@ -131,7 +131,7 @@ class ServicesTests(RoutesCase):
             self.refused(409, text, "POST", "/services", service(**other))
 
     def test_interface(self):
-        """A service may name an interface of this machine; its address is the host."""
+        """A service may name a local interface, whose address becomes the host."""
         wanted = {"interface": "lo", "port": 81}
         for host in ({}, {"host": ""}, {"host": "10.0.0.9"}):
             status, answer = self.send("POST", "/services", {**wanted, **host})
@@ -143,7 +143,7 @@ class ServicesTests(RoutesCase):
         )
 
     def test_resetting(self):
-        """The whole list is replaced, in the order given; the same list is no change."""
+        """PUT replaces the whole list in the given order; repeating it is a no-op."""
         self.add()
         wanted = [service(port=82), service(port=81)]
         status, answer = self.send("PUT", "/services", wanted)
@@ -152,14 +152,14 @@ class ServicesTests(RoutesCase):
         self.assertEqual(self.layer4.changes, 2)
 
     def test_all_or_nothing(self):
-        """One wrong service of many, and nothing changes."""
+        """One invalid service rejects the whole list."""
         self.add()
         status, _ = self.send("PUT", "/services", [service(port=81), service(scheduler="best")])
         self.assertEqual(status, 400)
         self.assertEqual([one.port for one in self.layer4.kept], [80])
 
     def test_doubles(self):
-        """Of two services or servers with the same id in a list the last one counts."""
+        """If a list repeats a service or server ID, the last entry wins."""
         wanted = [service(), service(port=81), service(scheduler="sh")]
         _, answer = self.send("PUT", "/services", wanted)
         found = [(one["port"], one["scheduler"]) for one in answer]
@@ -168,7 +168,7 @@ class ServicesTests(RoutesCase):
         self.assertEqual([one["weight"] for one in answer], [7])
 
     def test_replacing_one(self):
-        """In place; an unknown id is 404, a malformed one 400."""
+        """A service is replaced in place; an unknown ID gets 404 and a malformed one 400."""
         self.add()
         self.add(port=81)
         self.assertEqual(self.send("PUT", f"/services/{ID}", service(scheduler="sh"))[0], 200)
@@ -179,7 +179,7 @@ class ServicesTests(RoutesCase):
         self.refused(400, "No Service Found", "PUT", "/services/nonsense", service())
 
     def test_replacing_by_another_id(self):
-        """A service may get another address, unless that is taken."""
+        """A service's address can change unless the new address is taken."""
         self.add()
         self.add(port=81)
         self.assertEqual(self.send("PUT", f"/services/{ID}", service(port=82))[0], 200)
@@ -188,7 +188,7 @@ class ServicesTests(RoutesCase):
         self.assertEqual([one.port for one in self.layer4.kept], [82, 81])
 
     def test_deleting(self):
-        """What is gone can be deleted again."""
+        """Deleting a service is idempotent."""
         self.add()
         for _ in range(2):
             self.assertEqual(self.send("DELETE", f"/services/{ID}"), (200, {"msg": "Success"}))
@@ -200,7 +200,7 @@ class ServersTests(RoutesCase):
     path = f"/services/{ID}/servers"
 
     def test_life_of_a_server(self):
-        """Added, shown, listed, deleted, deleted again."""
+        """A server can be added, listed, fetched and deleted, and deletion is idempotent."""
         self.add()
         status, added = self.send("POST", self.path, server())
         self.assertEqual((status, added["id"]), (200, "10_0_1_1-80"))
@@ -217,7 +217,7 @@ class ServersTests(RoutesCase):
         self.assertEqual(self.send("POST", self.path, server(weight=9))[0], 409)
 
     def test_changing_one(self):
-        """In place, also its address, unless that is taken."""
+        """A server is replaced in place; its address can change unless the new one is taken."""
         self.add(server(), server(2))
         path = f"{self.path}/10_0_1_1-80"
         self.assertEqual(self.send("PUT", path, server(weight=0))[1]["weight"], 0)
@@ -227,7 +227,7 @@ class ServersTests(RoutesCase):
         self.assertEqual(self.send("PUT", f"{self.path}/10_0_1_3-80", server(2))[0], 409)
 
     def test_open_forwarder(self):
-        """Without one, or with an empty one, it is chosen; asking again is no change."""
+        """A missing, empty or auto forwarder is chosen by ood; repeating the request is a no-op."""
         self.add()
         for wanted in ({}, {"forwarder": ""}, {"forwarder": "auto"}):
             for _ in range(2):
@@ -238,7 +238,7 @@ class ServersTests(RoutesCase):
         self.assertEqual(self.layer4.changes, 2)
 
     def test_resetting(self):
-        """All or nothing."""
+        """Replacing the server list is atomic."""
         self.add(server())
         self.assertEqual(self.send("PUT", self.path, [server(2), server(3, weight=-1)])[0], 400)
         self.assertEqual([one.host for one in self.layer4.kept[0].servers], ["10.0.1.1"])
@@ -254,7 +254,7 @@ class ServersTests(RoutesCase):
 
 class MessageTests(RoutesCase):
     def test_known_texts(self):
-        """The texts that existing clients compare."""
+        """Error messages match the strings that existing clients compare against."""
         for body, text in (
             (service(type="sctp"), "Unsupported Protocol - 'sctp'"),
             (service(scheduler="best"), "Invalid Service Scheduler"),
@@ -276,20 +276,20 @@ class MessageTests(RoutesCase):
             self.assertTrue(answer["detail"].startswith("line 1, column "), answer)
 
     def test_several_faults(self):
-        """All of them are named, each with its place."""
+        """Every fault is reported with its path."""
         _, answer = self.send("PUT", "/services", [service(scheduler="best", port=0)])
         self.assertIn("[0].port: 0 is not valid", answer["error"])
         self.assertIn("[0].scheduler: Invalid Service Scheduler", answer["error"])
 
     def test_a_store_that_fails(self):
-        """The error is told, and the next request is served."""
+        """A store failure returns 500, and the next request succeeds."""
         self.layer4.answer = lambda: fail(StoreError("the disk is full"))
         self.assertEqual(self.add(), (500, {"error": "the disk is full"}))
         self.layer4.answer = lambda: succeed(None)
         self.assertEqual(self.add()[0], 200)
 
     def test_statistics(self):
-        """They are added on demand, and clients that do not ask see what they know."""
+        """Statistics are included only on request."""
         self.add(server())
         _, (one,) = self.send("GET", "/services?statistics=true")
         self.assertEqual(one["statistics"], {"connections": 7})
@@ -299,7 +299,7 @@ class MessageTests(RoutesCase):
 
 class DrainingTests(RoutesCase):
     def test_what_remains(self):
-        """Servers on their way out are listed, also those of a service that is gone."""
+        """Draining servers are listed, even if their service has been deleted."""
         self.assertEqual(self.send("GET", "/services/draining"), (200, []))
         self.layer4.leaving = [DrainingServer(ID, "10_0_1_1-80", 3, 25)]
         left = {"service": ID, "server": "10_0_1_1-80", "connections": 3, "seconds_left": 25}
@@ -314,14 +314,14 @@ class TokenTests(RoutesCase):
             self.assertEqual(self.send("GET", f"/services?{name}={TOKEN}", headers={})[0], 200)
 
     def test_without(self):
-        """A mismatch is 401 with an empty body, and nothing is done."""
+        """A missing or wrong token gets 401 with an empty body and changes nothing."""
         for headers in ({}, {"X-AUTH-TOKEN": "wrong"}, {"X-AUTH-TOKEN": ""}):
             answer = self.send("POST", "/services", service(), headers=headers)
             self.assertEqual(answer, (401, None))
         self.assertEqual(self.layer4.changes, 0)
 
     def test_an_empty_token_opens_nothing(self):
-        """An installation without a token does not let everybody in."""
+        """An empty configured token does not grant access."""
         self.treq = StubTreq(Layer4Routes(self.layer4, ""))
         self.assertEqual(self.send("GET", "/services", headers={"X-AUTH-TOKEN": ""})[0], 401)
 
@@ -331,12 +331,12 @@ class TokenTests(RoutesCase):
 
 class MethodTests(RoutesCase):
     def test_head(self):
-        """HEAD is GET without its body; it needs the token too."""
+        """HEAD acts like GET without a body and also requires the token."""
         self.assertEqual(self.send("HEAD", "/services"), (200, None))
         self.assertEqual(self.send("HEAD", "/services", headers={}), (401, None))
 
     def test_others(self):
-        """What a route does not do is 405, and says nothing else."""
+        """Unsupported methods get 405."""
         self.assertEqual(self.status("PATCH", "/services"), 405)
         self.assertEqual(self.status("POST", f"/services/{ID}"), 405)
 
@@ -348,7 +348,7 @@ class MethodTests(RoutesCase):
 
 class OrderTests(RoutesCase):
     def test_two_at_once(self):
-        """Two changes at the same time both happen: the second waits for the first."""
+        """Concurrent changes are serialized, and both take effect."""
         commits = []
 
         def commit():

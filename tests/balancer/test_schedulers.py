@@ -1,4 +1,4 @@
-"""The pure schedulers' rules; the kernel confirms them choice by choice elsewhere."""
+"""The pure schedulers; the differential test compares their choices with the kernel's."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def key(number):
 
 
 def pool(scheduler, *weights, flags=(), **settings):
-    """Return a pool with servers 1, 2, 3 ... that joined in this order."""
+    """Return a pool with servers 1, 2, 3 ... added in that order."""
     bits = sum(FLAG_BITS[flag] for flag in flags)
     made = Pool(VirtualSettings(scheduler, bits, **settings))
     for number, weight in enumerate(weights, 1):
@@ -43,11 +43,11 @@ def opened(made, count, **fields):
 
 class CountingTests(SynchronousTestCase):
     def test_rr(self):
-        """Newest first, round and round."""
+        """rr cycles through the servers, newest first."""
         self.assertEqual(opened(pool("rr", 1, 5, 2), 6), [3, 2, 1, 3, 2, 1])
 
     def test_rr_keeps_its_place(self):
-        """Who leaves or joins does not move the turn."""
+        """Adding or removing a server does not reset the rotation."""
         made = pool("rr", 1, 1, 1)
         self.assertEqual(opened(made, 2), [3, 2])
         made.remove(key(2))
@@ -56,9 +56,9 @@ class CountingTests(SynchronousTestCase):
         self.assertEqual(opened(made, 3), [4, 3, 1])
 
     def test_wrr(self):
-        """Weights 1:2:3 share 60 connections 10/20/30, spread over the round.
+        """Weights 1:2:3 split 60 connections 10/20/30, interleaved within each round.
 
-        The required weight still stands at 1, from the first server's joining.
+        The current weight starts at 1, left over from adding the first server.
         """
         made = pool("wrr", 1, 2, 3)
         self.assertEqual(opened(made, 12), [3, 2, 1, 3, 3, 2] * 2)
@@ -66,14 +66,14 @@ class CountingTests(SynchronousTestCase):
 
     @given(st.lists(st.integers(0, 6), min_size=1, max_size=5))
     def test_wrr_is_exact(self, weights):
-        """Over whole rounds every server gets its weight, whatever the weights are."""
+        """Over whole rounds, each server's share equals its weight."""
         made = pool("wrr", *weights)
         found = Counter(opened(made, sum(weights) * 3))
         expected = {n: w * 3 for n, w in enumerate(weights, 1) if w}
         self.assertEqual(found, expected or Counter())
 
     def test_overhead(self):
-        """One active connection weighs as much as 256 inactive ones, not more."""
+        """One active connection counts as exactly 256 inactive ones."""
         made = pool("lc", 1, 1)
         one, two = made.targets[1], made.targets[0]
         one.active, two.inactive = 1, 256
@@ -81,14 +81,14 @@ class CountingTests(SynchronousTestCase):
         self.assertEqual(opened(made, 1), [1])
 
     def test_wlc(self):
-        """Open connections follow the weights."""
+        """wlc distributes open connections in proportion to the weights."""
         made = pool("wlc", 1, 2, 3)
         for _ in range(12):
             made.open(flow()).established()
         self.assertEqual([target.active for target in made.targets], [6, 4, 2])
 
     def test_sed_and_nq(self):
-        """sed waits for the fast one; nq takes the idle one first."""
+        """sed queues on the fastest server; nq prefers an idle one."""
         for scheduler, expected in (("sed", [2, 2, 2]), ("nq", [2, 1, 2])):
             made = pool(scheduler, 1, 4)
             found = []
@@ -99,7 +99,7 @@ class CountingTests(SynchronousTestCase):
             self.assertEqual(found, expected, scheduler)
 
     def test_fo_and_ovf(self):
-        """fo keeps to the heaviest; ovf until it carries more than its weight."""
+        """fo always picks the highest weight; ovf does until connections exceed that weight."""
         self.assertEqual(opened(pool("fo", 1, 3, 2), 5), [2] * 5)
         made = pool("ovf", 1, 3, 2)
         found = []
@@ -110,7 +110,7 @@ class CountingTests(SynchronousTestCase):
         self.assertEqual(found, [2, 2, 2, 2, 3, 3])
 
     def test_nobody(self):
-        """Every scheduler refuses when nobody is usable, and recovers."""
+        """Every scheduler refuses connections while no server is usable, and then recovers."""
         for scheduler in SCHEDULERS:
             made = pool(scheduler)
             self.assertIsNone(made.open(flow()), scheduler)
@@ -122,18 +122,18 @@ class CountingTests(SynchronousTestCase):
 
 class HashingTests(SynchronousTestCase):
     def test_sip_hash(self):
-        """The value by which the kernel was seen to choose (see the differential test)."""
+        """The hash matches the value observed in the kernel (see the differential test)."""
         self.assertEqual(half_sip_hash(0x01020304, 2654435761), 0x4452D6A7)
 
     def test_sh_spreads_by_weight(self):
-        """A server fills as many buckets in a row as it weighs."""
+        """sh gives each server a number of buckets proportional to its weight."""
         made = pool("sh", 1, 3)
         opened(made, 1)
         found = Counter(number(made.open(Flow(n.to_bytes(4, "big"), 1, VIP))) for n in range(2000))
         self.assertLess(abs(found[2] / found[1] - 3), 0.5)
 
     def test_sh_fallback(self):
-        """Without the flag a client whose server is quiesced is refused."""
+        """Without sh-fallback, a client whose server is quiesced is refused."""
         for flags, expected in ((), {None, 1}), (("sh-fallback",), {1}):
             made = pool("sh", 1, 1, flags=flags)
             made.edit_server(key(2), ServerSettings(0, 0))
@@ -141,24 +141,24 @@ class HashingTests(SynchronousTestCase):
             self.assertEqual(found, expected)
 
     def test_sh_port(self):
-        """With the flag, a client's connections spread by their ports."""
+        """With sh-port, a client's connections are spread by source port."""
         made = pool("sh", 1, 1, flags=["sh-port"])
         self.assertEqual({number(made.open(flow(port=p))) for p in range(1000, 1050)}, {1, 2})
 
     def test_flags_of_other_schedulers_mean_nothing(self):
-        """sh's flags share bits with mh's; each scheduler heeds its own."""
+        """sh and mh flags share bits, so the bits are named according to the scheduler."""
         self.assertEqual(VirtualSettings("mh", 0x18).flag_names(), ("mh-fallback", "mh-port"))
         self.assertEqual(VirtualSettings("rr", 0x1C).flag_names(), ("one-packet",))
 
     def test_dh(self):
-        """The destination alone decides."""
+        """dh picks the server by destination address alone."""
         made = pool("dh", 1, 1, 1)
         expected = [3, 2, 1][bucket_of(VIP) % 3]
         self.assertEqual(set(opened(made, 5)), {expected})
 
     @given(st.lists(st.integers(1, 9), min_size=2, max_size=6))
     def test_maglev_is_fair_and_steady(self, weights):
-        """Slots go by weight, and few move when one server leaves."""
+        """Slots are assigned by weight, and few move when a server is removed."""
         targets = [Target(bytes([10, 0, 1, n]), 80, w) for n, w in enumerate(weights, 1)]
         before = list(MaglevHashing(targets).table)
         share = Counter(target.address for target in before)
@@ -188,11 +188,11 @@ class LocalityTests(SynchronousTestCase):
         return number(connection)
 
     def test_lblc_moves_when_crowded(self):
-        """A destination stays until its server is over its weight and another one idles."""
+        """A destination keeps its server until that is overloaded and another one is idle."""
         self.assertEqual(self.crowd(pool("lblc", 3, 3), 6), [2, 2, 2, 2, 1, 1])
 
     def test_lblcr_adds_and_shrinks(self):
-        """A crowded destination gets a second server, and loses one after a quiet day."""
+        """An overloaded destination gains a second server, and loses one after a day unchanged."""
         made = pool("lblcr", 3, 3)
         self.assertEqual(self.crowd(made, 5), [2, 2, 2, 2, 1])
         self.assertEqual(self.hold(made), 1)
@@ -203,7 +203,7 @@ class LocalityTests(SynchronousTestCase):
 
 class ThresholdTests(SynchronousTestCase):
     def clears_at(self, upper, lower):
-        """Return at how many connections a full server is usable again."""
+        """Return the connection count at which an overloaded server becomes usable again."""
         target = Target(VIP, 80, 1, upper, lower)
         for _ in range(upper):
             self.assertTrue(target.usable)
@@ -214,12 +214,12 @@ class ThresholdTests(SynchronousTestCase):
         return target.connections
 
     def test_the_kernels_points(self):
-        """Measured there: 6 clears at 4, 6 with 3 at 2."""
+        """As measured in the kernel: upper threshold 6 clears at 4, or at 2 with lower 3."""
         self.assertEqual(self.clears_at(6, 0), 4)
         self.assertEqual(self.clears_at(6, 3), 2)
 
     def test_a_higher_limit_lifts_at_once(self):
-        """Raising the limit, or removing it, needs no connection to end."""
+        """Raising or removing the upper threshold makes the server usable immediately."""
         for upper in (7, 0):
             target = Target(VIP, 80, 1, 6, 3)
             for _ in range(6):
@@ -230,7 +230,7 @@ class ThresholdTests(SynchronousTestCase):
 
 class RefusalTests(SynchronousTestCase):
     def test_the_next_one(self):
-        """Who refused a connection is passed over for it, and only for it."""
+        """A server that refused a connection is skipped for that connection only."""
         for name in SCHEDULERS:
             for timeout in (0, 300):
                 flags = [f"{name}-fallback"] if name in {"sh", "mh"} else []
@@ -252,24 +252,24 @@ class PersistenceTests(SynchronousTestCase):
         self.pool = pool("rr", 1, 1, 1, timeout=300, netmask=0xFFFFFF00)
 
     def test_a_network_stays(self):
-        """All clients of a network go to one server until the time-out."""
+        """All clients in a network go to the same server until the timeout."""
         self.assertEqual({number(self.pool.open(flow(last))) for last in range(9)}, {3})
         self.assertEqual(self.pool.counts(key(3)).persistent, 1)
 
     def test_it_expires(self):
-        """A network that was away for the time-out since its last connection is scheduled anew."""
+        """A network is rescheduled once the timeout has passed since its last connection."""
         self.pool.open(flow()).release()
         self.pool.open(flow(time=299)).release()
         self.assertEqual(number(self.pool.open(flow(time=599))), 2)
 
     def test_the_expired_are_swept(self):
-        """Clients that do not come back are forgotten."""
+        """Expired persistence entries are removed."""
         self.pool.open(flow()).release()
         self.pool.expire(301.0)
         self.assertEqual(self.pool.counts(key(3)).persistent, 0)
 
     def test_connections_extend_it(self):
-        """While a connection remains, its client stays with its server."""
+        """A client keeps its server as long as it has an open connection."""
         connection = self.pool.open(flow())
         self.assertEqual(number(self.pool.open(flow(time=301))), 3)
         self.pool.expire(700.0)
@@ -285,14 +285,14 @@ class PersistenceTests(SynchronousTestCase):
         self.assertEqual(opened(self.pool, 1), [1])
 
     def test_masks(self):
-        """IPv4 by mask, IPv6 by prefix length."""
+        """IPv4 addresses are masked by netmask, IPv6 addresses by prefix length."""
         self.assertEqual(masked(bytes([10, 1, 2, 3]), 0xFFFF0000), bytes([10, 1, 0, 0]))
         self.assertEqual(masked(bytes([255] * 16), 64), bytes([255] * 8 + [0] * 8))
 
 
 class MembershipTests(SynchronousTestCase):
     def test_counts_resume(self):
-        """A server that left with connections and joins again still has them."""
+        """A server that is removed and added again keeps its open connections in its counts."""
         made = pool("rr", 1)
         connection = made.open(flow())
         connection.established()
@@ -304,7 +304,7 @@ class MembershipTests(SynchronousTestCase):
         self.assertEqual(made.counts(key(1)), (0, 0, 0))
 
     def test_those_who_left_are_forgotten(self):
-        """Nothing is kept of a server whose last connection ended."""
+        """A removed server whose last connection has ended comes back with zero counts."""
         made = pool("rr", 1)
         connection = made.open(flow())
         made.remove(key(1))
@@ -314,7 +314,7 @@ class MembershipTests(SynchronousTestCase):
         self.assertEqual(made.counts(key(1)), (0, 0, 0))
 
     def test_another_scheduler(self):
-        """A service's scheduler can change under its connections."""
+        """A service's scheduler can be changed while it has connections."""
         made = pool("rr", 1, 1)
         opened(made, 1)
         made.edit(VirtualSettings("fo"))

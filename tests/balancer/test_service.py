@@ -1,4 +1,4 @@
-"""The balancer's service over the fake kernel: converging, draining, drift, health, crashes."""
+"""BalancerService against the fake kernel: convergence, draining, drift, health, crashes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def documents(*servers, **fields):
 
 
 class Prober:
-    """Says what a test wants of each server."""
+    """A fake health probe that fails for the hosts in ``dead``."""
 
     def __init__(self):
         self.dead = {}
@@ -92,7 +92,7 @@ class ServiceCase(SynchronousTestCase):
         return wanted
 
     def weights(self):
-        """Return the servers' weights by the last number of their address."""
+        """Return the servers' weights, keyed by the last octet of their address."""
         return {
             key.address[-1]: server.settings.weight
             for service in self.kernel.services.values()
@@ -100,19 +100,19 @@ class ServiceCase(SynchronousTestCase):
         }
 
     def busy(self, wanted, number, **counts):
-        """Let a server have connections."""
+        """Set a server's connection counts in the kernel."""
         server = next(s for s in wanted[0].servers if s.host.endswith(f".{number}"))
         self.kernel.set_counts(virtual_key(wanted[0]), server_key(server), Counts(**counts))
 
 
 class ConvergenceTests(ServiceCase):
     def test_it_applies(self):
-        """What is configured is in the kernel when the Deferred fires."""
+        """The configuration is in the kernel by the time the Deferred fires."""
         self.configure(1, 2)
         self.assertEqual(self.weights(), {1: 1, 2: 1})
 
     def test_nothing_before_a_configuration(self):
-        """Until somebody configures it, the service touches nothing, not even what was ours."""
+        """Until it is configured, the service changes nothing, not even services it owns."""
         self.configure(1)
         self.successResultOf(self.service.stopService())
         self.service = self.start()
@@ -120,7 +120,7 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.weights(), {1: 1})
 
     def test_a_leaving_server_drains(self):
-        """It is quiesced, waits for its connections, and is removed."""
+        """A removed server is quiesced, and deleted once its connections have closed."""
         wanted = self.configure(1, 2)
         self.busy(wanted, 2, active=1)
         self.configure(1)
@@ -135,7 +135,7 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.successResultOf(self.service.draining()), [])
 
     def test_draining_ends_in_time(self):
-        """Connections that stay for longer are not waited for."""
+        """A draining server is removed at the deadline even if connections remain."""
         wanted = self.configure(1, 2, drain=3)
         self.busy(wanted, 2, active=1)
         self.configure(1, drain=3)
@@ -145,7 +145,7 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.weights(), {1: 1})
 
     def test_a_service_that_leaves(self):
-        """Its servers drain, and it is gone."""
+        """A removed service is deleted after its servers have drained."""
         self.configure(1)
         self.successResultOf(self.service.configure(()))
         self.assertEqual(self.weights(), {1: 0})
@@ -154,7 +154,7 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.ownership().load(), {})
 
     def test_failures_are_told_and_tried_again(self):
-        """A step that the kernel refuses is reported, and done when it can be."""
+        """A step that the kernel rejects is reported and retried until it succeeds."""
         wanted = read_services(documents(1))
         schedulers = self.patch_schedulers(())
         (failure,) = self.successResultOf(self.service.configure(wanted))[:1]
@@ -165,13 +165,13 @@ class ConvergenceTests(ServiceCase):
         self.assertEqual(self.service.failures, ())
 
     def patch_schedulers(self, names):
-        """Let the fake kernel have these schedulers only."""
+        """Restrict the fake kernel to these schedulers."""
         from tests.balancer import fakekernel as testing
 
         return self.patch(testing, "SCHEDULERS", names)
 
     def test_an_engine_that_fails(self):
-        """Who waits is told; the service goes on trying."""
+        """An engine failure is reported to the caller, and the service retries."""
         answers, self.kernel.recv = self.kernel.recv, self.silent
         self.failureResultOf(
             self.service.configure(read_services(documents(1))), IpvsUnavailableError
@@ -186,7 +186,7 @@ class ConvergenceTests(ServiceCase):
         raise BlockingIOError(11, "Resource temporarily unavailable")
 
     def test_refusals(self):
-        """What an engine can't do is refused before it is kept, with the reason."""
+        """A service that the engine does not support is rejected with the reason."""
         (service,) = read_services(documents(1))
         SplitBalancer(self.start()).check([service])
         self.patch(self.service.engine, "refusals", lambda services: refused(gatewayed()))
@@ -201,7 +201,7 @@ def gatewayed():
 
 class DriftTests(ServiceCase):
     def test_drift_is_put_right_and_counted(self):
-        """What somebody else removed comes back within the interval."""
+        """A server that was removed externally is restored within the drift interval."""
         self.configure(1, 2)
         (service,) = self.kernel.services.values()
         service.servers.popitem()
@@ -210,7 +210,7 @@ class DriftTests(ServiceCase):
         self.assertEqual(self.service.drift, 1)
 
     def test_our_own_changes_are_no_drift(self):
-        """Configuring, draining and health are not reported as somebody else's work."""
+        """The service's own changes and draining are not counted as drift."""
         self.configure(1, 2)
         self.configure(1)
         self.clock.pump([DRAIN_SECONDS] * 3)
@@ -224,7 +224,7 @@ class HealthTests(ServiceCase):
         self.clock.pump([1] * count)
 
     def test_a_dead_server_leaves_and_comes_back(self):
-        """After the retries it is out; after the successes it is in again."""
+        """A server is removed after ``retries`` failures and restored after ``rise`` successes."""
         self.configure(1, 2, check=self.check)
         self.prober.dead["10.0.1.2"] = "connection refused"
         self.seconds(1)
@@ -240,7 +240,7 @@ class HealthTests(ServiceCase):
         self.assertEqual(self.told, expected)
 
     def test_quiescing(self):
-        """With on_failure quiesce it stays, with weight 0."""
+        """With on_failure set to quiesce, a dead server stays in the table with weight 0."""
         self.configure(1, 2, check={**self.check, "on_failure": "quiesce"})
         self.prober.dead["10.0.1.1"] = "status 503"
         self.seconds(6)
@@ -250,7 +250,7 @@ class HealthTests(ServiceCase):
         self.assertEqual((server["up"], server["check"]), (False, "status 503"))
 
     def test_what_is_known_survives_other_changes(self):
-        """A dead server does not come back because something else was configured."""
+        """An unrelated configuration change does not bring a dead server back."""
         self.configure(1, 2, check=self.check)
         self.prober.dead["10.0.1.2"] = "dead"
         self.seconds(6)
@@ -258,7 +258,7 @@ class HealthTests(ServiceCase):
         self.assertEqual(self.weights(), {1: 1, 3: 1})
 
     def test_a_probe_that_breaks(self):
-        """A probe with an error of its own counts as failed, and probing goes on."""
+        """A probe that raises counts as a failure, and probing continues."""
         self.prober.dead["10.0.1.1"] = "unused"
 
         def broken(service, server):
@@ -271,7 +271,7 @@ class HealthTests(ServiceCase):
         self.assertGreater(len(self.flushLoggedErrors(ValueError)), 1)
 
     def test_probing_stops(self):
-        """Nothing is probed any more once the service has stopped."""
+        """Stopping the service stops all probes."""
         self.configure(1, check=self.check)
         self.seconds(3)
         self.successResultOf(self.service.stopService())
@@ -283,7 +283,7 @@ class HealthTests(ServiceCase):
 
 class RobustnessTests(ServiceCase):
     def test_an_unexpected_error(self):
-        """Not even a fault of our own makes the balancer give up."""
+        """The balancer retries even after a programming error."""
         read = self.service.engine.read
         self.service.engine.read = lambda: fail(KeyError("bug"))
         self.failureResultOf(self.service.configure(read_services(documents(1))), KeyError)
@@ -295,7 +295,7 @@ class RobustnessTests(ServiceCase):
 
 class AppTests(ServiceCase):
     def test_apps_come_and_go(self):
-        """An app is a server while it runs, at the port that it has then."""
+        """An app is a server while it is running, on its current port."""
         wanted = read_services(
             [{"host": "127.0.0.1", "port": 80, "drain": 0, "servers": [{"app": "shop"}]}]
         )
@@ -311,7 +311,7 @@ class AppTests(ServiceCase):
 
 class StoppingTests(ServiceCase):
     def test_it_waits_for_what_runs(self):
-        """A probe that runs is cancelled, and then the service has stopped."""
+        """Stopping the service cancels a probe in flight and closes the engine."""
         running = []
 
         def hang(service, server):
@@ -328,7 +328,7 @@ class StoppingTests(ServiceCase):
 
 class OwnershipTests(ServiceCase):
     def test_a_restart_knows_what_is_ours(self):
-        """What the last run made is removed by the next one when it isn't wanted any more."""
+        """After a restart, services from the previous run are removed if no longer configured."""
         self.configure(1, drain=0)
         self.successResultOf(self.service.stopService())
         self.service = self.start()
@@ -336,7 +336,7 @@ class OwnershipTests(ServiceCase):
         self.assertEqual(self.kernel.services, {})
 
     def test_a_boot_ends_ownership(self):
-        """After a boot the kernel's table was made by somebody else."""
+        """The ownership record is ignored after a reboot, which empties the kernel's table."""
         ownership = self.ownership()
         ownership.save({virtual_key(read_services(documents())[0]): 5})
         self.assertEqual(len(ownership.load()), 1)
@@ -344,12 +344,12 @@ class OwnershipTests(ServiceCase):
         self.assertEqual(self.ownership().load(), {})
 
     def test_a_damaged_record(self):
-        """Without a readable record nothing is taken for ours."""
+        """With an unreadable record, no service is considered owned."""
         self.record.write_text("{")
         self.assertEqual(self.ownership().load(), {})
 
     def test_a_crash_in_the_middle(self):
-        """Killed after any number of steps, a restart arrives at the old or the new state."""
+        """After a crash at any step, a restart converges to either the old or the new config."""
         old = read_services(documents(1, 2, drain=0))
         new = read_services(documents(2, 3, drain=0) + documents(4, drain=0, port=81))
         for after in (old, new):
@@ -367,7 +367,7 @@ class OwnershipTests(ServiceCase):
                     self.successResultOf(self.service.stopService())
 
     def crash(self, old, new, steps):
-        """Configure ``old``, then die after some steps to ``new``."""
+        """Configure ``old``, then stop after applying only ``steps`` steps towards ``new``."""
         self.kernel.services.clear()
         service = self.start()
         self.successResultOf(service.configure(old))
