@@ -1,4 +1,4 @@
-"""A CA in memory, and the issuing service over it with a clock that tests turn."""
+"""An in-memory ACME CA, and an issuing service that uses it with a fake clock."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ ERROR = "urn:ietf:params:acme:error:"
 
 
 class MemoryCa:
-    """Answers as a CA does; it believes signatures.
+    """A fake ACME CA. Signatures are not verified.
 
-    :ivar down: whether nothing answers.
-    :ivar refusals: what the next requests of a kind are refused with: status, type, headers.
+    :ivar down: if true, every request fails with a network error.
+    :ivar refusals: queued error responses by request kind: status, type, headers.
     :ivar bad: names that never validate.
-    :ivar looks: how often an authorization is pending before it is decided.
-    :ivar poll_after: Retry-After while it is.
-    :ivar lifetime: of certificates.
-    :ivar window: renewal information in seconds since EPOCH; None if it has none.
-    :ivar early: renewal ids of certificates that it wants back now.
-    :ivar spoil: makes a certificate's request into another one.
-    :ivar crash: raised at the request of that number.
-    :ivar orders: what was ordered.
-    :ivar requests: kind and moment of every request.
+    :ivar looks: number of polls for which an authorization stays pending.
+    :ivar poll_after: Retry-After value for a pending authorization.
+    :ivar lifetime: lifetime of issued certificates.
+    :ivar window: renewal window in seconds since EPOCH; None disables renewal information.
+    :ivar early: renewal IDs of certificates that should be renewed immediately.
+    :ivar spoil: replaces the CSR before it is signed.
+    :ivar crash: requests from this number on are never answered.
+    :ivar orders: the orders placed.
+    :ivar requests: kind and time of every request.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -81,7 +81,7 @@ class MemoryCa:
         kind, _, rest = url.removeprefix(BASE + "/").partition("/")
         self.requests.append((kind, self.clock.seconds()))
         if self.crash is not None and len(self.requests) >= self.crash:
-            return Deferred()  # the machine is gone
+            return Deferred()  # the client has crashed
         if self.down:
             return fail(AcmeError("network", "the CA can't be reached"))
         if self.refusals.get(kind):
@@ -195,12 +195,12 @@ class MemoryCa:
         return self._reply(200, {"suggestedWindow": validity}, retry_after="21600")
 
     def asked(self, kind: str) -> list[float]:
-        """Return the moments of the requests of a kind."""
+        """Return the times of all requests of a kind."""
         return [moment for one, moment in self.requests if one == kind]
 
 
 class Other:
-    """A challenge type that anything proves."""
+    """A no-op responder for any challenge type."""
 
     def __init__(self, challenge_type: str) -> None:
         self.challenge_type = challenge_type
@@ -213,10 +213,10 @@ class Other:
 
 
 class Machine:
-    """A machine with ood's certificates on its disk: services come and go.
+    """A machine whose certificate directory persists across service restarts.
 
-    :ivar panics: names of overdue certificates that could not be had.
-    :ivar explained: names about which it was asked what may be wrong with them.
+    :ivar panics: names whose overdue certificates could not be obtained.
+    :ivar explained: names for which a diagnosis was requested.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -233,7 +233,7 @@ class Machine:
         self.store = DirectoryStore(directory / "acme")
 
     def start(self, *names: str) -> AcmeIssuingService:
-        """Begin anew with what the disk has."""
+        """Start a new service from the state on disk."""
         session = AcmeSession(self.ca, self.clock, self.ca.now, self.url, self.account)
         self.issued = IssuedCertificates(self.store)
         self.service = AcmeIssuingService(
@@ -256,11 +256,11 @@ class Machine:
         return succeed("it leads elsewhere")
 
     def turn(self, seconds: float, steps: int = 200) -> None:
-        """Let time pass."""
+        """Advance the clock in small steps."""
         for _ in range(steps):
             self.clock.advance(seconds / steps)
 
     def end_of(self, name: str) -> float:
-        """Return when a certificate ends, in seconds since EPOCH."""
+        """Return a certificate's expiry time in seconds since EPOCH."""
         held = self.issued.by_name[name]
         return held.leaf.validity.end - EPOCH.timestamp()

@@ -1,4 +1,4 @@
-"""What the client may expect of a CA: the one in memory and a real one are held to it."""
+"""The contract that both the in-memory CA and a real CA must satisfy."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ NAMES = ("shop.ood-test.com", "www.ood-test.com")
 
 
 class CaContract:
-    """Tests over ``http``, what answers http-01, and two methods.
+    """Mixin that needs ``http`` (the http-01 responder) and two methods.
 
-    ``client()`` returns a client with an account of its own, ``spoil(name)`` lets a name
-    never validate.
+    ``client()`` returns a client with its own account; ``spoil(name)`` makes validation of a name
+    fail.
     """
 
     def test_issue(self: Any) -> Deferred[None]:
-        """Names lead to a certificate for them and for the key; nothing is left."""
+        """The certificate matches the names and the key, and no challenge is left behind."""
 
         async def work() -> None:
             key = new_key()
@@ -33,7 +33,7 @@ class CaContract:
         return Deferred.fromCoroutine(work())
 
     def test_refused(self: Any) -> Deferred[None]:
-        """A name that something else answers for is refused, in words."""
+        """A name that another server answers for fails with a readable error."""
 
         async def work() -> None:
             self.spoil(NAMES[0])
@@ -46,7 +46,7 @@ class CaContract:
         return Deferred.fromCoroutine(work())
 
     def test_resumed(self: Any) -> Deferred[None]:
-        """An order of an earlier run is gone on with, and one that is gone is begun anew."""
+        """An earlier order is resumed, and an order that no longer exists is placed again."""
 
         async def work() -> None:
             client, key, names = self.client(), new_key(), NAMES[:1]

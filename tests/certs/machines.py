@@ -1,4 +1,4 @@
-"""Machines of a cluster that have certificates in common, in one process."""
+"""Cluster machines that share certificates, all in one process."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from tests.support.commands import run_command
 
 
 class Connection:
-    """What one machine has of the values that all share, until it dies.
+    """One machine's view of the shared values, with simulated death.
 
-    :ivar dies_at: it dies once it has put a value whose key begins so.
+    :ivar dies_at: the machine dies after writing a key with this prefix.
     """
 
     def __init__(self, shared: SharedValues) -> None:
@@ -46,7 +46,7 @@ class Connection:
         if self.dies_at and any(key.startswith(self.dies_at) for key in values):
             self.dead = True
             self.died.callback(None)
-            return Deferred()  # whoever waits is dead, too
+            return Deferred()  # the caller is dead too
         return done
 
     def alone(self, what: str) -> Deferred[Any]:
@@ -54,10 +54,10 @@ class Connection:
 
 
 class ClusterMachines:
-    """All of them; each has a directory of its own.
+    """A cluster of machines, each with its own directory.
 
-    :ivar parts: their certificates, by the machine's name.
-    :ivar events: what was told: machine, kind, text.
+    :ivar parts: each machine's certificates part, by machine name.
+    :ivar events: published events: machine, kind, text.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class ClusterMachines:
         self.parts: dict[str, CertificatesPart] = {}
 
     def make(self, name: str, *, alone: bool = False) -> CertificatesPart:
-        """Return the certificates of a machine, as after its start."""
+        """Return a fresh certificates part for a machine."""
 
         def publish(kind: str, text: str, *_: Any, **__: Any) -> None:
             self.events.append((name, kind, text))
@@ -102,7 +102,6 @@ class ClusterMachines:
         return part
 
     def home(self, name: str) -> Path:
-        """Return where a machine has its files."""
         return self.directory / name
 
     def _ask(self, machine: str, action: str, name: str) -> Deferred[CertificateStatus]:

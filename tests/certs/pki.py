@@ -1,4 +1,4 @@
-"""Certificates of one's own, for tests."""
+"""Certificates and CAs for tests."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ def write_pair(
 
 
 class Authority:
-    """A CA that signs what it is asked for.
+    """A CA that signs any request.
 
-    :param issuer: who signed its own certificate; nobody but itself if none is given.
-    :ivar pem: its certificate.
+    :param issuer: the parent CA; without one, the CA is self-signed.
+    :ivar pem: the CA's certificate.
     """
 
     def __init__(self, name: str, issuer: Authority | None = None) -> None:
@@ -68,10 +68,10 @@ class Authority:
     ) -> tuple[bytes, bytes]:
         """Return a certificate and its key as PEM.
 
-        :param names: host names and addresses that it is for.
-        :param ends: when it ends, from now.
-        :param client: it is only good for clients.
-        :param logged: it stands in a public log, as those of public CAs do.
+        :param names: host names and addresses to certify.
+        :param ends: time until expiry.
+        :param client: restrict the certificate to client authentication.
+        :param logged: embed a Certificate Transparency timestamp, as public CAs do.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = _builder(_named("test"), self, key, ends)
@@ -82,7 +82,7 @@ class Authority:
             usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
             builder = builder.add_extension(usage, critical=False)
         if logged:
-            # one stamp: version, log, time, no extensions, ECDSA with SHA-256, a signature
+            # one SCT: version, log, time, no extensions, ECDSA with SHA-256, a signature
             stamp = b"\0" + b"L" * 32 + bytes(8) + b"\0\0" + b"\4\3" + b"\0\1s"
             listed = b"\4\x34" + b"\0\x32" + b"\0\x30" + stamp
             oid = ExtensionOID.PRECERT_SIGNED_CERTIFICATE_TIMESTAMPS
@@ -116,7 +116,7 @@ def _builder(
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=300))
         .not_valid_after(now + ends)
-        # Python refuses certificates without these from 3.13 on, as RFC 5280 allows it to.
+        # Python 3.13 and later reject certificates without these, as RFC 5280 allows.
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(above), critical=False)
     )

@@ -1,4 +1,4 @@
-"""The CA in memory keeps to what real ones do."""
+"""The in-memory CA satisfies the same contract as real ones."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ from tests.certs.contract import NAMES, CaContract
 
 
 class MemoryTests(CaContract, TestCase):
-    """The contract, over memory."""
-
     timeout = 30
 
     def setUp(self) -> None:
@@ -39,7 +37,7 @@ class MemoryTests(CaContract, TestCase):
         self.ca.bad.add(name)
 
     async def test_another_name(self) -> None:
-        """A CA does not choose which name is proved, and so what is written into the DNS."""
+        """The client rejects a name it did not order, so a CA can't choose what goes into DNS."""
         honest = self.ca._authz
 
         def lying(rest: str, payload: Any) -> Response:

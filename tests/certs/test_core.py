@@ -1,4 +1,4 @@
-"""What is decided about certificates: names, moments, words."""
+"""Pure certificate logic: names, renewal times and error messages."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ DAY = 86_400.0
 
 
 class NameTests(SynchronousTestCase):
-    """Which names a CA is asked for."""
+    """Which names are eligible for a public CA."""
 
     def test_public(self) -> None:
-        """Names of the Internet, wildcards and punycode among them."""
+        """Internet names are public, including wildcards and punycode."""
         for name in ("example.com", "*.example.com", "xn--bcher-kva.example", "a.b.c.de"):
             self.assertEqual(why_not_public(name), "", name)
             self.assertFalse(is_local(name), name)
 
     def test_not_public(self) -> None:
-        """Everything that means nothing outside, or that no CA signs, with the reason."""
+        """Private names and names that no CA would sign are rejected with a reason."""
         for name, reason in (
             ("localhost", "single word"),
             ("shop.localhost", "below .localhost"),
@@ -61,14 +61,14 @@ class NameTests(SynchronousTestCase):
             self.assertIn(reason, why_not_public(name), name)
 
     def test_local(self) -> None:
-        """ood vouches for names of one's own network, but not for words and wildcards."""
+        """The local CA covers private-network names, but not single words or wildcards."""
         for name in ("localhost", "shop.localhost", "a.b.test", "nas.home.arpa"):
             self.assertTrue(is_local(name), name)
         for name in ("intranet", "*.localhost", "mylocalhost", "192.168.0.1"):
             self.assertFalse(is_local(name), name)
 
     def test_covers(self) -> None:
-        """A wildcard stands for exactly one label."""
+        """A wildcard matches exactly one label."""
         names = ("example.com", "*.example.com")
         self.assertTrue(covers(names, "example.com"))
         self.assertTrue(covers(names, "a.example.com"))
@@ -80,10 +80,8 @@ class NameTests(SynchronousTestCase):
 
 
 class PlanTests(SynchronousTestCase):
-    """From apps to names."""
-
     def test_plan(self) -> None:
-        """Public names of running apps are ordered; the others have a reason, or are local."""
+        """Public names of running apps are ordered; other names are local or have a reason."""
         hosts = {
             "shop.example.com": ("shop.example.com", "*.shop.example.com", "shop.localhost"),
             "old.example.com": ("old.example.com", "old.localhost"),
@@ -100,10 +98,10 @@ class PlanTests(SynchronousTestCase):
 
 
 class ScheduleTests(SynchronousTestCase):
-    """When what is due."""
+    """Renewal times, retry delays and rate limits."""
 
     def test_ninety_days(self) -> None:
-        """Due at 30 days, overdue at 15."""
+        """A 90-day certificate is due with 30 days left and overdue with 15."""
         validity = Validity(0, 90 * DAY)
         for day, expected in (
             (0, RenewalState.VALID),
@@ -117,7 +115,7 @@ class ScheduleTests(SynchronousTestCase):
         self.assertEqual(next_change(validity), 60 * DAY)
 
     def test_short(self) -> None:
-        """Lifetimes shrink: a third and a sixth of what there is."""
+        """Shorter certificates are due with a third of their life left, overdue with a sixth."""
         for days in (64, 45, 6):
             validity = Validity(0, days * DAY)
             self.assertEqual(renewal_state(validity, days * DAY * 0.66), RenewalState.VALID)
@@ -125,7 +123,7 @@ class ScheduleTests(SynchronousTestCase):
             self.assertEqual(renewal_state(validity, days * DAY * 0.84), RenewalState.PANIC)
 
     def test_window(self) -> None:
-        """What the CA wants makes it due earlier, never later, and not within hours."""
+        """The CA's window can only bring renewal forward, and not into the first hours."""
         validity = Validity(0, 90 * DAY)
         window = Window(20 * DAY, 30 * DAY, 25 * DAY, 0)
         self.assertEqual(renewal_state(validity, 24 * DAY, window), RenewalState.VALID)
@@ -142,13 +140,13 @@ class ScheduleTests(SynchronousTestCase):
         now=st.floats(-DAY, 500 * DAY),
     )
     def test_next_change(self, life: float, now: float) -> None:
-        """What is valid becomes due at the moment that was told, not before."""
+        """A certificate stays valid until exactly the time that next_change returns."""
         validity = Validity(0, life)
         valid = renewal_state(validity, now) is RenewalState.VALID
         self.assertEqual(valid, now < next_change(validity))
 
     def test_pauses(self) -> None:
-        """As CertMagic: 1, 2, 2, 5, 10 minutes and on to 6 hours; after 30 days once a day."""
+        """Backoff as in CertMagic: 1, 2, 2, 5, 10 minutes, up to 6 hours; daily after 30 days."""
         minutes = [pause_after(count) / 60 for count in range(1, 8)]
         self.assertEqual(minutes, [1, 2, 2, 5, 10, 20, 20])
         self.assertEqual(pause_after(12), 6 * 3600)
@@ -158,14 +156,14 @@ class ScheduleTests(SynchronousTestCase):
         self.assertLess(abs(total / DAY - 30), 1)
 
     def test_retry_after(self) -> None:
-        """The CA's wish makes a pause longer, never shorter, and not endless."""
+        """Retry-After can lengthen a delay up to a cap, but never shortens it."""
         self.assertEqual(pause_after(1, 7200), 7200)
         self.assertEqual(pause_after(12, 5), 6 * 3600)
         self.assertEqual(pause_after(1, 1e12), RETRY_AFTER_MAX_SECONDS)
 
     @given(st.lists(st.floats(0, 5), max_size=60))
     def test_rate(self, steps: list[float]) -> None:
-        """No window holds more than ten orders, whenever they are asked for."""
+        """No window contains more than ten orders, whenever they are requested."""
         rate, now, places = OrderRate(), 0.0, []
         for step in steps:
             now += step
@@ -178,10 +176,10 @@ class ScheduleTests(SynchronousTestCase):
 
 
 class KeepingTests(SynchronousTestCase):
-    """What is worse."""
+    """Whether a new certificate may replace the current one."""
 
     def test_worse(self) -> None:
-        """Fewer names, or an older one; nothing is worse than expired."""
+        """Fewer names or an earlier start make a certificate worse, unless the old one expired."""
         old = Leaf(("a.de", "b.de"), Validity(0, 100))
         same = Leaf(("b.de", "a.de"), Validity(10, 110))
         self.assertEqual(why_worse(None, same, 50), "")
@@ -192,7 +190,7 @@ class KeepingTests(SynchronousTestCase):
         self.assertEqual(why_worse(old, Leaf(("c.de",), Validity(100, 101)), 100), "")
 
     def test_unfit(self) -> None:
-        """What does not serve the name now."""
+        """A certificate is unfit if it does not cover the name or has expired."""
         facts = Leaf(("*.a.de",), Validity(0, 100))
         self.assertEqual(why_unfit(facts, ["x.a.de"], 50), "")
         self.assertIn("a.de", why_unfit(facts, ["a.de"], 50))
@@ -200,29 +198,29 @@ class KeepingTests(SynchronousTestCase):
 
 
 class ProblemTests(SynchronousTestCase):
-    """Errors of CAs in words."""
+    """Messages for ACME errors."""
 
     def test_known(self) -> None:
-        """Every known type has a meaning, and the CA's own words follow."""
+        """Every known error type has an explanation, followed by the CA's detail."""
         for kind, meaning in MEANINGS.items():
             self.assertEqual(explain(kind, " no\n good "), f"{meaning}: no good")
 
     def test_unknown(self) -> None:
-        """A type that nobody knows, an endless text, and an answer that is no object."""
+        """Unknown types, very long details and malformed problem documents are handled."""
         self.assertEqual(explain("odd", "hm"), "the CA says: hm")
         self.assertLess(len(explain("dns", "x" * 10_000)), DETAIL_CHARACTERS + 60)
         for plain in (None, [], {"type": 7, "detail": {}}, {"subproblems": [1, {}]}):
             self.assertTrue(problem_of(plain, 500).message)
 
     def test_account(self) -> None:
-        """Who is not authorized by an answer, and not by a validation, is us."""
+        """An "unauthorized" response refers to the account; in a validation, to the name."""
         plain = {"type": "urn:ietf:params:acme:error:unauthorized", "detail": "no"}
         self.assertIn("rejects the account", problem_of(plain, 403).message)
         self.assertIn("a different server answers", problem_of(plain).message)
         self.assertEqual(problem_of(plain, 403).kind, "unauthorized")
 
     def test_subproblems(self) -> None:
-        """The parts of a problem are told."""
+        """Subproblems are included in the message."""
         parts = [{"detail": "a is wrong"}, {"detail": "b too"}]
         error = problem_of({"type": "urn:ietf:params:acme:error:dns", "subproblems": parts})
         self.assertIn("a is wrong; b too", error.message)

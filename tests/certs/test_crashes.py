@@ -1,4 +1,4 @@
-"""Crashes in the middle of orders, damaged files, and accounts that are forgotten."""
+"""Recovery from crashes during an order, damaged files and forgotten accounts."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from tests.certs.test_issuing import HOUR, NAME, IssuingCase
 
 
 class CrashTests(IssuingCase):
-    """The machine dies at every request of an order, and comes back."""
+    """The machine crashes during an order and restarts."""
 
     def test_at_every_step(self) -> None:
-        """Nothing is lost, and at most one order more is placed."""
+        """After a crash at any request, the certificate is issued with at most one extra order."""
         self.machine.start(NAME)
         self.machine.turn(10)
         steps = len(self.ca.requests)
@@ -32,7 +32,7 @@ class CrashTests(IssuingCase):
             machine.start(NAME)
             machine.turn(10)
             self.assertEqual(list(machine.issued.by_name), [NAME], step)
-            # between the CA's and our knowledge of an order there is always a moment
+            # A crash can always fall between the CA accepting an order and ood recording it.
             placed = len(machine.ca.asked("place"))
             self.assertLessEqual(placed, 2, step)
             if placed == 2:
@@ -41,7 +41,7 @@ class CrashTests(IssuingCase):
             self.assertEqual(machine.http.answers, {})
 
     def test_kept_and_not_noted(self) -> None:
-        """A crash right after the certificate was kept: its order is not gone on with."""
+        """After a crash just after storing the certificate, the finished order is not resumed."""
         self.ca.looks = 10_000
         self.machine.start(NAME)
         order = self.directory / "orders" / f"{NAME}.json"
@@ -64,7 +64,7 @@ class CrashTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 2)
 
     def test_forgotten_order(self) -> None:
-        """An order that the CA knows no more is begun anew."""
+        """An order that the CA has forgotten is placed again."""
         self.ca.looks = 10_000
         self.machine.start(NAME)
         self.machine.turn(5)
@@ -78,7 +78,7 @@ class CrashTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 2)
 
     def test_disk(self) -> None:
-        """A disk that does not take the certificate: the same order is gone on with later."""
+        """If the certificate can't be written, the same order is resumed later."""
         blocked = self.directory / "acme" / f"{NAME}.pem"
         blocked.mkdir(parents=True)
         self.machine.start(NAME)
@@ -93,7 +93,7 @@ class CrashTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 1)
 
     def test_damaged_files(self) -> None:
-        """Records that a disk has spoilt are put aside; the certificate is got anew."""
+        """Corrupt records are set aside and the certificate is obtained again."""
         self.machine.start(NAME)
         self.machine.turn(10)
         self.successResultOf(self.machine.service.stopService())
@@ -107,10 +107,8 @@ class CrashTests(IssuingCase):
 
 
 class AccountTests(IssuingCase):
-    """The account at the CA."""
-
     def test_forgotten(self) -> None:
-        """A CA that has forgotten the account gets it again."""
+        """The account is registered again if the CA has forgotten it."""
         self.machine.start(NAME)
         self.machine.turn(10)
         self.ca.refusals["place"] = [(400, "accountDoesNotExist", {})]

@@ -1,4 +1,4 @@
-"""Certificates from files: what is taken, what is refused, and what happens when they change."""
+"""Certificates from files: validation and reloading."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.certs.pki import Authority, make_pair, write_pair
 
 
 class OwnCase(SynchronousTestCase):
-    """A directory, and one app that answers to shop.example.com."""
+    """A certificate directory and one app that serves shop.example.com."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
@@ -57,10 +57,8 @@ class OwnCase(SynchronousTestCase):
 
 
 class AddTests(OwnCase):
-    """Taking a certificate."""
-
     def test_added(self) -> None:
-        """It is there now and after a restart; the key is nowhere to be seen."""
+        """An added certificate survives a restart, and its key is kept private."""
         self.assertEqual(self.add(), "shop.example.com")
         own = self.begin().certificates["shop.example.com"]
         self.assertEqual(own.certificate.names, ("shop.example.com", "www.example.com"))
@@ -70,11 +68,11 @@ class AddTests(OwnCase):
             self.assertEqual(path.stat().st_mode & 0o077, 0)
 
     def test_neighbours(self) -> None:
-        """Files that a site can change serve no further names, after a restart neither."""
+        """A site that can edit the files can't gain extra names, even after a restart."""
         self.add()
         listed = self.directory / "own" / "list.json"
         names = '"names":["shop.example.com","www.example.com"]'
-        listed.write_text(listed.read_text().replace(f",{names}", ""))  # as it was once written
+        listed.write_text(listed.read_text().replace(f",{names}", ""))  # the old file format
         self.patch(userfiles, "owner_of", lambda _: 4711)
         self.begin()
         self.assertIn(names, listed.read_text())
@@ -90,7 +88,7 @@ class AddTests(OwnCase):
         self.assertEqual(shared.certificate.names, ("shop.example.com",))
 
     def test_refused(self) -> None:
-        """Key and certificate that don't fit, one that has ended, other names, no PEM."""
+        """Mismatched keys, expired certificates, unused names and bad files are rejected."""
         paths = self.write(["shop.example.com"])
         _, other = make_pair(["shop.example.com"], self.now)
         Path(paths.key).write_bytes(other)
@@ -109,13 +107,13 @@ class AddTests(OwnCase):
         self.assertIn("/nowhere/key.pem can't be read: No such file", self.refused(gone))
 
     def test_not_yet(self) -> None:
-        """One that begins tomorrow."""
+        """A certificate that only becomes valid tomorrow is rejected."""
         paths = self.write(["shop.example.com"])
         self.now -= timedelta(days=1)
         self.assertIn("not valid yet", self.refused(paths))
 
     def test_encrypted(self) -> None:
-        """A key with a pass phrase is refused as what it is."""
+        """An encrypted key is rejected with an error that says it is encrypted."""
         paths = self.write(["shop.example.com"])
         key = load_signer(Path(paths.key).read_bytes())
         secret = serialization.BestAvailableEncryption(b"secret")
@@ -125,7 +123,7 @@ class AddTests(OwnCase):
         self.assertIn(f"{paths.key}: the key is protected by a password", self.refused(paths))
 
     def test_password_file(self) -> None:
-        """With its password in a file such a key is taken, and again when it is renewed."""
+        """An encrypted key is accepted with a password file, and again after renewal."""
         password = self.files / "password"
         paths = self.write(["shop.example.com"])
         paths = CertificatePaths(paths.cert, paths.key, password=str(password))
@@ -144,7 +142,7 @@ class AddTests(OwnCase):
             self.assertEqual((own.problem, own.certificate.chain_pem), ("", cert))
 
     def test_weak(self) -> None:
-        """What OpenSSL would not show, or nobody would take, does not replace what is good."""
+        """Keys that OpenSSL or browsers would refuse are rejected."""
         for key in (rsa.generate_private_key(65537, 1024), ec.generate_private_key(ec.SECP256K1())):
             paths = self.write(["shop.example.com"])
             builder = unsigned("a", "b", key, self.now, timedelta(days=9))
@@ -155,7 +153,7 @@ class AddTests(OwnCase):
             self.assertIn("browsers would refuse it", self.refused(paths))
 
     def test_weak_between(self) -> None:
-        """The same for what stands between it and a root; the root itself does not matter."""
+        """A weak intermediate is rejected; a weak root does not matter."""
         paths = self.write(["shop.example.com"])
         key = rsa.generate_private_key(65537, 1024)
         for issuer in ("a root", "a CA"):
@@ -169,14 +167,14 @@ class AddTests(OwnCase):
                 self.assertEqual(self.own.add(with_chain), "shop.example.com")
 
     def test_pipe(self) -> None:
-        """A pipe is refused, and nobody is waited for."""
+        """A FIFO is rejected without blocking."""
         paths = self.write(["shop.example.com"])
         pipe = self.files / "pipe"
         os.mkfifo(pipe)
         self.assertIn("is not a file", self.refused(CertificatePaths(str(pipe), paths.key)))
 
     def test_chain(self) -> None:
-        """Those between it and a root may come from a file of their own."""
+        """Intermediates may come from a separate file."""
         paths = self.write(["shop.example.com"])
         between, _ = make_pair(["a CA"], self.now)
         chain = self.files / "chain.pem"
@@ -186,7 +184,7 @@ class AddTests(OwnCase):
         self.assertEqual(served, Path(paths.cert).read_bytes() + between)
 
     def test_forms(self) -> None:
-        """A chain in DER or PKCS#7 is served like one in PEM, and so is all of it in PKCS#12."""
+        """A DER or PKCS#7 chain, or a PKCS#12 bundle, is served the same as PEM."""
         authority = Authority("a CA")
         leaf, key = authority.pair("shop.example.com")
         self.now = wall_time()
@@ -209,7 +207,7 @@ class AddTests(OwnCase):
             self.assertEqual(served.chain_pem, leaf + authority.pem)
 
     def test_order(self) -> None:
-        """A chain is served in its order, and each of it once, however it stands in the files."""
+        """The chain is sorted and deduplicated, whatever its order in the files."""
         root = Authority("root")
         high = Authority("high", issuer=root)
         low = Authority("low", issuer=high)
@@ -231,7 +229,7 @@ class AddTests(OwnCase):
             self.assertEqual(served, leaf + low.pem + high.pem)
 
     def test_signer_missing(self) -> None:
-        """It is said that the certificate between is missing, where there must be one."""
+        """A publicly logged certificate without its intermediate gets a warning."""
         self.now = wall_time()
         low = Authority("low", issuer=Authority("root"))
         paths = self.write(["shop.example.com"])
@@ -249,7 +247,7 @@ class AddTests(OwnCase):
             self.assertEqual(own.problem, "")
 
     def test_relative(self) -> None:
-        """Where a service stands is nobody's business."""
+        """Relative paths are rejected, since they would depend on the service's directory."""
         self.assertRaises(ConflictError, absolute, "cert.pem", "/key.pem", "")
 
 
@@ -257,7 +255,7 @@ class ChangeTests(OwnCase):
     """Files that change while they are served."""
 
     def test_renewed(self) -> None:
-        """A new pair is taken at the next look."""
+        """A new pair is picked up on the next refresh."""
         name = self.add()
         before = self.own.certificates[name].certificate
         self.assertEqual(self.own.refresh(), [])
@@ -269,7 +267,7 @@ class ChangeTests(OwnCase):
         self.assertGreater(after.certificate.not_after, before.not_after)
 
     def test_half(self) -> None:
-        """While only one of the two is written, the old pair is served, and then the new one."""
+        """The old pair is served until both the new certificate and the new key are written."""
         name = self.add()
         before = self.own.certificates[name].certificate
         cert, key = make_pair(["shop.example.com"], self.now)
@@ -283,7 +281,7 @@ class ChangeTests(OwnCase):
         self.assertNotEqual(self.own.certificates[name].certificate, before)
 
     def test_refused_for_a_while(self) -> None:
-        """What was refused is taken once it is in order, though no file changes then."""
+        """A pair that was not valid yet is accepted once it is, without any file changing."""
         name = self.add()
         before = self.own.certificates[name].certificate
         self.now += timedelta(days=2)
@@ -300,7 +298,7 @@ class ChangeTests(OwnCase):
         self.assertEqual(self.own.refresh(), [])
 
     def test_no_copy(self) -> None:
-        """A new pair is served even if no copy of it can be kept."""
+        """A new pair is served even if ood can't store its own copy."""
         name = self.add()
         before = self.own.certificates[name].certificate
         copy = self.directory / "own" / f"{name}.pem"
@@ -311,7 +309,7 @@ class ChangeTests(OwnCase):
         self.assertNotEqual(self.own.certificates[name].certificate, before)
 
     def test_lost_files(self) -> None:
-        """Files that are gone lose nothing, not even over a restart."""
+        """The certificate is still served after its files are deleted, even across a restart."""
         name = self.add()
         before = self.own.certificates[name].certificate
         Path(self.own.certificates[name].paths.cert).unlink()
@@ -324,7 +322,7 @@ class ChangeTests(OwnCase):
         self.assertEqual(own.certificates[name].problem, "")
 
     def test_removed(self) -> None:
-        """What is removed is gone; the files stay."""
+        """Removing a certificate leaves the user's files in place."""
         name = self.add()
         paths = self.own.certificates[name].paths
         self.own.remove(name)
@@ -334,10 +332,10 @@ class ChangeTests(OwnCase):
 
 
 class LeavingTests(OwnCase):
-    """A machine that leaves a cluster, whose other machines have certificates in files."""
+    """A machine leaves a cluster whose other machines have certificates from files."""
 
     def test_kept(self) -> None:
-        """It goes on serving them, without the others' files."""
+        """The machine keeps serving those certificates without access to the files."""
         self.add()
         one = self.own.certificates["shop.example.com"]
         others = SharedFiles(self.directory / "files")

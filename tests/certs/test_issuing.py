@@ -1,4 +1,4 @@
-"""The issuing service over a CA in memory: what it does when, and what it never does."""
+"""The issuing service against the in-memory CA: ordering, retries and renewal."""
 
 from __future__ import annotations
 
@@ -26,8 +26,6 @@ DAY = 86_400.0
 
 
 class IssuingCase(SynchronousTestCase):
-    """A machine for each test."""
-
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
         self.machine = Machine(self.directory)
@@ -44,7 +42,7 @@ class FirstTests(IssuingCase):
     """Names without a certificate."""
 
     def test_fresh(self) -> None:
-        """It is ordered at once, kept as key and chain, for nobody else to read."""
+        """A certificate is ordered immediately and stored as key plus chain, owner-only."""
         self.machine.start(NAME)
         self.machine.turn(10)
         kinds = [one.splitlines()[0] for one in split_pem(self.pem())]
@@ -56,7 +54,7 @@ class FirstTests(IssuingCase):
         self.assertNotIn("PRIVATE", repr(self.machine.issued.by_name[NAME]))
 
     def test_kept(self) -> None:
-        """A new run has it without asking."""
+        """After a restart the stored certificate is used without a new order."""
         self.machine.start(NAME)
         self.machine.turn(10)
         before = self.pem()
@@ -75,7 +73,7 @@ class FirstTests(IssuingCase):
         self.assertIn(NAME, self.machine.issued.by_name)
 
     def test_one_bad_name(self) -> None:
-        """A name that can't be had does not keep another one from being served."""
+        """A name that fails validation does not block other names."""
         self.ca.bad.add("bad.example.com")
         service = self.machine.start("bad.example.com", NAME)
         self.machine.turn(10)
@@ -88,7 +86,7 @@ class FirstTests(IssuingCase):
         self.assertTrue(problem.startswith("it leads elsewhere; "))
 
     def test_together(self) -> None:
-        """Who asks for a name that is being obtained waits for the same order."""
+        """Concurrent requests for the same name share one order."""
         service = self.machine.start()
         asked = [service.issue_cert(NAME) for _ in range(3)]
         self.machine.turn(10)
@@ -97,7 +95,7 @@ class FirstTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 1)
 
     def test_rate(self) -> None:
-        """Not more than ten orders are placed within ten seconds."""
+        """At most ten orders are placed in ten seconds."""
         self.machine.start(*(f"n{number}.example.com" for number in range(35)))
         self.machine.turn(60, 6000)
         moments = self.ca.asked("place")
@@ -106,17 +104,17 @@ class FirstTests(IssuingCase):
             self.assertGreaterEqual(eleventh - first, 9.99)
 
     def test_interfaces(self) -> None:
-        """Store and responders have txacme's shapes."""
+        """The store and responders implement the txacme-style interfaces."""
         verifyObject(ICertificateStore, self.machine.store)
         verifyObject(IResponder, self.machine.http)
         verifyObject(IResponder, TlsResponder(self.ca.now))
 
 
 class FailureTests(IssuingCase):
-    """CAs that don't do what they should."""
+    """CA outages and errors."""
 
     def test_down_for_an_hour(self) -> None:
-        """Asked at growing pauses while it is down, and again soon after it is back."""
+        """The service backs off while the CA is down and succeeds once it is back."""
         self.ca.down = True
         self.machine.start(NAME)
         self.machine.turn(HOUR, 3600)
@@ -134,7 +132,7 @@ class FailureTests(IssuingCase):
         self.assertEqual(self.machine.service.journal.entry(NAME).failures, 0)
 
     def test_pauses_over_a_restart(self) -> None:
-        """A crash loop does not make it ask more often."""
+        """The backoff survives restarts, so a crash loop does not hammer the CA."""
         self.ca.down = True
         self.machine.start(NAME)
         for _ in range(10):
@@ -144,7 +142,7 @@ class FailureTests(IssuingCase):
         self.assertEqual(len(self.ca.asked("dir")), 1)
 
     def test_retry_after(self) -> None:
-        """What a CA asks for with 429 is kept to: seconds, and a date."""
+        """Retry-After on a 429 is honoured, both as seconds and as a date."""
         date = "Thu, 01 Jan 2026 05:00:00 GMT"
         self.ca.refusals["place"] = [
             (429, "rateLimited", {"retry_after": "7200"}),
@@ -159,7 +157,7 @@ class FailureTests(IssuingCase):
         self.assertIn(NAME, self.machine.issued.by_name)
 
     def test_poll_retry_after(self) -> None:
-        """While a name is validated the CA says how often it wants to be asked."""
+        """Polling an authorization honours the CA's Retry-After."""
         self.ca.looks, self.ca.poll_after = 3, "20"
         self.machine.start(NAME)
         self.machine.turn(120, 1200)
@@ -169,7 +167,7 @@ class FailureTests(IssuingCase):
             self.assertGreaterEqual(after - before, 20)
 
     def test_poll_limited(self) -> None:
-        """A CA that can't answer for a moment does not end the order."""
+        """A transient error while polling does not abort the order."""
         self.ca.refusals["order"] = [(429, "rateLimited", {"retry_after": "5"}), (503, "x", {})]
         self.machine.start(NAME)
         self.machine.turn(60)
@@ -177,14 +175,14 @@ class FailureTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 1)
 
     def test_bad_nonces(self) -> None:
-        """Forty refused nonces in a row are no reason to give up."""
+        """The client keeps retrying through forty badNonce errors in a row."""
         self.ca.refusals["place"] = [(400, "badNonce", {})] * 40
         self.machine.start(NAME)
         self.machine.turn(10)
         self.assertIn(NAME, self.machine.issued.by_name)
 
     def test_broken_ca(self) -> None:
-        """A CA's own fault is no reason to look into the name, nor to forget the order."""
+        """A server error at the CA neither triggers a diagnosis nor discards the order."""
         self.ca.refusals["finalize"] = [(500, "serverInternal", {}), (502, "x", {})]
         self.machine.start(NAME)
         self.machine.turn(HOUR)
@@ -192,7 +190,7 @@ class FailureTests(IssuingCase):
         self.assertEqual((len(self.ca.orders), self.machine.explained), (1, []))
 
     def test_never_ends(self) -> None:
-        """A validation that does not come to an end is given up, and tried again."""
+        """A validation that never finishes times out and is retried."""
         self.ca.looks = 10_000
         service = self.machine.start(NAME)
         self.machine.turn(400)
@@ -203,7 +201,7 @@ class FailureTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 1)
 
     def test_other_challenge(self) -> None:
-        """After a failure another way to prove the name is tried."""
+        """After a failure, the next challenge type is tried."""
         self.machine.responders = [Other("http-01"), Other("tls-alpn-01")]
         self.ca.bad.add(NAME)
         self.machine.start(NAME)
@@ -211,7 +209,7 @@ class FailureTests(IssuingCase):
         self.assertEqual(self.ca.chosen, ["http-01", "tls-alpn-01", "http-01"])
 
     def test_wildcard(self) -> None:
-        """A wildcard is proved in the DNS only; without a hook the reason says so."""
+        """A wildcard needs dns-01; without a DNS hook, the error names the setting."""
         self.machine.start("*.example.com")
         self.machine.turn(5)
         problem = self.machine.service.journal.entry("*.example.com").problem
@@ -228,7 +226,7 @@ class FailureTests(IssuingCase):
         self.assertIn("*.example.com", self.machine.issued.by_name)
 
     def test_stop_while_polling(self) -> None:
-        """A stop in the middle leaves no timer and no token, and is no failure."""
+        """Stopping mid-order leaves no timer or token and does not count as a failure."""
         self.ca.looks = 10_000
         service = self.machine.start(NAME)
         asked = service.issue_cert(NAME)
@@ -241,7 +239,7 @@ class FailureTests(IssuingCase):
         self.assertEqual(service.journal.entry(NAME).failures, 0)
 
     def test_unknown_profile(self) -> None:
-        """A profile that the CA does not have is named with those it has."""
+        """The error for an unknown profile lists the profiles that the CA offers."""
         self.ca.profiles = {"classic": "x", "shortlived": "y"}
         self.machine.profile = "tiny"
         self.machine.start(NAME)
@@ -255,8 +253,6 @@ class FailureTests(IssuingCase):
 
 
 class RenewalTests(IssuingCase):
-    """Certificates that come to their end."""
-
     def obtained(self, lifetime: timedelta) -> None:
         self.ca.lifetime = lifetime
         self.machine.start(NAME)
@@ -264,7 +260,7 @@ class RenewalTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 1)
 
     def test_due(self) -> None:
-        """Renewed 30 days before the end, and not before."""
+        """A certificate is renewed 30 days before it expires, and no earlier."""
         self.obtained(timedelta(days=100))
         self.machine.turn(69 * DAY)
         self.assertEqual(len(self.ca.orders), 1)
@@ -273,7 +269,7 @@ class RenewalTests(IssuingCase):
         self.assertGreater(self.machine.end_of(NAME), 160 * DAY)
 
     def test_short_lifetime(self) -> None:
-        """One of six days is renewed when a third is left."""
+        """A six-day certificate is renewed when a third of its lifetime is left."""
         self.obtained(timedelta(days=6))
         self.machine.turn(3.9 * DAY)
         self.assertEqual(len(self.ca.orders), 1)
@@ -281,7 +277,7 @@ class RenewalTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 2)
 
     def test_panic(self) -> None:
-        """If it can't be renewed there is a warning first, and panic in the last 15 days."""
+        """Failed renewals escalate to a panic only in the last 15 days."""
         self.obtained(timedelta(days=90))
         self.ca.down = True
         self.machine.turn(74 * DAY, 2000)
@@ -295,7 +291,7 @@ class RenewalTests(IssuingCase):
         self.assertNotEqual(self.serial(), before)
 
     def test_renewal_info(self) -> None:
-        """A CA may want a certificate back early; its successor says what it replaces."""
+        """The CA can request early renewal; the new order names the certificate it replaces."""
         self.ca.window = (50 * DAY, 51 * DAY)
         self.obtained(timedelta(days=90))
         self.assertNotIn("replaces", self.ca.orders[0])
@@ -308,16 +304,16 @@ class RenewalTests(IssuingCase):
         self.assertLess(len(self.ca.asked("renewal")), 50)
 
     def test_renewal_info_in_the_past(self) -> None:
-        """A CA that wants every certificate back at once gets few orders."""
+        """A renewal window that is always in the past causes only a few orders."""
         self.ca.window = (0, 60)
         self.obtained(timedelta(days=90))
         self.machine.turn(DAY, 2000)
         self.assertLessEqual(len(self.ca.orders), 5)
 
     def test_nonsense(self) -> None:
-        """A window that ends before it begins, or an answer that is none, moves nothing.
+        """An inverted window or an error response does not trigger a renewal.
 
-        The CA is asked again, now and then.
+        The CA is still polled occasionally.
         """
         self.ca.window = (51 * DAY, 50 * DAY)
         self.obtained(timedelta(days=90))
@@ -339,7 +335,7 @@ class RenewalTests(IssuingCase):
         self.assertEqual(len(self.ca.asked("renewal")), asked)
 
     def test_window_is_kept(self) -> None:
-        """The moment drawn in the window stays the same over looks and restarts."""
+        """The time chosen within the window is stable across polls and restarts."""
         self.ca.window = (40 * DAY, 50 * DAY)
         self.obtained(timedelta(days=90))
         window = self.machine.service.journal.entry(NAME).window
@@ -354,7 +350,7 @@ class RenewalTests(IssuingCase):
         self.assertGreater(again.next_poll, window.next_poll)
 
     def test_asked_too_early(self) -> None:
-        """Where a good certificate can't be exchanged, only who asked for that is told."""
+        """A failed manual renewal of a good certificate is reported only to the caller."""
         service = self.machine.start(NAME)
         self.machine.turn(10)
         self.ca.down = True
@@ -365,7 +361,7 @@ class RenewalTests(IssuingCase):
         self.assertEqual((entry.failures, entry.problem), (0, ""))
 
     def test_trouble_ends_with_its_cause(self) -> None:
-        """What was wrong with a CA is not said of the one that was chosen then."""
+        """retry_all clears recorded failures, so they are not blamed on a newly chosen CA."""
         self.ca.down = True
         service = self.machine.start(NAME)
         self.machine.turn(10)
@@ -375,7 +371,7 @@ class RenewalTests(IssuingCase):
         self.assertEqual((entry.failures, entry.problem, entry.next_try), (0, "", 0.0))
 
     def test_other_ca(self) -> None:
-        """Another profile is got at once, even if its certificates are shorter."""
+        """Changing the profile reissues immediately, even if the new lifetime is shorter."""
         self.obtained(timedelta(days=90))
         before = self.serial()
         self.ca.profiles, self.machine.profile = {"shortlived": ""}, "shortlived"
@@ -387,7 +383,7 @@ class RenewalTests(IssuingCase):
 
 
 class WorseTests(IssuingCase):
-    """What a CA sends is not taken if what is there is better."""
+    """An unusable certificate from the CA does not replace the current one."""
 
     def refused(self, reason: str) -> None:
         before = self.pem()
@@ -405,7 +401,7 @@ class WorseTests(IssuingCase):
         self.machine.turn(10)
 
     def test_shorter(self) -> None:
-        """One that ends earlier is taken: the present one may be revoked."""
+        """A certificate that expires earlier is accepted, as the current one may be revoked."""
         before, self.ca.lifetime = self.pem(), timedelta(days=64)
         asked = self.machine.service.issue_cert(NAME)
         self.machine.turn(10)
@@ -413,23 +409,23 @@ class WorseTests(IssuingCase):
         self.assertNotEqual(self.pem(), before)
 
     def test_expired(self) -> None:
-        """It has ended already."""
+        """An already expired certificate is rejected."""
         self.ca.lifetime = timedelta(minutes=-1)
         self.refused("has expired")
 
     def test_names(self) -> None:
-        """It is for another name."""
+        """A certificate for another name is rejected."""
         self.ca.spoil = lambda request: request_for("other.example.com", request)
         self.refused(f"not valid for {NAME}")
 
     def test_key(self) -> None:
-        """It is for another key."""
+        """A certificate for another key is rejected."""
         self.ca.spoil = lambda _: request_for(NAME)
         self.refused("key does not belong")
 
 
 def request_for(name: str, like: x509.CertificateSigningRequest | None = None):
-    """Return a request for ``name``: with a foreign key, or with the key of ``like``."""
+    """Return a CSR for ``name`` with a new key, or with the key of ``like``."""
     key = ec.generate_private_key(ec.SECP256R1())
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     alternative = x509.SubjectAlternativeName([x509.DNSName(name)])

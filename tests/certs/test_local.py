@@ -1,4 +1,4 @@
-"""Certificates for names of this machine."""
+"""Certificates from ood's local CA."""
 
 from __future__ import annotations
 
@@ -15,15 +15,13 @@ from ood.model.hostnames import LOCAL_SUFFIXES
 
 
 class LocalTests(SynchronousTestCase):
-    """A small CA of ood's own."""
-
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
         self.now = wall_time()
         self.local = LocalAuthority(self.directory, lambda: self.now)
 
     def test_made_once(self) -> None:
-        """Made on first use, kept over a restart, made anew before it ends."""
+        """A certificate is created on first use, survives a restart, and is renewed in time."""
         self.assertFalse(self.directory.exists())
         made = self.local.get("shop.localhost")
         self.assertEqual((made.names, made.source), (("shop.localhost",), "self-signed"))
@@ -35,7 +33,7 @@ class LocalTests(SynchronousTestCase):
             self.assertEqual(path.stat().st_mode & 0o077, 0, path)
 
     def test_damaged(self) -> None:
-        """What a disk has spoilt is made anew."""
+        """Corrupt files are regenerated."""
         made = self.local.get("localhost")
         for name in ("ca.pem", "ca.key", "localhost.pem"):
             (self.directory / name).write_bytes(b"rubbish")
@@ -43,7 +41,7 @@ class LocalTests(SynchronousTestCase):
             self.assertEqual(again == made, name != "localhost.pem")
 
     def test_limited(self) -> None:
-        """The CA can vouch for nothing of the Internet."""
+        """Name constraints prevent the CA from signing Internet names."""
         self.local.get("localhost")
         authority = x509.load_pem_x509_certificate(self.local.authority_file.read_bytes())
         found = authority.extensions.get_extension_for_class(x509.NameConstraints)
@@ -52,7 +50,7 @@ class LocalTests(SynchronousTestCase):
         self.assertEqual(permitted, list(LOCAL_SUFFIXES))
 
     def test_openssl_agrees(self) -> None:
-        """OpenSSL trusts it for its name, by the CA, and not for another one."""
+        """OpenSSL verifies the certificate against the CA for its own name only."""
         self.local.get("shop.localhost")
         leaf = self.directory / "shop.localhost.pem"
 

@@ -1,4 +1,4 @@
-"""All certificates together, over a clock that the test turns: what is served, and said."""
+"""The certificates part with a fake clock: which certificates are served, and their status."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SHOP = "shop.example.com"
 
 
 class PartCase(SynchronousTestCase):
-    """A part without a CA: nobody has accepted any terms."""
+    """A certificates part with no CA, because the terms have not been accepted."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
@@ -78,7 +78,7 @@ class PartCase(SynchronousTestCase):
         self.changes += 1
 
     def keep(self, name: str, lifetime: timedelta = timedelta(days=90)) -> None:
-        """Put a certificate where an earlier run would have."""
+        """Store a certificate as an earlier run would have."""
         cert, key = make_pair([name], self.now(), lifetime)
         store = DirectoryStore(self.directory / "acme")
         self.successResultOf(store.store(name, [key, cert]))
@@ -88,7 +88,7 @@ class PartCase(SynchronousTestCase):
         return self.successResultOf(self.part.add_certificate(cert, key, ""))
 
     def find(self, name: str, part: CertificatesPart | None = None) -> Certificate | None:
-        """Return what visitors of ``name`` are shown."""
+        """Return the certificate served for ``name``."""
         return shown(part or self.part, name, self.now)
 
     def source(self, name: str) -> str:
@@ -100,7 +100,7 @@ class ServedTests(PartCase):
     """Which certificate serves which name."""
 
     def test_interfaces(self) -> None:
-        """The part is what the API expects, and what it tells edges is what the proxy does."""
+        """The part and the edge's certificates provide the interfaces the API and proxy use."""
         verifyObject(ICertificates, EdgeCertificates(EdgeState(), lambda _: None))
         verifyObject(ICertificateAdmin, self.part)
         verifyObject(ICertificateCopies, self.part)
@@ -120,7 +120,7 @@ class ServedTests(PartCase):
         self.assertEqual([one and one.source for one in served], ["acme", "file", None])
 
     def test_order(self) -> None:
-        """One's own before a CA's, exact before wildcard, and an expired one before none."""
+        """A certificate from files beats the CA's, exact beats wildcard, and expired beats none."""
         self.keep(SHOP)
         self.keep("*.example.com")
         self.begin(SHOP, "www.example.com", "*.example.com")
@@ -134,7 +134,7 @@ class ServedTests(PartCase):
         self.assertIsNotNone(self.find(SHOP))
 
     def test_own_wildcard(self) -> None:
-        """One's own wildcard serves what it is for: no CA is asked for that any more."""
+        """A wildcard from files takes over the names it covers from the CA."""
         self.keep(SHOP)
         self.begin(SHOP)
         self.assertEqual(self.source(SHOP), "acme")
@@ -143,7 +143,7 @@ class ServedTests(PartCase):
         self.assertEqual(self.part.app_certificate("shop").not_after, self.ends(SHOP))
 
     def test_expired_before_wildcard(self) -> None:
-        """A CA's wildcard serves a name whose own certificate has ended."""
+        """A CA's wildcard serves a name whose exact certificate has expired."""
         self.keep(SHOP, timedelta(days=10))
         self.keep("*.example.com")
         self.begin(SHOP)
@@ -153,7 +153,7 @@ class ServedTests(PartCase):
         self.assertEqual(self.part.app_certificate("shop").state, "valid")
 
     def test_own_wildcard_of_this_network(self) -> None:
-        """One's own wildcard goes before what ood itself would make."""
+        """A wildcard from files takes precedence over the local CA."""
         self.converge("shop.corp.internal")
         self.assertEqual(self.source("shop.corp.internal"), "self-signed")
         self.add("*.corp.internal")
@@ -164,7 +164,7 @@ class ServedTests(PartCase):
         return rfc3339(self.find(name).not_after)
 
     def test_swapped(self) -> None:
-        """A changed file is served at the next look, and who subscribed is told."""
+        """A changed file is served after the next check, and subscribers are notified."""
         self.add(SHOP)
         before, changes = self.find(SHOP), self.changes
         write_pair(self.files, [SHOP], self.now())
@@ -174,7 +174,7 @@ class ServedTests(PartCase):
         self.assertEqual(self.events[-1][3]["outcome"], "read")
 
     def test_refused_swap(self) -> None:
-        """A bad file changes nothing but what is said."""
+        """An invalid file is reported, and the previous certificate is still served."""
         self.add(SHOP)
         before = self.find(SHOP)
         (self.files / "key.pem").write_bytes(b"rubbish")
@@ -186,7 +186,7 @@ class ServedTests(PartCase):
         self.assertIn("there is no private key in it", self.part.app_certificate("shop").trouble[0])
 
     def test_local(self) -> None:
-        """Names of this machine get theirs at the first question, and a new one in time."""
+        """Local names get a certificate on first use and a new one before it expires."""
         first = self.find("shop.localhost")
         self.assertEqual(self.source("localhost"), "self-signed")
         self.assertIsNone(self.find("foreign.localhost"))
@@ -196,14 +196,14 @@ class ServedTests(PartCase):
         self.assertGreater(self.changes, changes)
 
     def test_asked_at_once(self) -> None:
-        """Who is told of a change may ask at once, even while the first one is made."""
+        """A subscriber may look up a certificate while it is first being created."""
         found: list[Any] = []
         self.part.subscribe(lambda: found.append(self.find("shop.localhost")), lambda: None)
         self.find("shop.localhost")
         self.assertEqual(len(set(map(str, found))), 1)
 
     def test_kept_over_a_restart(self) -> None:
-        """Own certificates and stored ones are there before the service is started."""
+        """Added certificates are loaded before the service is started."""
         self.add(SHOP)
         before = self.find(SHOP)
         again = CertificatesPart(
@@ -214,13 +214,13 @@ class ServedTests(PartCase):
 
 
 class SaidTests(PartCase):
-    """What status, list and metrics say."""
+    """Status, listing and metrics."""
 
     def app(self) -> Any:
         return self.part.app_certificate("shop")
 
     def test_terms(self) -> None:
-        """Without the terms nothing is ordered, and that is said."""
+        """Until the terms are accepted nothing is ordered, and the status says why."""
         self.assertEqual(self.app().state, "terms")
         (status,) = self.part.certificates()
         self.assertEqual((status.name, status.state), (SHOP, "pending"))
@@ -228,12 +228,12 @@ class SaidTests(PartCase):
         self.assertIn("acmeAgreeTos true", self.app().trouble[0])
 
     def test_declined(self) -> None:
-        """Who has said no to the terms is not asked again by every status."""
+        """Once the terms are declined, the status stops asking for them."""
         self.converge(SHOP, agreed=False)
         self.assertEqual((self.app().state, self.app().trouble), ("terms", ()))
 
     def test_own(self) -> None:
-        """A name with an own certificate needs no CA."""
+        """A name with a certificate from files needs no CA."""
         added = self.add(SHOP)
         self.assertEqual((added.source, added.apps, added.state), ("file", ("shop",), "valid"))
         self.assertEqual([one.source for one in self.part.certificates()], ["file"])
@@ -245,7 +245,7 @@ class SaidTests(PartCase):
         self.assertEqual(names["ood_certificate_trouble"], 0)
 
     def test_told_before_the_end(self) -> None:
-        """Nobody renews an own certificate by itself, so its end is told of, three times."""
+        """A certificate from files is not renewed automatically, so its expiry sends 3 events."""
         self.add(SHOP)
         for _ in range(92):
             self.clock.pump([86_400.0, FILE_CHECK_SECONDS])
@@ -258,7 +258,7 @@ class SaidTests(PartCase):
             self.assertTrue(wants(NotifyTarget(webhook="https://example.com/"), event))
 
     def test_expired(self) -> None:
-        """An own certificate that has ended is said to, and a CA is wanted again."""
+        """An expired certificate from files is shown as such, and the CA is needed again."""
         self.add(SHOP)
         self.clock.pump([FILE_CHECK_SECONDS, 91 * 86_400.0, FILE_CHECK_SECONDS])
         states = {one.source: one.state for one in self.part.certificates()}
@@ -266,7 +266,7 @@ class SaidTests(PartCase):
         self.assertEqual(self.app().state, "terms")
 
     def test_nobody_needs_it(self) -> None:
-        """What a deleted app has left behind is listed, and no reason for an alarm."""
+        """A deleted app's certificate is listed but left out of the metrics."""
         self.keep("gone.example.com", timedelta(days=1))
         self.begin(SHOP)
         self.clock.advance(2 * 86_400)
@@ -276,27 +276,27 @@ class SaidTests(PartCase):
         self.assertEqual(names, {SHOP})
 
     def test_partial(self) -> None:
-        """Some names have one."""
+        """The state is "partial" if only some of an app's names have a certificate."""
         self.converge(SHOP, "www.example.com")
         self.add(SHOP)
         self.assertEqual((self.app().state, self.app().names), ("partial", (SHOP,)))
 
     def test_no_public_name(self) -> None:
-        """An app of this machine has nothing to say; a name that can't have one does."""
+        """An app with only local names has no trouble; an uncertifiable name is reported."""
         self.converge()
         self.assertEqual((self.app().state, self.app().trouble), ("none", ()))
         self.converge("intranet")
         self.assertIn("single word", self.app().trouble[0])
 
     def test_passed_through(self) -> None:
-        """An app that does TLS itself needs none from us."""
+        """An app with TLS passthrough needs no certificate."""
         app = App(cwd="/", port=3001, domains=(SHOP,), running=True, tls="passthrough")
         self.part.converge(Document(settings=Settings(https_port=443), apps={"shop": app}))
         self.assertIsNone(self.app())
         self.assertEqual(self.part.certificates(), [])
 
     def test_stopped(self) -> None:
-        """A stopped app wants none, but what there is is shown."""
+        """A stopped app needs no certificate, but an existing one is shown."""
         self.converge(SHOP, running=False)
         self.assertEqual(self.app().state, "none")
         self.add(SHOP)
@@ -312,12 +312,12 @@ class SaidTests(PartCase):
         self.assertRaises(NotFoundError, self.part.certificate, "no name")
 
     def test_find_by_a_name_with_other_letters(self) -> None:
-        """A name is found as people write it, not only as the DNS has it."""
+        """An internationalized name is found by its Unicode form, not only by punycode."""
         self.converge("xn--bcher-kva.example")
         self.assertEqual(self.part.certificate("bücher.example").state, "pending")
 
     def test_remove(self) -> None:
-        """Stored ones that no running app needs can go; others not."""
+        """A stored certificate can be removed only if no running app needs it."""
         self.keep(SHOP)
         self.begin(SHOP)
         refused = self.part.remove_certificate(SHOP)
@@ -328,7 +328,7 @@ class SaidTests(PartCase):
         self.assertEqual(list((self.directory / "acme").iterdir()), [])
 
     def test_remove_with_a_ca(self) -> None:
-        """What is removed is ordered anew when the name is wanted again."""
+        """A removed certificate is ordered again when its name is needed again."""
         self.keep(SHOP)
         self.begin(SHOP)
         self.converge(SHOP, agreed=True)
@@ -338,21 +338,21 @@ class SaidTests(PartCase):
         self.assertEqual(self.part.certificate(SHOP).state, "pending")
 
     def test_account_that_cannot_be_kept(self) -> None:
-        """Where no account's key can be written, that is what is said."""
+        """A failure to write the account key is reported."""
         self.directory.mkdir(parents=True, exist_ok=True)
         (self.directory / "accounts").write_bytes(b"a file in its place")
         self.converge(SHOP, agreed=True)
         self.assertIn("Not a directory", " ".join(self.app().trouble))
 
     def test_renew_of_ones_own(self) -> None:
-        """A certificate that ood makes itself needs nobody to renew it."""
+        """Manual renewal of a certificate from the local CA is refused."""
         self.find("shop.localhost")
         renewed = self.part.renew_certificate("shop.localhost")
         error = self.failureResultOf(renewed, ConflictError).value
         self.assertIn("ood makes itself", error.message)
 
     def test_roots_put_right(self) -> None:
-        """A file of roots that is not in order is named, and looked at again."""
+        """An invalid CA roots file is reported, and read again on each renewal request."""
         roots = self.directory / "roots.pem"
         self.converge(SHOP, agreed=True, ca_file=str(roots))
         for content, problem in (
@@ -365,7 +365,7 @@ class SaidTests(PartCase):
             self.assertIn(problem, str(self.failureResultOf(renewed, ConflictError).value))
 
     def test_roots_are_watched(self) -> None:
-        """The file is looked at again when it has changed, without being asked for that."""
+        """The CA roots file is reloaded automatically when it changes."""
         roots = self.directory / "roots.pem"
         self.converge(SHOP, agreed=True, ca_file=str(roots))
         self.assertIn("No such file", " ".join(self.app().trouble))
@@ -374,7 +374,7 @@ class SaidTests(PartCase):
         self.assertIn("it is empty", " ".join(self.app().trouble))
 
     def test_renew(self) -> None:
-        """Without a CA there is nothing to renew with; a file is read again at once."""
+        """Renewal fails without a CA; a certificate from files is reloaded immediately."""
         self.failureResultOf(self.part.renew_certificate(SHOP), ConflictError)
         self.add(SHOP)
         before = self.find(SHOP)

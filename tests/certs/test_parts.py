@@ -1,4 +1,4 @@
-"""Smaller parts: the DNS hook, the diagnosis, the account's settings."""
+"""The DNS hook, name diagnosis, account files and ACME settings."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ pigeon = Pigeon()
 
 
 class HookTests(TestCase):
-    """A command sets and removes records."""
+    """The command that adds and removes DNS records."""
 
     timeout = 60
 
@@ -79,7 +79,7 @@ class HookTests(TestCase):
         return self.log.read_text().splitlines() if self.log.exists() else []
 
     def test_add_and_remove(self) -> Deferred[None]:
-        """A wildcard's record is that of its parent; the environment says the same."""
+        """A wildcard uses its parent's record; the hook's environment matches its arguments."""
 
         async def work() -> None:
             challenge = Challenge("dns-01", "token", "thumb")
@@ -92,7 +92,7 @@ class HookTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_failure(self) -> Deferred[None]:
-        """The command's last words are the reason; nothing of them reaches a shell."""
+        """The hook's last output becomes the error message, and a missing hook is named."""
 
         async def work() -> None:
             challenge = Challenge("dns-01", "token", "thumb")
@@ -107,7 +107,7 @@ class HookTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_left_behind(self) -> Deferred[None]:
-        """What a crash has left in the DNS is removed by the next run."""
+        """Records left in DNS by a crash are removed on the next run."""
 
         async def work() -> None:
             challenge = Challenge("dns-01", "token", "thumb")
@@ -121,7 +121,7 @@ class HookTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_cancelled(self) -> Deferred[None]:
-        """A stop ends a command that takes long, and waits until it is gone."""
+        """Cancelling kills a slow hook and waits for it to exit."""
 
         async def work() -> None:
             challenge = Challenge("dns-01", "token", "thumb")
@@ -136,8 +136,6 @@ class HookTests(TestCase):
 
 
 class DiagnosisTests(SynchronousTestCase):
-    """What may be wrong with a name."""
-
     def said(self, name: str, addresses: list[str]) -> str:
         def ours(address: str) -> bool:
             return address.startswith("127.")
@@ -146,7 +144,7 @@ class DiagnosisTests(SynchronousTestCase):
         return self.successResultOf(found)
 
     def test_reasons(self) -> None:
-        """It doesn't resolve, it leads elsewhere, or nothing is found."""
+        """The diagnosis reports a name that doesn't resolve or points elsewhere, else nothing."""
         self.assertIn("doesn't resolve", self.said("a.de", []))
         elsewhere = self.said("a.de", ["203.0.113.7", "127.0.0.1"])
         self.assertIn("resolves to 203.0.113.7, not to this machine", elsewhere)
@@ -154,7 +152,7 @@ class DiagnosisTests(SynchronousTestCase):
         self.assertEqual(self.said("*.a.de", []), "")
 
     def test_addresses(self) -> None:
-        """This machine knows its own addresses; a name that can't be is no fault."""
+        """Local addresses are recognized, and an invalid name resolves to nothing."""
         self.assertTrue(is_ours("127.0.0.1"))
         self.assertFalse(is_ours("203.0.113.7"))
         self.assertFalse(is_ours("2001:db8::7"))
@@ -163,10 +161,8 @@ class DiagnosisTests(SynchronousTestCase):
 
 
 class AccountTests(SynchronousTestCase):
-    """What is kept of an account."""
-
     def test_kept(self) -> None:
-        """Key and place are there after a restart; a new key has no place yet."""
+        """The key and account URL survive a restart; a new key has no account URL yet."""
         directory = Path(self.mktemp())
         files = AccountFiles(directory, "https://ca.example/dir")
         key = files.key()
@@ -185,8 +181,6 @@ class AccountTests(SynchronousTestCase):
 
 
 class SettingsTests(SynchronousTestCase):
-    """What the settings ask of a CA."""
-
     def make(self, **settings: object) -> Acme:
         directory = Path(self.mktemp()).absolute()
         context = CertificateContext(
@@ -214,7 +208,7 @@ class SettingsTests(SynchronousTestCase):
         return str(caught.exception)
 
     def test_binding(self) -> None:
-        """Half of a binding, a secret that others can read, or none at all, is refused."""
+        """External account binding needs both settings and a readable, private key file."""
         self.assertIn("go together", self.refused(acme_eab_kid="a"))
         secret = Path(self.mktemp()).absolute()
         pair = {"acme_eab_kid": "a", "acme_eab_key_file": str(secret)}
@@ -227,11 +221,11 @@ class SettingsTests(SynchronousTestCase):
         self.assertNotIn("c2VjcmV0", repr(ExternalAccountBinding("a", "c2VjcmV0")))
 
     def test_roots(self) -> None:
-        """A file of roots that is none is named."""
+        """The error for a missing CA roots file names the file."""
         self.assertIn("/nowhere", self.refused(acme_ca_file="/nowhere"))
 
     def test_plugin(self) -> None:
-        """A way to prove names that somebody else wrote is found by its name."""
+        """A third-party responder plugin is found by its name."""
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
         (directory / "pigeon.py").write_text(PLUGIN)
@@ -242,7 +236,7 @@ class SettingsTests(SynchronousTestCase):
         self.assertEqual(types, ["http-01", "dns-01"])
 
     def test_unknown_challenge(self) -> None:
-        """A challenge that no plugin answers is an error with its name."""
+        """The error for an unknown challenge type names it."""
         with self.assertRaises(Exception) as caught:
             self.make(acme_challenges=("carrier-pigeon",))
         self.assertIn("carrier-pigeon", str(caught.exception))

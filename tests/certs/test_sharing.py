@@ -1,4 +1,4 @@
-"""Certificates that machines of a cluster have in common, without a CA."""
+"""Certificate sharing between cluster machines, without a CA."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class SharingTests(SynchronousTestCase):
         self.successResultOf(self.machines.parts.pop(name).stopService())
 
     def keep(self, machine: str, name: str = SHOP) -> Path:
-        """Put a certificate where an earlier run of a machine would have."""
+        """Store a certificate as an earlier run of the machine would have."""
         cert, key = make_pair([name], self.now(), timedelta(days=90))
         directory = self.machines.home(machine) / "certs" / "acme"
         self.successResultOf(DirectoryStore(directory).store(name, [key, cert]))
@@ -68,7 +68,7 @@ class SharingTests(SynchronousTestCase):
         return self.successResultOf(self.machines.parts[machine].add_certificate(cert, key, ""))
 
     def test_joined(self) -> None:
-        """What two machines had before is there for both; of two for a name, the newer one."""
+        """Joining merges both machines' certificates; for the same name, the newer one wins."""
         self.keep("one")
         self.keep("one", "old.example.com")
         self.clock.advance(10 * DAY)
@@ -84,7 +84,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual(self.find("one"), self.find("two"))
 
     def test_journals(self) -> None:
-        """What is known of getting certificates is put together."""
+        """The machines' issuing journals are merged."""
         for machine, name in (("one", "a.example.com"), ("two", "b.example.com")):
             journal = self.machines.home(machine) / "certs" / "journal.json"
             write_record(journal, {name: {"failures": 3}})
@@ -94,7 +94,7 @@ class SharingTests(SynchronousTestCase):
             self.assertEqual(len(msgspec.json.decode(content)), 2)
 
     def test_account(self) -> None:
-        """An account's key and its record are of one machine, never one of each."""
+        """The account key and the account record always come from the same machine."""
         for machine in ("one", "two"):
             accounts = self.machines.home(machine) / "certs" / "accounts"
             accounts.mkdir(parents=True)
@@ -106,7 +106,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual((accounts / "ca.key").read_text(), "one")
 
     def test_removed_while_away(self) -> None:
-        """What was removed does not come back with a machine that was away."""
+        """A machine that was offline does not bring back a removed certificate."""
         self.keep("one", "old.example.com")
         self.start("one")
         self.start("two")
@@ -116,7 +116,7 @@ class SharingTests(SynchronousTestCase):
         self.assertRaises(NotFoundError, part.certificate, "old.example.com")
 
     def test_no_majority(self) -> None:
-        """A machine by itself serves what it had and takes nothing; later, all get what it has."""
+        """Without a majority a machine keeps serving but refuses changes; it syncs up later."""
         self.start("one")
         self.add("one")
         self.machines.shared.majority = False
@@ -135,7 +135,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual(self.find("two"), after)
 
     def test_from_files(self) -> None:
-        """A certificate that one machine has in files is served by all, and so is the next."""
+        """All machines serve a certificate from one machine's files, and its renewals."""
         self.start("one")
         self.start("two")
         self.add("one")
@@ -149,7 +149,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual(self.find("two"), self.find("one"))
 
     def test_from_files_without_them(self) -> None:
-        """It is served by a machine that starts while the one with the files is away."""
+        """A machine serves the certificate even if it starts while the files' owner is down."""
         self.start("one")
         self.add("one")
         served = self.find("one")
@@ -161,7 +161,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual(self.find("two"), served)
 
     def test_from_files_removed(self) -> None:
-        """Any machine can remove it, and none reads the files any more."""
+        """Any machine can remove a certificate from files, and the files are no longer read."""
         self.start("one")
         self.start("two")
         self.add("one")
@@ -174,7 +174,7 @@ class SharingTests(SynchronousTestCase):
         self.assertIsNone(self.find("one"))
 
     def test_from_files_replaced(self) -> None:
-        """Who adds it on another machine has that one's files read."""
+        """Adding the certificate on another machine switches to that machine's files."""
         self.start("one")
         self.start("two")
         self.add("one")
@@ -184,7 +184,7 @@ class SharingTests(SynchronousTestCase):
         self.assertTrue(status.files[0].startswith("two:/"), status.files)
 
     def test_local_names(self) -> None:
-        """Names of one's own network have certificates by one CA on all machines."""
+        """All machines sign local names with the same CA."""
         self.start("one", LOCAL)
         self.start("two", LOCAL)
         found = [self.find(machine, LOCAL) for machine in ("one", "two")]
@@ -193,7 +193,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual(*chains)
 
     def test_local_names_joined(self) -> None:
-        """A machine that had such a CA of its own takes that of the cluster."""
+        """A joining machine replaces its own local CA with the cluster's."""
         self.start("two", LOCAL, alone=True)
         before = self.find("two", LOCAL)
         self.stop("two")
@@ -208,7 +208,7 @@ class SharingTests(SynchronousTestCase):
         self.assertIn(authority.read_bytes(), after.chain_pem)
 
     def test_left(self) -> None:
-        """A machine that has left goes on with all certificates, and changes them alone."""
+        """A machine that has left the cluster keeps serving the shared certificates."""
         self.keep("one")
         self.start("one")
         self.start("two")
@@ -218,7 +218,7 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual(self.find("two"), served)
 
     def test_addresses(self) -> None:
-        """A name may lead to any machine."""
+        """A name may resolve to any machine in the cluster."""
         home = self.machines.home("one")
         context = CertificateContext(home, None, self.clock, self.now, *[lambda *_: None] * 4)
         members, has = Members("one", {"two": None}), {"203.0.113.10"}.__contains__
@@ -228,7 +228,7 @@ class SharingTests(SynchronousTestCase):
         self.assertFalse(manager.is_ours("203.0.113.11"))
 
     def test_witness(self) -> None:
-        """A machine without visitors wants nothing."""
+        """A machine that takes no visitors serves no certificates."""
         part = self.start("one", alone=True)
         part.disable()
         self.start("two")

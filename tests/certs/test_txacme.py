@@ -1,4 +1,4 @@
-"""ood's store and responders are txacme's, where txacme is installed (``ood[txacme]``)."""
+"""ood's store and responders implement txacme's interfaces (needs ``ood[txacme]``)."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ except ImportError:
 
 
 def without_self(interface: InterfaceClass) -> InterfaceClass:
-    """Return ``interface`` as it is meant.
+    """Return a copy of ``interface`` without the ``self`` parameters.
 
-    txacme declares the store's methods with ``self``, so that nothing can verify it.
+    txacme declares the store's methods with ``self``, so no implementation can be verified.
     """
     methods = {}
     for name, method in interface.namesAndDescriptions():
@@ -37,19 +37,17 @@ def without_self(interface: InterfaceClass) -> InterfaceClass:
 
 
 class TxacmeTests(SynchronousTestCase):
-    """What txacme's interfaces promise, ood's classes keep."""
-
     if theirs is None:
         skip = "needs txacme 0.9.3 (ood[txacme])"
 
     def test_responders(self) -> None:
-        """All three are txacme's responders."""
+        """All three responders provide txacme's IResponder."""
         hook = DnsHookResponder(None, ("true",), Path(self.mktemp()))
         for responder in (HttpResponder(), TlsResponder(wall_time), hook):
             verifyObject(theirs.IResponder, responder)
 
     def test_store(self) -> None:
-        """The store is txacme's, as much as txacme's own."""
+        """The store passes the same interface check as txacme's own store."""
         store = DirectoryStore(Path(self.mktemp()))
         self.assertTrue(theirs.ICertificateStore.providedBy(store))
         meant = without_self(theirs.ICertificateStore)
