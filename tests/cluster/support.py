@@ -1,4 +1,4 @@
-"""Members of a cluster in one process, which talk over TLS on loopback."""
+"""Cluster members in one process, connected over TLS on loopback."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ ADDRESS = "127.0.0.1"
 
 
 class Member:
-    """One machine.
+    """One cluster machine.
 
-    :param shared: what the cluster shares.
-    :param ahead: how far its clock was ahead when it made its certificate.
-    :ivar welcomed: machines that it has let in.
-    :ivar failure: why it can let in none, if so.
+    :param shared: the cluster's shared values.
+    :param ahead: clock offset at the time its certificate was created.
+    :ivar welcomed: machines that it has admitted.
+    :ivar failure: if set, raised whenever a machine tries to join.
     """
 
     def __init__(
@@ -95,13 +95,13 @@ class Member:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """Let the reactor go round until ``condition()``; trial's timeout ends it."""
+    """Spin the reactor until ``condition()`` is true or trial's timeout expires."""
     while not condition():
         await turn()
 
 
 class ChannelCase(TestCase):
-    """Tests with machines that share values in memory, and talk over real TLS."""
+    """Base for tests whose machines share values in memory and talk over real TLS."""
 
     timeout = 60
 
@@ -131,13 +131,13 @@ class ChannelCase(TestCase):
         return member
 
     def again(self, member: Member) -> Member:
-        """Start a machine that has been stopped."""
+        """Restart a stopped machine."""
         started = self.make(member.machine.name, member.machine, member.identity.key)
         started.start()
         return started
 
     async def start(self, *names: str) -> list[Member]:
-        """Return machines of one cluster that know each other."""
+        """Start a cluster of machines with these names."""
         members = [self.make(name) for name in names]
         for member in members:
             if self.started[0] is not member:

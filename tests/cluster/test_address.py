@@ -1,4 +1,4 @@
-"""Addresses that float: what may, where they go, what keepalived is told, and what it asks."""
+"""Floating addresses: parsing, interface choice, keepalived's configuration and its check."""
 
 from __future__ import annotations
 
@@ -41,8 +41,6 @@ def interfaces(**addresses: str):
 
 
 class ParseTests(SynchronousTestCase):
-    """What somebody writes."""
-
     def test_good(self) -> None:
         for text, address, length in (
             ("203.0.113.10", "203.0.113.10", None),
@@ -53,7 +51,7 @@ class ParseTests(SynchronousTestCase):
             self.assertEqual(parse_address(text), FloatingAddress(address=address, length=length))
 
     def test_bad(self) -> None:
-        """What no visitor could come to is refused, and named."""
+        """An address that visitors could not use is rejected and quoted in the error."""
         for text in (
             "shop.example",
             "203.0.113.300",
@@ -73,7 +71,7 @@ class ParseTests(SynchronousTestCase):
 
 
 class KeepalivedTests(SynchronousTestCase):
-    """The process, whose start is only noted."""
+    """Supervision of keepalived, with a fake process."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp())
@@ -99,26 +97,26 @@ class KeepalivedTests(SynchronousTestCase):
         )
 
     def end(self) -> None:
-        """End the process by itself."""
+        """Make the process exit on its own."""
         self.processes[-1].running = False
         self.processes[-1].ended().callback(None)
 
     def test_another_process_has_its_number(self) -> None:
-        """What is left of the last boot does not keep it from starting."""
+        """Stale PID files from the last boot are removed before keepalived starts."""
         for name in (keepalived.PID_FILE, keepalived.VRRP_PID_FILE):
             (self.directory / name).write_text(str(os.getpid()))
         self.run_it()
         self.assertEqual(self.found, [{keepalived.CONFIGURATION}])
 
     def test_killed(self) -> None:
-        """It is started again at once."""
+        """A keepalived that dies is restarted immediately."""
         self.run_it()
         self.clock.advance(keepalived.RETRY_SECONDS)
         self.end()
         self.assertEqual((len(self.processes), self.keepalived.problem), (2, None))
 
     def test_does_not_come_up(self) -> None:
-        """That is told until it does, and tried at intervals."""
+        """A keepalived that exits at startup is retried, and reported until it stays up."""
         self.run_it()
         for attempt in (1, 2, 3):
             self.assertEqual(len(self.processes), attempt)
@@ -137,17 +135,17 @@ class PlaceTests(SynchronousTestCase):
         return find_binding(floating, interfaces(**addresses), taken, MEMBER)
 
     def test_its_network(self) -> None:
-        """That with an address in its network, whose prefix it gets, too."""
+        """The interface on the address's network is chosen, along with its prefix length."""
         found = self.find(FLOATING, lan="10.0.0.1/8", wan="203.0.113.2/25")
         self.assertEqual(found, Binding("wan", "203.0.113.2", 25))
 
     def test_others(self) -> None:
-        """What floats itself is no machine's own address."""
+        """Another floating address is never used as the source address."""
         found = self.find(FLOATING, wan="203.0.113.11/24 203.0.113.3/24")
         self.assertEqual(found.source, "203.0.113.3")
 
     def test_no_network(self) -> None:
-        """Else that to the other machines, by itself or with the prefix that was named."""
+        """The fallback is the cluster interface, with /32 or the configured prefix length."""
         self.assertEqual(
             self.find(FLOATING, lan="10.0.0.1/8", wan="198.51.100.2/24"), Binding("lan", MEMBER, 32)
         )
@@ -155,7 +153,7 @@ class PlaceTests(SynchronousTestCase):
         self.assertEqual(self.find(named, lan="10.0.0.1/8").length, 28)
 
     def test_version_6(self) -> None:
-        """An address of the link is enough to talk to the others."""
+        """For IPv6, a link-local address is enough as the source."""
         floating = FloatingAddress(address="2001:db8::10")
         found = self.find(floating, lan="10.0.0.1/8 fe80::1/64", wan="fe80::2/64")
         self.assertEqual(found, Binding("lan", "fe80::1", 128))
@@ -166,7 +164,7 @@ class PlaceTests(SynchronousTestCase):
         self.assertIn("lan has no IPv6 address", error.message)
 
     def test_own_interface(self) -> None:
-        """The system tells of netmasks in several ways."""
+        """Netmasks are parsed in each form that the system reports."""
         for address, netmask, wanted in (
             ("10.0.0.1", "255.0.0.0", "10.0.0.1/8"),
             ("fe80::1%eth0", "ffff:ffff:ffff:ffff::", "fe80::1/64"),
@@ -176,7 +174,7 @@ class PlaceTests(SynchronousTestCase):
 
 
 class ConfigurationTests(SynchronousTestCase):
-    """What keepalived is told."""
+    """The generated keepalived configuration."""
 
     def instance(self, *peers: str, address: str = "203.0.113.10", rank: int = 0) -> Instance:
         source, length = ("fe80::1", 64) if ":" in address else (MEMBER, 24)
@@ -184,7 +182,7 @@ class ConfigurationTests(SynchronousTestCase):
         return Instance(floating, 1, Binding("wan", source, length), peers, rank)
 
     def test_accepted(self) -> None:
-        """keepalived finds nothing wrong with it, on a network of its own."""
+        """keepalived's own config test passes, in a separate network namespace."""
         reason = why_not("keepalived")
         if reason:
             raise SkipTest(reason)
@@ -201,12 +199,12 @@ class ConfigurationTests(SynchronousTestCase):
         self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_alone(self) -> None:
-        """A machine without others talks to nobody: without peers it would to everybody."""
+        """A lone machine lists loopback as its peer, since no peers would mean multicast."""
         text = configuration("server1", [self.instance()], "check", [])
         self.assertIn("unicast_peer {\n        127.0.0.1 ", text)
 
     def test_priorities(self) -> None:
-        """However many machines there are, each has another one."""
+        """Every machine gets a distinct priority, even in a large cluster."""
         peers = [f"10.0.1.{number}" for number in range(100)]
         found = set()
         for rank in range(101):
@@ -217,14 +215,14 @@ class ConfigurationTests(SynchronousTestCase):
 
 
 class CheckTests(SynchronousTestCase):
-    """Whether an address is better off here."""
+    """The check that decides whether this machine should keep an address."""
 
     def setUp(self) -> None:
         self.patch(check, "ANSWER_SECONDS", 0.5)
         self.patch(check, "OTHERS_SECONDS", 1.0)  # the machine may be busy
 
     def server(self, answer: bytes | None, asked: Callable[[], object] = bool) -> str:
-        """Return where somebody listens, and answers or not."""
+        """Start a server that sends ``answer`` (or nothing, if None); return its address."""
         sock = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(sock.close)
 
@@ -243,7 +241,7 @@ class CheckTests(SynchronousTestCase):
         return f"127.0.0.1:{sock.getsockname()[1]}"
 
     def test_answers(self) -> None:
-        """ood has to answer, not only to listen, and another machine has to be better."""
+        """The check fails only if ood does not answer HTTP here but does on another machine."""
         good, mute = self.server(b"HTTP/1.1 400 Bad Request\r\n\r\n"), self.server(None)
         other = self.server(b"SSH-2.0")
         for here, others, wanted in (
@@ -257,7 +255,7 @@ class CheckTests(SynchronousTestCase):
             self.assertIs(check.is_needed(here, *others), wanted)
 
     def test_renewal(self) -> None:
-        """Visitors wait for another version of ood, also if it begins to take over meanwhile."""
+        """The address stays during an ood upgrade, even one that begins during the check."""
         self.patch(check, "OTHERS_SECONDS", 60.0)
         path = Path(self.mktemp()).absolute()
         good, mute = b"HTTP/1.1 400 Bad Request\r\n\r\n", self.server(None)
@@ -302,11 +300,11 @@ check.change = removed
 check.main([f"{sys.argv[1]}@wan", "198.51.100.9/32@wan"])
 print(ip("-oneline", "address", "show", "dev", "wan", "scope", "global"))
 """
-"""Checks an address that keepalived has, or removes at that very moment."""
+"""Runs the check on an address that keepalived holds, or removes concurrently."""
 
 
 class ProlongTests(SynchronousTestCase):
-    """The lifetime of an address, on a network of its own."""
+    """Address lifetimes, in a separate network namespace."""
 
     def setUp(self) -> None:
         reason = why_not()
@@ -320,7 +318,7 @@ class ProlongTests(SynchronousTestCase):
         return done.stdout.strip()
 
     def test_lifetime(self) -> None:
-        """It ends soon, unless keepalived checks again."""
+        """The check gives the address a short lifetime, so it expires unless checked again."""
         for address in ("203.0.113.10/24", "2001:db8::10/128"):
             shown = self.check(address, "there")
             self.assertIn(f" {address} ", shown)
@@ -328,6 +326,6 @@ class ProlongTests(SynchronousTestCase):
             self.assertEqual(shown.count("valid_lft"), 1)
 
     def test_removed_meanwhile(self) -> None:
-        """It does not come back once keepalived has left it to another machine."""
+        """The check does not re-add an address that keepalived has just released."""
         for address in ("203.0.113.10/24", "2001:db8::10/128"):
             self.assertEqual(self.check(address, "removed"), "")

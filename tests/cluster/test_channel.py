@@ -1,4 +1,4 @@
-"""Machines that talk: who is let in, what is asked and answered, what happens to connections."""
+"""The channel between machines: requests, streams, connections and joining."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ def sockets_of(member: Member) -> list[Any]:
 
 
 class AskTests(ChannelCase):
-    """Members ask each other."""
+    """Requests between members."""
 
     async def test_api(self) -> None:
-        """One machine's API is every machine's, without a token; errors stay what they are."""
+        """A member can call another's API without a token, and errors keep their type."""
         one, two = await self.start("one", "two")
         await two.controller.init("shop.example", {"cwd": "/srv/shop"})
         answer = await one.members.ask("two", "GET", "/api/v1/apps/shop.example")
@@ -61,7 +61,7 @@ class AskTests(ChannelCase):
         self.assertEqual([fault.key for fault in error.faults], ["name"])
 
     async def test_itself(self) -> None:
-        """Whoever asks all machines need make no exception for its own."""
+        """A machine can send requests to itself."""
         (one,) = await self.start("one")
         self.assertEqual(await one.members.ask("one", "GET", "/api/v1/apps"), {"apps": []})
 
@@ -80,7 +80,7 @@ class AskTests(ChannelCase):
         )
 
     async def test_topic(self) -> None:
-        """What a topic mounts is there for members, and for nobody who asks the API itself."""
+        """Members can call routes mounted under a topic; a topic can be mounted only once."""
 
         async def checksum(request: WebRequest, app: str) -> bytes:
             return answer(request, 200, {"app": app, **json_body(request)})
@@ -96,7 +96,7 @@ class AskTests(ChannelCase):
         self.assertEqual(error.code, "no_route")
 
     async def test_own_tokens(self) -> None:
-        """What looks at tokens itself, as the balancer's routes do, finds the right one."""
+        """A route that checks tokens itself, like the balancer's, receives the local token."""
 
         async def shown(request: WebRequest) -> bytes:
             return answer(request, 200, request.getHeader("x-auth-token"))
@@ -107,7 +107,7 @@ class AskTests(ChannelCase):
         self.assertEqual(await one.members.ask("two", "GET", "/services"), two.token)
 
     async def test_queries(self) -> None:
-        """Paths and queries arrive as they were written."""
+        """Paths and queries arrive unchanged, with unsafe characters percent-encoded."""
 
         async def shown(request: WebRequest, name: str) -> bytes:
             return answer(request, 200, [name, request.uri.decode()])
@@ -121,7 +121,7 @@ class AskTests(ChannelCase):
         self.assertEqual(await one.members.ask("two", "GET", written), told)
 
     async def test_connections_kept(self) -> None:
-        """Requests one after the other take one connection; several at once are all answered."""
+        """Sequential requests reuse one connection, and concurrent requests all succeed."""
         one, two = await self.start("one", "two")
         for _ in range(5):
             await one.members.ask("two", "GET", "/api/v1/apps")
@@ -130,7 +130,7 @@ class AskTests(ChannelCase):
         self.assertEqual(await gatherResults(asked), [{"apps": []}] * 100)
 
     async def test_vanished(self) -> None:
-        """Both kernels end a connection whose other end is silent, even with data on the way."""
+        """Both ends set TCP timeouts to drop a silent peer, even with data in flight."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", "/api/v1/apps")
         client, server = sockets_of(two)
@@ -142,7 +142,7 @@ class AskTests(ChannelCase):
                 self.assertTrue(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
 
     async def test_away(self) -> None:
-        """A machine that does not run, or does not exist, is named."""
+        """A stopped machine is named as unreachable; an unknown one raises NotFoundError."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", "/api/v1/apps")
         await two.stop()
@@ -151,14 +151,14 @@ class AskTests(ChannelCase):
         await self.fails(NotFoundError, one.members.ask("three", "GET", "/api/v1/apps"))
 
     async def test_cancelled(self) -> None:
-        """Whoever waits no longer, even for the connection, hears of no other error."""
+        """Cancelling a request while it is still connecting raises only CancelledError."""
         one, _ = await self.start("one", "two")
         asking = one.members.ask("two", "GET", "/api/v1/apps")
         asking.cancel()
         await self.fails(CancelledError, asking)
 
     async def test_too_slow(self) -> None:
-        """Nobody waits longer than they want to, and nothing of the request is left."""
+        """A request that times out or is cancelled is also aborted on the server."""
         clock = Clock()
         one = self.make("one", clock=clock)
         one.start()
@@ -193,7 +193,7 @@ class WatchedFollower(Follower):
 
 
 class ReceiveTests(ChannelCase):
-    """What goes on and on."""
+    """Streaming responses."""
 
     async def _send(self, request: WebRequest) -> bytes:
         """Send numbered lines for as long as the other side reads."""
@@ -208,7 +208,7 @@ class ReceiveTests(ChannelCase):
         return one, two
 
     async def test_follow(self) -> None:
-        """Pieces come as they are sent, until the other side ends them."""
+        """Chunks arrive as they are sent, until the sender finishes."""
         one, _ = await self._start()
         got = bytearray()
         received = one.members.receive("two", "/cluster/lines", got.extend)
@@ -220,7 +220,7 @@ class ReceiveTests(ChannelCase):
         await received
 
     async def test_back_pressure(self) -> None:
-        """While a piece is being worked on, no other comes, and the sender is held back."""
+        """While the consumer is busy with a chunk, no more arrive and the sender is paused."""
         one, _ = await self._start()
         pieces: list[bytes] = []
         working: list[Deferred[None]] = []
@@ -246,7 +246,7 @@ class ReceiveTests(ChannelCase):
         self.assertEqual(b"".join(pieces).count(b"\n"), sent + 1)
 
     async def test_cancelled(self) -> None:
-        """Whoever has enough says so, and the sender hears of it."""
+        """Cancelling the stream notifies the sender."""
         one, _ = await self._start()
         got = bytearray()
         received = one.members.receive("two", "/cluster/lines", got.extend)
@@ -256,7 +256,7 @@ class ReceiveTests(ChannelCase):
         await self.follower.done
 
     async def test_taker_fails(self) -> None:
-        """An error of whoever takes it, such as a full disk, ends it and is passed on."""
+        """An error in the consumer, such as a full disk, ends the stream and is propagated."""
         one, _ = await self._start()
 
         def take(_: bytes) -> None:
@@ -266,7 +266,7 @@ class ReceiveTests(ChannelCase):
         await self.follower.done
 
     async def test_broken(self) -> None:
-        """A machine that goes away in the midst is no end."""
+        """A connection lost mid-stream is an error, not a normal end."""
         one, two = await self._start()
         got = bytearray()
         received = one.members.receive("two", "/cluster/lines", got.extend)
@@ -276,7 +276,7 @@ class ReceiveTests(ChannelCase):
         self.assertIn("the connection to two broke", error.message)
 
     async def test_refused(self) -> None:
-        """An error comes as one, not as a stream."""
+        """An error response is raised rather than streamed."""
         one, _ = await self._start()
         got = bytearray()
         received = one.members.receive("two", "/api/v1/apps/other.example", got.extend)
@@ -285,12 +285,12 @@ class ReceiveTests(ChannelCase):
 
 
 class JoinTests(ChannelCase):
-    """Machines that come with a token."""
+    """Joining with a token."""
 
     async def join(
         self, member: Member, token: str, name: str = "two", **options: Any
     ) -> Admission:
-        """Ask ``member`` as a machine does that wants to join."""
+        """Send ``member`` a join request for a new machine."""
         key = options.pop("key", None) or new_key()
         machine = Machine(name=name, address=ADDRESS, port=free_ports(1)[0])
         return await join(
@@ -309,7 +309,7 @@ class JoinTests(ChannelCase):
         self.assertIn(text, str(error))
 
     async def test_join(self) -> None:
-        """With the token a machine gets all it needs to be a member, and is one."""
+        """A valid token gives a machine everything it needs to act as a member."""
         (one,) = await self.start("one")
         key = new_key()
         admission = await self.join(one, await one.invite(), key=key, host="localhost")
@@ -326,7 +326,7 @@ class JoinTests(ChannelCase):
         self.assertTrue(two.members.machines["two"].joined)
 
     async def test_used(self) -> None:
-        """A token is good for one machine."""
+        """A token can be used only once."""
         (one,) = await self.start("one")
         token = await one.invite()
         await self.join(one, token, "two")
@@ -334,7 +334,7 @@ class JoinTests(ChannelCase):
         self.assertEqual(one.members.machines.keys(), {"one", "two"})
 
     async def test_expired(self) -> None:
-        """After its time it is refused, and that is said."""
+        """An expired token is rejected as expired."""
         (one,) = await self.start("one")
         token = await one.invite()
         later = wall_time() + timedelta(hours=26)
@@ -342,7 +342,7 @@ class JoinTests(ChannelCase):
         await self.refused("the token has expired", one, token, now=lambda: later)
 
     async def test_wrong(self) -> None:
-        """What is no token is told from one of another cluster, or with a slip."""
+        """A malformed token gets a different error from a foreign or mistyped one."""
         (one,) = await self.start("one")
         token = await one.invite()
         for text in ("", "nonsense", token[:-1], token + "a"):
@@ -354,7 +354,7 @@ class JoinTests(ChannelCase):
         await self.join(one, f"  {token.upper()}\n")
 
     async def test_clock(self) -> None:
-        """A machine whose clock is off does not come in, and learns by how much."""
+        """A machine with a skewed clock is rejected and told the offset."""
         (one,) = await self.start("one")
         token = await one.invite()
         for off, text in (
@@ -365,7 +365,7 @@ class JoinTests(ChannelCase):
         await self.join(one, token)
 
     async def test_nonsense(self) -> None:
-        """What can't be a machine is refused with the reason, and the token is still good."""
+        """An invalid machine record is rejected with the reason, and the token stays valid."""
         (one,) = await self.start("one")
         token = await one.invite()
         for machine, text in (
@@ -380,14 +380,14 @@ class JoinTests(ChannelCase):
         await self.join(one, token)
 
     async def test_name_taken(self) -> None:
-        """A second machine of one name is refused; the token is still good."""
+        """A duplicate machine name is rejected, and the token stays valid."""
         one, _ = await self.start("one", "two")
         token = await one.invite()
         await self.refused("has a machine two already", one, token)
         await self.join(one, token, "three")
 
     async def test_welcome_failed(self) -> None:
-        """If the cluster can't be prepared for a machine, nothing is different afterwards."""
+        """If preparing the cluster fails, the member list and the token are unchanged."""
         (one,) = await self.start("one")
         token = await one.invite()
         self.patch(one, "failure", ConflictError("etcd has no majority"))
@@ -397,14 +397,14 @@ class JoinTests(ChannelCase):
         await self.join(one, token)
 
     async def test_not_there(self) -> None:
-        """Where no ood listens, that is said, and what to look at."""
+        """Joining through a machine where ood is not listening reports the refused connection."""
         (one,) = await self.start("one")
         token = await one.invite()
         await one.stop()
         await self.refused("127.0.0.1 can't be reached: Connection refused", one, token)
 
     async def test_nothing_else(self) -> None:
-        """Whoever has a token can ask nothing but to join."""
+        """A token grants access to the join route only."""
         (one,) = await self.start("one")
         token = await one.invite()
         self.patch(joining, "JOIN_PATH", "/api/v1/apps")
@@ -413,7 +413,7 @@ class JoinTests(ChannelCase):
         await self.refused("there is no /cluster/x", one, token)
 
     async def test_one_at_a_time(self) -> None:
-        """Of two machines that come with one token at once, to two members, one gets in."""
+        """If two machines use one token concurrently on different members, only one joins."""
         one, two = await self.start("one", "two")
         token = await one.invite()
         results = await DeferredList(
@@ -427,7 +427,7 @@ class JoinTests(ChannelCase):
         self.assertEqual(len(one.members.machines), 3)
 
     async def test_takes_turns(self) -> None:
-        """While another machine changes who is in the cluster, one that joins waits."""
+        """A join waits while another machine is changing the membership."""
         (one,) = await self.start("one")
         lease = await self.shared.alone("machines")
         joining = await self.begin_joining(one)
@@ -437,7 +437,7 @@ class JoinTests(ChannelCase):
         self.assertEqual(one.members.machines.keys(), {"one", "two"})
 
     async def begin_joining(self, member: Member) -> Deferred[Admission]:
-        """Return once a machine waits for the lease on the list of machines."""
+        """Start a join and return once it is waiting for the membership lease."""
         token, asked, alone = await member.invite(), [], self.shared.alone
         self.patch(self.shared, "alone", lambda what: asked.append(what) or alone(what))
         joining = Deferred.fromCoroutine(self.join(member, token))
@@ -445,7 +445,7 @@ class JoinTests(ChannelCase):
         return joining
 
     async def test_stopped(self) -> None:
-        """A member that stops lets nobody in halfway."""
+        """A member that stops during a join does not leave the machine half added."""
         (one,) = await self.start("one")
         lease = await self.shared.alone("machines")
         joining = await self.begin_joining(one)
@@ -456,7 +456,7 @@ class JoinTests(ChannelCase):
         self.assertNotIn("machines/two", self.shared.values)
 
     async def test_wrong_clock_of_member(self) -> None:
-        """A member whose certificate is not valid yet can still say that clocks differ."""
+        """A machine can join through a member whose certificate is not valid yet."""
         one = self.make("one", ahead=timedelta(days=400))
         one.start()
         await self.join(one, await one.invite())

@@ -1,4 +1,4 @@
-"""The document in the form that machines share."""
+"""Encoding of the document for sharing between machines."""
 
 import os
 import zlib
@@ -16,7 +16,7 @@ from tests.model.test_merge import documents
 class CodecTests(SynchronousTestCase):
     @given(documents, documents)
     def test_round_trip(self, first: Document, second: Document) -> None:
-        """What one machine writes, another one reads, whatever it has read before."""
+        """Documents round-trip between codecs, whatever was decoded before."""
         one, two = DocumentCodec(), DocumentCodec()
         for document in (first, second, first):
             content = one.encode(document)
@@ -24,7 +24,7 @@ class CodecTests(SynchronousTestCase):
             self.assertEqual(one.decode(content), document)
 
     def test_same_objects(self) -> None:
-        """Apps that did not change are the same objects as before."""
+        """Decoding reuses the objects of unchanged apps."""
         one, two = DocumentCodec(), DocumentCodec()
         x, y = App(cwd="/srv", port=1), App(cwd="/srv", port=2, env={"A": "1"})
         known = two.decode(one.encode(Document(apps={"x": x, "y": y})))
@@ -38,14 +38,14 @@ class CodecTests(SynchronousTestCase):
         self.assertIs(one.decode(one.encode(Document(apps={"x": x}))).apps["x"], x)
 
     def test_too_large(self) -> None:
-        """A document that etcd would not take is refused by name."""
+        """A document too large for etcd is rejected with a clear error."""
         env = {f"N{one}": os.urandom(50_000).hex() for one in range(30)}
         document = Document(apps={"x": App(env=env)})
         error = self.assertRaises(StoreError, DocumentCodec().encode, document)
         self.assertIn("the configuration is too large for a cluster", error.message)
 
     def test_unknown(self) -> None:
-        """What a newer ood has written is refused by its key."""
+        """An unknown key written by a newer ood is named in the error."""
         plain = {"schema": 1, "settings": {"novelty": 1}, "apps": {}, "services": []}
         content = zlib.compress(msgspec.json.encode(plain))
         error = self.assertRaises(StoreError, DocumentCodec().decode, content)

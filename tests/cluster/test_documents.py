@@ -1,4 +1,4 @@
-"""Apps of a machine that joins a cluster, makes one, or leaves it."""
+"""What happens to a machine's apps when it founds, joins or leaves a cluster."""
 
 from __future__ import annotations
 
@@ -30,10 +30,8 @@ def machines(found: Document) -> dict[str, tuple[str, ...]]:
 
 
 class OwnAppsTests(SynchronousTestCase):
-    """Documents as values."""
-
     def test_asked(self) -> None:
-        """What becomes of them has to be said; a witness can keep none."""
+        """The user must choose to keep or remove local apps; a witness can only remove them."""
         own = document(blog=App(cwd="/srv/blog", port=3001))
         self.assertIn(
             "(blog)", self.assertRaises(QuestionError, check_apps_choice, own, "").message
@@ -46,7 +44,7 @@ class OwnAppsTests(SynchronousTestCase):
         check_apps_choice(Document(), "")
 
     def test_brought(self) -> None:
-        """They stay where their files are; what would be there twice is refused."""
+        """Local apps are pinned to the joining machine, and a duplicate name is rejected."""
         shared = document(shop=App(cwd="/srv/shop", port=3001))
         both = with_local_apps(
             shared, document(blog=App(cwd="/srv/blog", port=3002)), ONE, root=True
@@ -55,7 +53,7 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertRaises(ConflictError, with_local_apps, shared, shared, ONE, root=True)
 
     def test_ports(self) -> None:
-        """Ports that ood chose on both machines are chosen anew; a user's are not."""
+        """A conflicting port is reassigned if ood chose it, and rejected if the user did."""
         shared = document(shop=App(port=3001), cart=App(port=3002), old=App(port=80))
         own = document(blog=App(port=3001), wiki=App(port=3003))
         both = with_local_apps(shared, own, ONE, root=True)
@@ -64,7 +62,7 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertRaises(InvalidError, with_local_apps, shared, own, ONE, root=True)
 
     def test_first(self) -> None:
-        """Others run what can be copied to them, or needs no files."""
+        """In a new cluster, only apps that can be copied or need no files run everywhere."""
         here = str(Path(self.mktemp()).absolute())
         own = document(
             files=App(cwd=here, port=3001),
@@ -80,7 +78,7 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertEqual({*found.values()}, {(), ("one",)})
 
     def test_left(self) -> None:
-        """Who leaves goes on with what it ran; what ran nowhere else still belongs there."""
+        """A leaving machine keeps the apps it ran; apps that ran only there stay pinned to it."""
         shared = document(
             everywhere=App(port=3001),
             here=App(port=3002, machines=("one", "two")),

@@ -1,4 +1,4 @@
-"""The client of etcd, and the copy that it keeps up to date, with real members."""
+"""The etcd client and its local mirror, against real etcd members."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tests.support.ports import free_ports
 
 class AnswerTests(SynchronousTestCase):
     def test_incomplete(self) -> None:
-        """What etcd sends while it ends is no answer, rather than an unexpected error."""
+        """A truncated response from an exiting etcd raises NoAnswerError."""
         for answer in (b"", b'{"result":', b"{}"):
             self.assertRaises(NoAnswerError, m.read, answer, m.KeptAliveReply)
 
@@ -49,7 +49,7 @@ class EtcdCase(TestCase):
         self.client = self.etcds.client()
 
     def etcdctl(self, *arguments: str) -> str:
-        """Return what etcd's own client says."""
+        """Run etcdctl and return its output."""
         files = {"cacert": "ca.pem", "cert": "machine.pem", "key": "machine.pem"}
         options = [f"--{name}={self.one.directory / file}" for name, file in files.items()]
         return subprocess.run(
@@ -63,7 +63,7 @@ class EtcdCase(TestCase):
 
 class OneMember(EtcdCase):
     async def test_revoked(self) -> None:
-        """Whose certificate was revoked, is not let in any more, nor is who has none of ours."""
+        """etcd rejects revoked certificates and certificates from another CA."""
         authority = self.one.identity.shared_authority()
         other = Identity.establish(Path(self.mktemp()), "other", ADDRESS, authority=authority)
         stranger = Identity.establish(Path(self.mktemp()), "other", ADDRESS)
@@ -89,7 +89,7 @@ class OneMember(EtcdCase):
         }
 
     async def test_watch_given_up(self) -> None:
-        """Its connection is gone with it, though etcd still ends the answer."""
+        """Cancelling a watch closes its connection, even while etcd is ending the response."""
         before = self.connections()
         told: list[Any] = []
         watch = run(self.client.watch(self.one.url, b"key", 1, told.append))
@@ -101,7 +101,7 @@ class OneMember(EtcdCase):
         self.assertEqual(self.connections() - before, set())
 
     async def test_compacted_meanwhile(self) -> None:
-        """Who was cut off hears what has changed, though etcd does not know any more."""
+        """A disconnected mirror catches up even if etcd has compacted the missed revisions."""
         gate = Gate(self.one.options.clients_port)
         self.addCleanup(gate.stop)
         values = self.etcds.values("one")
@@ -121,7 +121,7 @@ class OneMember(EtcdCase):
 
 
 class PasswordTests(TestCase):
-    """An etcd that asks its users for passwords, as somebody else may run it."""
+    """An externally managed etcd with password authentication."""
 
     skip = MISSING or None
     timeout = 240
@@ -161,13 +161,13 @@ class PasswordTests(TestCase):
         subprocess.run(command, check=True, capture_output=True, env=environment)
 
     async def test_password(self) -> None:
-        """The client logs in, again when etcd has forgotten that, and not with a wrong one."""
+        """The client logs in, renews an invalidated token, and reports a wrong password."""
         good, bad = self.client("root:secret\n"), self.client("root:wrong")
         await patiently(lambda: good.range(b"key"))
         self.etcdctl("user", "add", "root:secret")
         self.etcdctl("auth", "enable")
         await good.txn([], [m.put(b"key", b"1")])
-        self.etcdctl("role", "add", "other")  # it makes all tokens invalid
+        self.etcdctl("role", "add", "other")  # invalidates all tokens
         told: list[m.WatchReply] = []
         watch = run(good.watch(self.url, b"key", 1, told.append))
         await until(lambda: any(one.events for one in told))
@@ -181,7 +181,7 @@ class ThreeMembers(EtcdCase):
     names = ("one", "two", "three")
 
     async def test_one_hangs(self) -> None:
-        """Whatever is asked, the others answer; the watch goes on with one of them."""
+        """If one member hangs, writes and watches fail over to the others."""
         values = self.etcds.values("one", "one", "two", "three")
         known: dict[bytes, Any] = {}
         values.mirror.watch(b"/ood/key", known.update)
@@ -196,7 +196,7 @@ class ThreeMembers(EtcdCase):
             os.kill(self.one.pid, signal.SIGCONT)
 
     async def test_no_majority(self) -> None:
-        """A member without one can't renew a lease, which is no reason to give that up."""
+        """Renewing a lease without a majority raises UnavailableError, not a lost lease."""
         lease = await self.client.grant(60)
         for name in ("two", "three"):
             await self.etcds.members[name].process.stopService()
@@ -213,7 +213,7 @@ class ThreeMembers(EtcdCase):
         await patiently(refused)
 
     async def test_no_longer_asked(self) -> None:
-        """What answers well is left alone as soon as it is no endpoint any more."""
+        """The mirror stops using a healthy member once it is no longer an endpoint."""
         mirror = self.etcds.values("one", "two", "three").mirror
         await until(lambda: mirror.has_quorum)
         await self.one.process.stopService()
@@ -221,7 +221,7 @@ class ThreeMembers(EtcdCase):
         await until(lambda: not mirror.has_quorum)
 
     async def test_members(self) -> None:
-        """One that is removed has no vote: the others need no more than themselves."""
+        """A removed member no longer counts towards the quorum."""
         three = self.etcds.members["three"]
         members = {one.name: one for one in await self.client.members()}
         self.assertEqual({*members}, {*self.names})

@@ -1,4 +1,4 @@
-"""Certificates of machines: signed by the cluster's CA, renewed in time, kept from others."""
+"""Machine certificates: signing by the cluster CA, renewal and file permissions."""
 
 from __future__ import annotations
 
@@ -17,8 +17,6 @@ START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
 
 class IdentityTests(SynchronousTestCase):
-    """Files in a directory, and time that passes."""
-
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute() / "cluster"
         self.time = START
@@ -33,7 +31,7 @@ class IdentityTests(SynchronousTestCase):
         return Identity(directory, "server1", address, now=lambda: self.time)
 
     def openssl(self, trusted: Identity, shown: Identity) -> str:
-        """Return what another implementation says to a certificate."""
+        """Return the output of ``openssl verify`` for ``shown`` against ``trusted``'s CA."""
         at = str(int(self.time.timestamp()))
         command = ["openssl", "verify", "-x509_strict", "-attime", at, "-CAfile"]
         files = [trusted.authority_file, shown.machine_file]
@@ -41,7 +39,7 @@ class IdentityTests(SynchronousTestCase):
         return done.stdout + done.stderr
 
     def test_files(self) -> None:
-        """Nobody else can read them, and the next start has the same identity."""
+        """The files are owner-only, and a restart loads the same identity."""
         made = self.establish()
         directory = self.directory / "server1"
         self.assertEqual(directory.stat().st_mode & 0o777, 0o700)
@@ -50,7 +48,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertEqual((loaded.certificate, loaded.pin), (made.certificate, made.pin))
 
     def test_names(self) -> None:
-        """A certificate is for the machine's name and address; another address makes a new one."""
+        """The certificate covers the machine's name and address, and follows an address change."""
         before = self.establish()
         after = self.load("fd00::1")
         self.assertEqual(after.pin, before.pin)
@@ -61,7 +59,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertNotIn("10.0.0.1", addresses)
 
     def test_renewed(self) -> None:
-        """Through all the years, machines know each other, though each renews by itself."""
+        """Machines keep trusting each other for years while each renews independently."""
         authority = new_authority(START)
         one, other = (self.establish(name, authority=authority) for name in ("server1", "server2"))
         pin, first = one.pin, one.authority
@@ -77,7 +75,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertEqual(one.pin, pin)
 
     def test_another_authority(self) -> None:
-        """While one CA replaces another, all machines accept each other, even after a crash."""
+        """Machines trust each other at every step of a CA rollover, even after a crash."""
         old, new = new_authority(START), new_authority(START)
         one, other = (self.establish(name, authority=old) for name in ("server1", "server2"))
         for step in steps(old, new, ()):
@@ -89,18 +87,18 @@ class IdentityTests(SynchronousTestCase):
         self.assertNotIn("OK", self.openssl(one, self.establish("server3", authority=old)))
 
         one.adopt(next(steps(new, old, ())))
-        (self.directory / "server1" / "ca.key").write_text(old.key)  # it had come so far
+        (self.directory / "server1" / "ca.key").write_text(old.key)  # crash after this write
         loaded = self.load()
         self.assertEqual(loaded.shared_authority().key, old.key)
         self.assertIn("OK", self.openssl(loaded, loaded))
 
     def test_stranger(self) -> None:
-        """A certificate of another cluster's CA, whose name is the same, is no good."""
+        """A certificate from another cluster's CA is rejected, although the CA name matches."""
         one, other = self.establish(), self.establish("server2")
         self.assertNotIn("OK", self.openssl(one, other))
 
     def test_clock_went_back(self) -> None:
-        """What was made while the clock was years ahead is made anew."""
+        """Certificates created while the clock was years ahead are reissued."""
         self.time = START + timedelta(days=9000)
         self.establish()
         self.time = START
@@ -108,7 +106,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertIn("OK", self.openssl(loaded, loaded))
 
     def test_damaged(self) -> None:
-        """A file that can't be used is named; a new key would make this machine a stranger."""
+        """A damaged file is an error, since a new key would lock the machine out of the cluster."""
         self.establish()
         for name in ("machine.pem", "ca.pem", "ca.key"):
             path = self.directory / "server1" / name

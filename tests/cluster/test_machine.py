@@ -1,4 +1,4 @@
-"""What a machine is called, and where others reach it."""
+"""Choosing a machine's name and address."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ class AddressTests(SynchronousTestCase):
     """Machines with one address, with several, and with none."""
 
     def test_one(self) -> None:
-        """Containers' networks don't count, nor does IPv6 beside IPv4."""
+        """Container networks are ignored, and IPv4 is preferred over IPv6."""
         self.assertEqual(machine_address(None, SERVER), "10.0.0.1")
         self.assertEqual(machine_address("2001:DB8::1", SERVER), "2001:db8::1")
         self.assertEqual(machine_address(None, {"eth0": ["2001:db8::1", "fe80::1"]}), "2001:db8::1")
 
     def test_several(self) -> None:
-        """Which one it is can't be known: it is asked, and the interfaces help to choose."""
+        """With several candidates the user is asked, with each address's interface as a hint."""
         own = {**SERVER, "eth1": ["203.0.113.1"]}
         error = self.assertRaises(QuestionError, machine_address, None, own)
         self.assertEqual(error.option, "address")
@@ -33,7 +33,7 @@ class AddressTests(SynchronousTestCase):
         self.assertEqual(choices, [("10.0.0.1", "eth0"), ("203.0.113.1", "eth1")])
 
     def test_wrong(self) -> None:
-        """What is no address, another machine's, or of no use to others is refused."""
+        """Host names, other machines' addresses and loopback addresses are rejected."""
         for wanted in ("server1", "10.0.0.2", "127.0.0.1"):
             error = self.assertRaises(InvalidError, machine_address, wanted, SERVER)
             self.assertIn("10.0.0.1", error.message)
@@ -41,17 +41,15 @@ class AddressTests(SynchronousTestCase):
 
 
 class NameTests(SynchronousTestCase):
-    """Names of machines, as people give them."""
-
     def test_own(self) -> None:
-        """Without a name it is the host's, without the domain."""
+        """The default name is the host name without its domain."""
         self.assertEqual(machine_name(None, "Web-1.example.com"), "web-1")
         self.assertEqual(machine_name("web2", "other"), "web2")
         for wrong in ("", "a b", "-a", "a.b", "a" * 64):
             self.assertRaises(InvalidError, machine_name, wrong, "other")
 
     def test_member(self) -> None:
-        """A machine to join by: a name or an address, with or without a port."""
+        """The member to join through is a name or an address, with an optional port."""
         for text, expected in (
             ("server1", ("server1", 2017)),
             ("10.0.0.1:3000", ("10.0.0.1", 3000)),

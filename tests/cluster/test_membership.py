@@ -1,4 +1,4 @@
-"""Who is in the cluster, who answers, and who gets no answer."""
+"""Cluster membership: the roster, liveness, and rejection of non-members."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ APPS = "/api/v1/apps"
 
 
 class StrangerTests(ChannelCase):
-    """Whoever is not on the list learns nothing, not even that there is an API."""
+    """Non-members get no response, so they can't even tell that there is an API."""
 
     def _say(self, port: int, context: ssl.SSLContext) -> bytes:
-        """Return what the port answers to a request."""
+        """Send a request to the port and return the response, or b"" if refused."""
         with ssl.create_connection((ADDRESS, port), timeout=20) as sock:
             try:
                 with context.wrap_socket(sock) as connection:
@@ -47,16 +47,16 @@ class StrangerTests(ChannelCase):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         port = one.machine.port
         self.assertEqual(await deferToThread(self._say, port, context), b"")
-        # With the certificate of a member it is answered, so that is what was missing.
+        # Control: the same request succeeds with a member's certificate.
         context.load_cert_chain(one.identity.machine_file)
         self.assertIn(b"HTTP/1.1 200", await deferToThread(self._say, port, context))
-        # A certificate by the CA is not enough.
+        # A certificate signed by the CA is not enough.
         other = self.make("other")
         context.load_cert_chain(other.identity.machine_file)
         self.assertEqual(await deferToThread(self._say, port, context), b"")
 
     async def test_other_cluster(self) -> None:
-        """A machine of another cluster neither answers nor is answered."""
+        """A request between machines of different clusters fails on the certificates."""
         (one,) = await self.start("one")
         self.shared, self.authority = SharedValues(), new_authority(wall_time())
         other = self.make("other")
@@ -67,10 +67,8 @@ class StrangerTests(ChannelCase):
 
 
 class ListTests(ChannelCase):
-    """The list of machines, and what follows from it."""
-
     async def test_removed(self) -> None:
-        """A machine that is removed is cut off at once by all others, in the midst of anything."""
+        """All members immediately cut off a removed machine, even in the middle of a stream."""
         one, two, three = await self.start("one", "two", "three")
         followers: list[Follower] = []
 
@@ -91,7 +89,7 @@ class ListTests(ChannelCase):
         for follower, receiving in zip(followers, received, strict=True):
             await follower.done
             await self.assertFailure(receiving, NotFoundError, UnavailableError)
-        # What the machine itself believes makes no difference.
+        # The removed machine's own roster makes no difference.
         three.channel.roster.entries = known
         for name in ("one", "two"):
             await self.fails(UnavailableError, three.members.ask(name, "GET", APPS))
@@ -103,7 +101,7 @@ class ListTests(ChannelCase):
             self.assertEqual(serials, [three.identity.certificate.serial_number])
 
     async def test_comes_back(self) -> None:
-        """A machine that was removed while it was away does not put itself on the list again."""
+        """A machine that was removed while offline does not add itself back."""
         one, two = await self.start("one", "two")
         await two.stop()
         await one.channel.roster.remove("two")
@@ -113,7 +111,7 @@ class ListTests(ChannelCase):
         self.assertEqual(two.members.machines.keys(), {"one"})
 
     async def test_replaced(self) -> None:
-        """Another machine can take name and address of one that is gone; keys tell them apart."""
+        """A new machine can reuse a removed machine's name and address; keys tell them apart."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", APPS)
         await two.stop()
@@ -124,13 +122,13 @@ class ListTests(ChannelCase):
         await self.fails(NotFoundError, one.members.ask("two", "GET", APPS))
         await one.channel.roster.add(new.machine, new.identity.pin)
         self.assertEqual(await one.members.ask("two", "GET", APPS), {"apps": []})
-        # The old one can't be taken for it.
+        # The old machine can't impersonate the new one.
         await new.stop()
         self.again(two)
         await self.fails(UnavailableError, one.members.ask("two", "GET", APPS))
 
     async def test_moved(self) -> None:
-        """When a name goes to another machine, nobody goes on talking to the old one."""
+        """When a name moves to another machine, requests stop going to the old one."""
         one, two = await self.start("one", "two")
         await two.controller.init("old.example", {"cwd": "/srv/old"})
         self.assertEqual(len((await one.members.ask("two", "GET", APPS))["apps"]), 1)
@@ -142,7 +140,7 @@ class ListTests(ChannelCase):
         self.assertEqual(await one.members.ask("two", "GET", APPS), {"apps": []})
 
     async def test_clocks(self) -> None:
-        """Machines whose clocks are years apart can be asked: how else would one hear of it?"""
+        """Machines with clocks years apart can still talk, so that the skew can be reported."""
         self.authority = new_authority(wall_time() + timedelta(days=400))
         one, two = self.make("one"), self.make("two", ahead=timedelta(days=800))
         one.start()
@@ -152,7 +150,7 @@ class ListTests(ChannelCase):
             self.assertEqual(await asks.members.ask(asked, "GET", APPS), {"apps": []})
 
     async def test_answering(self) -> None:
-        """Who is in touch with the majority is known, and told when it changes."""
+        """``answering`` tracks the machines in contact with the majority and notifies on change."""
         one, two = await self.start("one", "two")
         self.assertEqual(one.members.answering, {"one", "two"})
         told: list[frozenset[str]] = []
@@ -168,7 +166,7 @@ class ListTests(ChannelCase):
         self.assertEqual((told, one.members.answering), ([], {"one", "two"}))
 
     async def test_start_without_majority(self) -> None:
-        """Machines that find no majority when they start know each other from before."""
+        """Machines that start without a majority use their saved roster."""
         one, two = await self.start("one", "two")
         for member in (one, two):
             await member.stop()
@@ -183,10 +181,8 @@ class ListTests(ChannelCase):
 
 
 class RenewalTests(SynchronousTestCase):
-    """Certificates of a machine that runs for years."""
-
     def test_renewed(self) -> None:
-        """New connections show the new certificate, and the cluster knows of it."""
+        """After renewal, new connections use the new certificate and the roster lists it."""
         clock, shared, directory = Clock(), SharedValues(), Path(self.mktemp()).absolute()
         begun = wall_time()
 

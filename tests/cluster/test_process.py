@@ -1,4 +1,4 @@
-"""ood's own etcd: it is there for as long as the service, and outlives its renewal."""
+"""The etcd process that ood manages: it runs as long as the service and survives upgrades."""
 
 import os
 import signal
@@ -34,7 +34,7 @@ class EtcdProcessTests(TestCase):
         return await patiently(lambda: self.client.range(b"key"))
 
     async def test_killed(self):
-        """One that dies is started again, with its data."""
+        """A killed etcd is restarted with its data."""
         await self.client.txn([], [{"request_put": {"key": b"key", "value": b"1"}}])
         first = self.pid()
         os.kill(first, signal.SIGKILL)
@@ -43,7 +43,7 @@ class EtcdProcessTests(TestCase):
         self.assertFalse(psutil.pid_exists(first))
 
     async def test_adopted(self):
-        """The next version of a renewed service goes on with the one that runs."""
+        """After an upgrade, the new service adopts the running etcd."""
         pid, before = self.pid(), self.etcd.process
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
@@ -54,7 +54,7 @@ class EtcdProcessTests(TestCase):
         await before.stopService()
 
     async def test_number_of_another(self):
-        """A process that has got the number of one that is gone is left alone."""
+        """An unrelated process that reuses the recorded PID is left alone."""
         await self.etcd.process.stopService()
         other = psutil.Process()
         (self.directory / "pid").write_text(f"{other.pid} 1\n")
@@ -64,7 +64,7 @@ class EtcdProcessTests(TestCase):
         self.assertNotEqual(self.pid(), other.pid)
 
     async def test_not_collected(self):
-        """One that has ended is started again, even if nobody waits for the old process."""
+        """An etcd that has exited is restarted even if it is still a zombie."""
         await self.etcd.process.stopService()
         # Not subprocess.Popen, which reaps its process when it is garbage-collected.
         idle = "import os; print(os.posix_spawnp('true', ['true'], {}), flush=True); input()"
@@ -82,22 +82,22 @@ class EtcdProcessTests(TestCase):
         self.assertNotEqual(self.pid(), ended)
 
     async def test_other_options(self):
-        """One that listens elsewhere than it should is replaced."""
+        """An etcd that listens on outdated ports is replaced."""
         pid, before = self.pid(), self.etcd.process
         self.etcd.options = Options("one", "127.0.0.1", *free_ports(2))
-        _ = before.running = 0  # it has become another version
+        _ = before.running = 0  # as after an upgrade
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
         await until(lambda: self.pid() != pid)
 
     async def test_stopped(self):
-        """It ends with the service."""
+        """Stopping the service stops etcd."""
         pid = self.pid()
         await self.etcd.process.stopService()
         self.assertFalse(psutil.pid_exists(pid))
 
     async def test_lost_data(self):
-        """A machine without its data begins no cluster of its own."""
+        """A machine that has lost its etcd data does not start a new cluster."""
         await self.etcd.process.stopService()
         (self.directory / "data" / "member").rename(self.directory / "data" / "lost")
         self.etcd.process = self.etcd.new_process()
@@ -106,7 +106,7 @@ class EtcdProcessTests(TestCase):
         self.assertIn("has lost its data", self.etcd.process.problem)
 
     async def test_damaged(self):
-        """Whoever looks for why it doesn't run hears etcd's own reason."""
+        """The reported problem includes etcd's own error message."""
         await self.etcd.process.stopService()
         (log,) = (self.directory / "data/member/wal").glob("*.wal")
         log.write_bytes(b"x" * 4096)
@@ -116,7 +116,7 @@ class EtcdProcessTests(TestCase):
         self.assertRegex(self.etcd.process.problem, r"it has ended \(.*wal.*\); see ")
 
     async def test_rights(self):
-        """As root, ood gives it a user of its own, who reads nothing else of the cluster's."""
+        """Under root, etcd runs as its own user, which can't read the cluster's other files."""
         process = psutil.Process(self.pid())
         if os.geteuid() != 0:
             self.assertEqual(process.uids().real, os.geteuid())
@@ -131,7 +131,7 @@ class EtcdProcessTests(TestCase):
         self.assertLessEqual({*process.environ()}, {"PATH", "ETCD_UNSUPPORTED_ARCH"})
 
     async def test_log_and_certificates(self):
-        """The log is kept small while etcd writes it, and new certificates reach it."""
+        """The log is truncated while etcd runs, and a new revocation list is passed on."""
         log_file = self.directory / LOG
         with log_file.open("ab") as log:
             log.write(b"x" * LOG_BYTES_MAX + b"x")
@@ -145,7 +145,7 @@ class EtcdProcessTests(TestCase):
 
 class NoEtcd(TestCase):
     def test_named(self):
-        """Without the program there is an error that says how to get it."""
+        """The error for a missing etcd says how to install it."""
         self.patch(os, "environ", {"PATH": "/nowhere"})
         error = self.assertRaises(NoEtcdError, find_program)
         self.assertIn("apt install etcd-server", error.hint)

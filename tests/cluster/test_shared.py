@@ -1,4 +1,4 @@
-"""What machines share beside the document."""
+"""Values and leases that machines share, apart from the document."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.etcd import MISSING, SECRET, Etcds, clock, run, until
 
 
 class Watched:
-    """What somebody knows who watches."""
+    """A watcher that accumulates the changes it receives."""
 
     def __init__(self) -> None:
         self.known: dict[str, bytes] = {}
@@ -33,7 +33,7 @@ class Watched:
 
 
 class SharedSuite:
-    """What two machines, ``one`` and ``two``, share, wherever that is."""
+    """Contract for IShared between two machines, ``one`` and ``two``."""
 
     one: Any
     two: Any
@@ -42,7 +42,7 @@ class SharedSuite:
         verifyObject(IShared, self.one)
 
     async def test_values(self) -> None:
-        """Every machine hears of what one of them sets, and of nothing else."""
+        """A watcher sees every change under its prefix and no others."""
         certs, late = Watched(), Watched()
         self.two.watch("certs/", certs)
         await self.one.put({"certs/a": b"1", "certs/b": b"2", "other": b"3"})
@@ -58,7 +58,7 @@ class SharedSuite:
         self.assertEqual(late.known, {"certs/b": b"4"})
 
     async def test_alone(self) -> None:
-        """One machine at a time, until it lets others or ends."""
+        """A lease has one holder at a time, until it is released."""
         first = await self.one.alone("order")
         second, third = self.two.alone("order"), self.one.alone("order")
         other = await self.two.alone("other")
@@ -71,7 +71,7 @@ class SharedSuite:
         self.assertTrue((await second).held)
 
     async def test_announced(self) -> None:
-        """It is there as long as whoever announces it."""
+        """An announced value exists until it is withdrawn."""
         seen = Watched()
         self.one.watch("here/", seen)
         remove = self.two.announce("here/two", b"2")
@@ -80,7 +80,7 @@ class SharedSuite:
         await until(lambda: not seen.known)
 
     async def test_told_in_time(self) -> None:
-        """Who puts a value knows it when that is done, if he watches."""
+        """A machine's own watchers have seen a value by the time its put completes."""
         seen = Watched()
         self.one.watch("a/", seen)
         for number in range(20):
@@ -89,7 +89,7 @@ class SharedSuite:
 
 
 class InMemoryTests(SharedSuite, TestCase):
-    """What other parts are tested with does the same."""
+    """The in-memory fake used by other tests satisfies the same contract."""
 
     def setUp(self) -> None:
         self.one = self.two = SharedValues()
@@ -106,7 +106,7 @@ class EtcdTests(SharedSuite, TestCase):
         self.two = Shared(self.etcds.values("two"))
 
     async def test_members_alone_can_read(self) -> None:
-        """Nobody who reads etcd's data finds a value, or puts one in another's place."""
+        """Values are encrypted in etcd and can't be moved to another key."""
         await self.one.put({"a": b"the secret"})
         client = self.etcds.client()
         (pair,) = (await client.range(b"/ood/shared/a")).kvs
@@ -116,7 +116,7 @@ class EtcdTests(SharedSuite, TestCase):
         self.assertIn("can't be read with this cluster's key", str(read))
 
     async def test_machine_ends(self) -> None:
-        """What it did alone another one does, and what it announced is gone."""
+        """When a machine stops, its leases pass to others and its announcements disappear."""
         seen = Watched()
         self.one.watch("here/", seen)
         self.two.announce("here/two", b"2")
@@ -128,7 +128,7 @@ class EtcdTests(SharedSuite, TestCase):
         await until(lambda: not seen.known)
 
     async def test_majority_lost(self) -> None:
-        """A machine that is cut off holds nothing any more, and says so."""
+        """A machine that loses the majority loses its leases and notifies subscribers."""
         told: list[bool] = []
         lease = await self.one.alone("order")
         await until(lambda: self.one.majority)
@@ -144,7 +144,7 @@ class EtcdTests(SharedSuite, TestCase):
         self.assertEqual(told, [False, True])
 
     async def test_unexpected(self) -> None:
-        """After an error that nobody thought of, a machine announces itself and follows again."""
+        """Announcements and watches resume after an unexpected exception."""
         client: Any = self.etcds.client()
         failed: list[str] = []
 

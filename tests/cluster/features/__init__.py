@@ -1,1 +1,1 @@
-"""Parts of one ood with the other machines of its cluster."""
+"""Tests of ood features that span the machines of a cluster."""

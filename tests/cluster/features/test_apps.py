@@ -1,4 +1,4 @@
-"""Verbs on several machines, and the releases that these need for it."""
+"""App commands across several machines, and distribution of releases."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.appmachines import AppMachine, AppsCase
 
 
 def running(*machines: AppMachine) -> set[str | None]:
-    """Return which releases the workers of machines run."""
+    """Return the releases that the machines' workers are running."""
     runs = [machine.program().runs for machine in machines]
     return {None if one is None else one.release for one in runs}
 
@@ -35,10 +35,10 @@ def copies(machine: AppMachine) -> list[str]:
 
 
 class DeployTests(AppsCase):
-    """Releases are made on one machine, and run on all or on none."""
+    """A release is built on one machine and runs on all or none."""
 
     async def test_everywhere(self) -> None:
-        """A verb returns when all machines run what one has made."""
+        """A deploy or rollback returns once every machine runs the release."""
         machines = await self.begin("a", "b", "c")
         first = await self.shop(machines[0])
         self.assertEqual(running(*machines), {first})
@@ -52,7 +52,7 @@ class DeployTests(AppsCase):
         self.assertEqual((running(*machines), self.release()), ({first}, first))
 
     async def test_writes(self) -> None:
-        """What writes to its own directory when it first runs stays where that was."""
+        """An app that writes to its own directory on first run is pinned to that machine."""
         one, two = await self.begin("a", "b")
         one.data.wrote = Written(shared=("notes.db",))
         first = await self.shop(one)
@@ -65,7 +65,7 @@ class DeployTests(AppsCase):
         self.assertEqual(running(one, two), {self.release()})
 
     async def test_bad(self) -> None:
-        """What fails on one machine is undone on those before it, and never named."""
+        """A failure on one machine rolls back the earlier ones and never reaches the document."""
         machines = one, two, three = await self.begin("a", "b", "c")
         first = await self.shop(one)
         named = []
@@ -80,7 +80,7 @@ class DeployTests(AppsCase):
         await until(lambda: all(copies(machine) == [first] for machine in machines))
 
     async def test_away(self) -> None:
-        """A machine that is away is named, and follows when it is back."""
+        """An offline machine is reported, and catches up when it returns."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
         await two.stop()
@@ -93,7 +93,7 @@ class DeployTests(AppsCase):
         self.assertEqual(again.program().history, [self.release()])
 
     async def test_pruned(self) -> None:
-        """Old releases go everywhere, on a machine that was away when it is back."""
+        """Old releases are pruned everywhere; an offline machine prunes when it returns."""
         self.patch(core, "RELEASES_KEPT", 2)
         one, two = await self.begin("a", "b")
         await self.shop(one)
@@ -108,7 +108,7 @@ class DeployTests(AppsCase):
         await until(lambda: copies(again) == kept)
 
     async def test_commander_gone(self) -> None:
-        """Who runs what no document names goes back when nobody is there to have it named."""
+        """If the deploying machine dies before committing, the others roll back."""
         one, two, three = await self.begin("a", "b", "c")
         first = await self.shop(one)
         three.program().held = Deferred()
@@ -123,7 +123,7 @@ class DeployTests(AppsCase):
         await deploying
 
     async def test_one_at_a_time(self) -> None:
-        """Two machines don't deploy the same app at once."""
+        """Two machines can't deploy the same app concurrently."""
         one, two = await self.begin("a", "b")
         await self.shop(one)
         two.program().held = Deferred()
@@ -136,10 +136,10 @@ class DeployTests(AppsCase):
 
 
 class AwayTests(AppsCase):
-    """What machines do when they are back."""
+    """Machines catch up on commands they missed while offline."""
 
     async def begin_two(self) -> tuple[AppMachine, AppMachine]:
-        """Return a machine that runs an app, and one that did until it went away."""
+        """Return two machines with the same app, the second of which has been stopped."""
         one, two = await self.begin("a", "b")
         await self.shop(one)
         await two.stop()
@@ -147,7 +147,7 @@ class AwayTests(AppsCase):
         return one, two
 
     async def test_restart(self) -> None:
-        """They restart what was restarted, once."""
+        """A missed restart is carried out once."""
         one, two = await self.begin_two()
         await one.controller.restart("shop")
         again = self.restarted(two)
@@ -155,7 +155,7 @@ class AwayTests(AppsCase):
         await until(lambda: not [key for key in self.shared.values if key.startswith("later/")])
 
     async def test_purge(self) -> None:
-        """They remove what was purged."""
+        """A missed purge removes the app's files."""
         one, two = await self.begin_two()
         await one.controller.delete("shop", purge=True)
         files = two.home / "apps" / "shop"
@@ -164,7 +164,7 @@ class AwayTests(AppsCase):
         await until(lambda: not files.exists())
 
     async def test_no_majority(self) -> None:
-        """A machine that is cut off builds no release that nobody could name."""
+        """A machine without a majority refuses to build a release it could not commit."""
         one, _ = await self.begin_two()
         self.shared.majority = False
         error = await self.fails(UnavailableError, self.deploy(one))
@@ -173,17 +173,17 @@ class AwayTests(AppsCase):
 
 
 class PlaceTests(AppsCase):
-    """Which machines run an app, and what comes to them."""
+    """App placement, and what each machine receives."""
 
     async def test_signal(self) -> None:
-        """The workers of all machines get a signal."""
+        """A signal reaches the workers on all machines."""
         both = await self.begin("a", "b")
         await self.shop(both[0])
         await both[1].controller.notify("shop", "SIGUSR2")
         self.assertEqual([one.program().signals for one in both], [["SIGUSR2"]] * 2)
 
     async def test_cache(self) -> None:
-        """Visitors of all machines see a page anew that is cleared on one."""
+        """Clearing the cache on one machine clears it on all."""
         both = await self.begin("a", "b")
         await self.shop(both[0])
         self.assertIn(
@@ -213,7 +213,7 @@ class PlaceTests(AppsCase):
         self.assertEqual(self.store.document.apps["proxied"].machines, ())
 
     async def test_data_of_one(self) -> None:
-        """An app whose data is of use to one machine only runs there, unless somebody says more."""
+        """An app that uses SQLite is pinned to one machine unless configured otherwise."""
         (self.site / "package.json").write_text('{"dependencies": {"sqlite3": "*"}}')
         (self.site / "node_modules/sqlite3").mkdir(parents=True)
         one, two = await self.begin("a", "b")
@@ -224,7 +224,7 @@ class PlaceTests(AppsCase):
         await until(lambda: running(one, two) == {self.release()})
 
     async def test_written_elsewhere(self) -> None:
-        """What an app has written on one machine outlives its release on all."""
+        """A path that the app wrote to on one machine is kept across releases on all machines."""
         one, two = await self.begin("a", "b")
         await self.shop(one)
         two.data.wrote = Written(shared=("uploads",))
@@ -234,7 +234,7 @@ class PlaceTests(AppsCase):
             self.assertEqual(machine.data.shared[self.release()], ("uploads",))
 
     async def test_joins(self) -> None:
-        """Who comes later fetches what the document names, and says so until then."""
+        """A machine that joins later fetches the release and reports trouble until it has it."""
         (one,) = await self.begin("a")
         first = await self.shop(one)
         self.assertFalse(one.files.archive("shop", first).exists())
@@ -247,7 +247,7 @@ class PlaceTests(AppsCase):
         self.assertEqual(late.controller.machines.trouble("shop"), ())
 
     async def test_users(self) -> None:
-        """A machine makes the users that ood has made elsewhere, by their names, and no others."""
+        """A machine creates missing users only if ood created them elsewhere."""
         data = MemoryAppData()
         parts = SimpleNamespace(data=data, nodes=MemoryNodeVersions())
         releases = SimpleNamespace(has=lambda _name, _release: False)
@@ -258,7 +258,7 @@ class PlaceTests(AppsCase):
             self.assertEqual(data.users, {"shop": "ood-nobody-has-this"})
 
     async def test_damaged_copy(self) -> None:
-        """A copy that is damaged is noticed, and another machine asked."""
+        """A corrupt release archive is detected, and fetched from another machine."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
         archives = [machine.files.archive("shop", first) for machine in (one, two)]
@@ -275,7 +275,7 @@ class PlaceTests(AppsCase):
         self.assertEqual(running(late), {first})
 
     async def test_other_processor(self) -> None:
-        """A machine that can't run a release is told of by name, and gets none."""
+        """A machine that can't run a release is named in the output and gets no copy."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
         obstacle = "it has programs for another processor"
@@ -293,7 +293,7 @@ class PlaceTests(AppsCase):
         self.assertEqual(copies(two), [first])
 
     async def test_purged(self) -> None:
-        """Nothing is left anywhere of an app that is purged."""
+        """Purging an app removes it from every machine and from the shared values."""
         one, two = await self.begin("a", "b")
         await self.shop(one)
         await two.controller.delete("shop", purge=True)

@@ -1,4 +1,4 @@
-"""What a machine finds out about the others."""
+"""Health information that a machine collects from the others."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NOON = datetime(2026, 1, 2, 12, tzinfo=timezone.utc)
 
 
 class CheckupTests(SeenCase):
-    """``/machines``."""
+    """The ``/machines`` route."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -26,7 +26,7 @@ class CheckupTests(SeenCase):
             Identity.establish(directory, machine.name, f"10.0.0.{number}")
 
     def test_every_machine(self) -> None:
-        """Those that answer say when their certificate ends, and which addresses they have."""
+        """Machines that respond report their certificate's expiry and their addresses."""
         self.three.hangs = True
         here, there, silent = self.ask(self.one, "/machines")["machines"]
         self.assertEqual((here["name"], here["clockAheadMs"]), ("server1", 0))
@@ -36,7 +36,7 @@ class CheckupTests(SeenCase):
         self.assertNotIn("time", silent)
 
     def test_clock(self) -> None:
-        """A clock is compared with the moment in the middle of question and answer."""
+        """Clock skew is measured against the midpoint between request and response."""
         times = iter([NOON, NOON + timedelta(seconds=2)])
 
         async def ask(_path: str, names: list[str]) -> Any:

@@ -26,11 +26,11 @@ from ood.store.file import FileStore
 from tests.cluster.support import ChannelCase, Member, until
 
 SIZE = 8 << 20
-"""More than all buffers on the way hold."""
+"""Larger than all socket buffers along the path."""
 
 
 class Engine:
-    """Knows nothing but a name."""
+    """A stub database engine."""
 
     title, schemes = "Lines", ("lines",)
 
@@ -42,7 +42,7 @@ class Engine:
 
 
 class Server(Protocol):
-    """Greets, as MariaDB does; then sends back what it gets."""
+    """Sends a greeting, as MariaDB does, then echoes."""
 
     def connectionMade(self) -> None:
         cast(Any, self.transport).write(b"hello")
@@ -52,7 +52,7 @@ class Server(Protocol):
 
 
 def talk(port: int, size: int) -> int:
-    """Send something while nothing is read, then read it; return how much came back."""
+    """Send ``size`` bytes before reading any; return how many were echoed."""
     with socket.create_connection((LOOPBACK, port), 30) as site, site.makefile("rb") as received:
         greeting = received.read(5)
         assert greeting == b"hello", greeting
@@ -70,7 +70,7 @@ def refused(port: int) -> bool:
 
 
 class DatabasesTests(ChannelCase):
-    """Two machines; the first one has the site's database."""
+    """Two machines, with the site's database on the first."""
 
     async def begin(self) -> tuple[Member, Member]:
         self.directory.mkdir()
@@ -113,12 +113,12 @@ class DatabasesTests(ChannelCase):
         return int(self.databases["two"].placeholders("shop")["{lines.port}"])
 
     async def test_reached(self) -> None:
-        """The other machine's site reaches it whenever its machine is there, by the same port."""
+        """A site reaches a remote database through a local port that survives restarts."""
         one, two = await self.begin()
         await self.databases["one"].keep("shop", self.login)
         port = self.port()
         self.assertNotEqual(port, self.login.port)
-        self.assertEqual(self.databases["two"].of("shop"), [])  # so that one backup has it
+        self.assertEqual(self.databases["two"].of("shop"), [])  # so it is backed up only once
         with self.assertRaises(ConflictError):
             await self.databases["two"].keep("shop", replace(self.login, port=1))
         talking = [deferToThread(talk, port, size) for size in (1, SIZE)]
@@ -138,14 +138,14 @@ class DatabasesTests(ChannelCase):
         two = self.make("two", two.machine, two.identity.key)
         self.shared.majority = False
         self.databases["two"] = self.connect(two)
-        self.assertEqual(self.port(), port)  # which workers know that are still there
+        self.assertEqual(self.port(), port)  # running workers still use this port
         two.start()
         self.shared.majority = True
         await self.databases["one"].remove("shop")
         self.assertEqual(self.databases["two"].placeholders("shop"), {})
 
     async def test_taken_port(self) -> None:
-        """Who takes a site's port while ood is away keeps neither ood nor the site from working."""
+        """If the port is taken while ood is down, ood starts and forwards from a new port."""
         _, two = await self.begin()
         await self.databases["one"].keep("shop", self.login)
         port = self.port()
@@ -159,14 +159,14 @@ class DatabasesTests(ChannelCase):
             self.assertEqual(await deferToThread(talk, self.port(), 1), 1)
 
     async def test_other_user(self) -> None:
-        """Only the site's user gets to its database."""
+        """Only the site's user can connect to the forwarded port."""
         if os.geteuid() != 0:
             raise SkipTest("needs root")
         await self.begin()
         await self.databases["one"].keep("shop", self.login)
         port = self.port()
         with socket.socket() as foreign:
-            os.fchown(foreign.fileno(), NOBODY, NOBODY)  # whose it is now
+            os.fchown(foreign.fileno(), NOBODY, NOBODY)  # make it another user's socket
             foreign.settimeout(30)
             with self.assertRaises(ConnectionResetError):
                 await deferToThread(foreign.connect, (LOOPBACK, port))

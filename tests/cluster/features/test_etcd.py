@@ -1,4 +1,4 @@
-"""Where a machine of a cluster asks etcd."""
+"""The etcd endpoints that a cluster machine uses."""
 
 from __future__ import annotations
 
@@ -11,10 +11,8 @@ ONE, TWO, THREE = (Machine(name=f"server{n}", address=f"10.0.0.{n}") for n in (1
 
 
 class EndpointsTests(SynchronousTestCase):
-    """The etcd of each machine answers the others."""
-
     def test_own_first(self) -> None:
-        """The others are asked when its own does not answer."""
+        """A machine tries its own etcd first, then the others'."""
         machines = {one.name: one for one in (ONE, TWO, THREE)}
         self.assertEqual(
             endpoints(TWO, machines),
@@ -22,6 +20,6 @@ class EndpointsTests(SynchronousTestCase):
         )
 
     def test_removed(self) -> None:
-        """A machine that the others have removed does not go on by theirs."""
+        """A machine that has been removed does not fall back to the others' etcd."""
         machines = {one.name: one for one in (ONE, THREE)}
         self.assertEqual(endpoints(TWO, machines), ("https://10.0.0.2:2018",))

@@ -1,4 +1,4 @@
-"""What another machine sends is read again whenever it is back."""
+"""A stream from another machine is reopened when the machine returns."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.common.background import Background
 
 
 class Others:
-    """One machine, to which a connection is being made."""
+    """A fake peer whose connection attempts never complete."""
 
     def __init__(self) -> None:
         self.there = True
@@ -37,7 +37,7 @@ class Others:
 
 
 class FollowingTests(SynchronousTestCase):
-    """A machine that is cut off while it is asked."""
+    """The peer is cut off while a request to it is pending."""
 
     def setUp(self) -> None:
         self.others, self.clock, self.background = Others(), Clock(), Background()
@@ -49,10 +49,10 @@ class FollowingTests(SynchronousTestCase):
         self.background.run("following", following.run())
 
     def test_again(self) -> None:
-        """It is waited for no longer, missed once, and asked again when it is back."""
+        """The follower abandons the request, reports the loss once, and later reconnects."""
         self.others.there = False
         self.others.changed()
-        self.assertEqual(self.gone, [])  # it may just start anew
+        self.assertEqual(self.gone, [])  # the peer may just be restarting
         self.clock.advance(RECONNECT_SECONDS)
         self.assertEqual((len(self.gone), len(self.others.begun)), (1, 1))
         self.others.there = True
@@ -60,6 +60,6 @@ class FollowingTests(SynchronousTestCase):
         self.assertEqual((len(self.gone), len(self.others.begun)), (1, 2))
 
     def test_end(self) -> None:
-        """Whoever follows can end at any time, and nothing is said to have failed."""
+        """Stopping the follower logs no error."""
         self.successResultOf(self.background.stop())
         self.assertEqual(self.flushLoggedErrors(), [])

@@ -1,4 +1,4 @@
-"""The OpenAPI document tells what answers have in a cluster."""
+"""The OpenAPI document describes the responses of a cluster."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ from tests.support.seen import SeenCase
 
 
 class DocumentTests(SeenCase):
-    """What the machines answer together."""
-
     def check(self, value: Any, schema: dict[str, Any], path: str) -> None:
         """Check that ``value`` has the properties of its schema, and no others."""
         if "$ref" in schema:
@@ -27,7 +25,7 @@ class DocumentTests(SeenCase):
                 self.check(one, schema["properties"][name], f"{path}/{name}")
 
     def test_answers_match(self) -> None:
-        """They have the properties that are promised, and no others."""
+        """Responses have exactly the documented properties."""
         self.schemas = openapi_document()["components"]["schemas"]
         for machine in self.cluster.machines:
             Identity.establish(machine.home / CLUSTER_DIRECTORY, machine.name, "10.0.0.1")

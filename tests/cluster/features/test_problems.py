@@ -1,4 +1,4 @@
-"""A program of the cluster that doesn't start is reported on all machines."""
+"""A cluster helper program that fails to start is reported on all machines."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ class ProblemTests(SeenCase):
         problems.connect(cluster, cast(Parts, parts))
 
     def told(self) -> list[str]:
-        """Return what another machine knows after a look."""
+        """Run one check and return server2's troubles as server1 sees them."""
         self.cluster.clock.advance(problems.CHECK_SECONDS)
         return self.ask(self.one, "/apps")["machines"][1]["troubles"]
 
     def test_lasting(self) -> None:
-        """Other machines and notifications tell of it while it lasts."""
+        """A persistent problem shows on other machines and in events until it clears."""
         self.found.append(TEXT)
         self.assertEqual([self.told(), self.told(), self.told()], [[], [TEXT], [TEXT]])
         self.found.clear()
@@ -41,7 +41,7 @@ class ProblemTests(SeenCase):
         self.assertEqual([kind for kind, _ in events], ["errored", "recovered"])
 
     def test_status(self) -> None:
-        """So does the cluster's status, which asks each machine whether it is still there."""
+        """The cluster status polls each machine and includes its problems."""
         self.found.append(TEXT)
         self.told()
         self.told()
@@ -60,7 +60,7 @@ class ProblemTests(SeenCase):
         )
 
     def test_stopped(self) -> None:
-        """A question that ends with the service is cancelled, which the API takes as no failure."""
+        """A request interrupted by shutdown raises CancelledError, which the API ignores."""
         self.patch(self.cluster.members[0], "ask", lambda *_, **__: fail(CancelledError()))
         self.three.hangs = True
         asked = self.one.api.cluster_handlers.refreshed(ClusterStatus(majority=True, machines=()))

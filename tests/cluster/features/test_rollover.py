@@ -1,4 +1,4 @@
-"""The replacement of the CA after a machine has left."""
+"""CA rollover after a machine has left."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.cluster.support import ChannelCase, Member, until
 
 
 class _Etcd:
-    """Notes which CAs each of its starts trusts."""
+    """A fake etcd that records the CAs it trusts at each reload."""
 
     def __init__(self, member: Member) -> None:
         self._identity = member.identity
@@ -44,7 +44,7 @@ class RolloverTests(ChannelCase):
         return rollover, etcd
 
     async def test_replaced(self) -> None:
-        """All trust the new CA before one uses it; a machine that was away follows."""
+        """All machines trust the new CA before any uses it; an offline machine catches up."""
         one, two, away, gone = await self.start("one", "two", "away", "gone")
         (rollover, etcd), (_, other) = self.add(one), self.add(two)
         await until(lambda: len(one.members.answering) == 4)

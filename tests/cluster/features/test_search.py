@@ -1,4 +1,4 @@
-"""Lines are looked for in the files of all machines, by a process on each."""
+"""Cluster-wide log search, with a search process on each machine."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OTHER = {"time": "2026-01-02T03:00:02.500Z", "instance": 0, "stream": "out", "te
 
 
 class Others:
-    """One other machine, which has found one line."""
+    """A fake peer whose search finds one line."""
 
     me = "server1"
 
@@ -32,7 +32,7 @@ class Others:
 
 
 class Request:
-    """As much of a request as is looked at."""
+    """The parts of a request that the search uses."""
 
     def __init__(self, query: dict[str, str]) -> None:
         self.uri = f"/x?{urlencode(query)}".encode()
@@ -43,10 +43,8 @@ class Request:
 
 
 class SearchTests(TestCase):
-    """The search on one of two machines."""
-
     async def search(self, query: dict[str, str], text: str = "line") -> list[tuple[str, str]]:
-        """Write lines 0 to 4, one a second and each of another worker than the last; search."""
+        """Write lines 0 to 4, a second apart and from alternating workers, then search."""
         home = Path(self.mktemp())
         self.file = home / LOGS_DIRECTORY / "shop" / CURRENT
         self.file.parent.mkdir(parents=True)
@@ -61,7 +59,7 @@ class SearchTests(TestCase):
         return [(line["machine"], line["text"]) for line in found["lines"]]
 
     async def test_filters(self) -> None:
-        """Each filter of the command is one of the search; lines stand by time."""
+        """Each CLI filter applies to the search, and results are merged by time."""
         here = [("server1", f"line {at}") for at in range(5)]
         other = ("server2", "elsewhere")
         since = "2026-01-02T03:00:02.000Z"
@@ -80,12 +78,12 @@ class SearchTests(TestCase):
             self.assertEqual(await self.search(which.query(lines)), expected, which)
 
     async def test_refused(self) -> None:
-        """What makes no sense is refused before anything is read."""
+        """An invalid pattern or line count is rejected."""
         for query in ({"lines": "5", "grep": "("}, {"lines": "0"}, {"lines": "x"}):
             with self.assertRaises(InvalidError):
                 await self.search(query)
 
     async def test_pattern_without_end(self) -> None:
-        """A pattern that takes for ever ends with its process, and the service goes on."""
+        """A pattern with catastrophic backtracking times out in the search process."""
         with self.assertRaises(SearchError):
             await self.search({"lines": "5", "grep": "(a+)+$", "seconds": "1"}, "a" * 40)

@@ -1,4 +1,4 @@
-"""Any machine tells of all of them."""
+"""Any machine's API reports on the whole cluster."""
 
 from __future__ import annotations
 
@@ -19,15 +19,13 @@ def death(second: int) -> DeathReport:
 
 
 class StateTests(SeenCase):
-    """Apps."""
-
     def there(self, machine: SeenMachine | None = None) -> dict[str, tuple[str, int, int]]:
-        """Return what a machine says of the app on each."""
+        """Return the app's state on each machine, as reported by ``machine``."""
         machines = self.ask(machine or self.one, "/apps/shop")["machines"]
         return {one["name"]: (one["state"], one["online"], one["wanted"]) for one in machines}
 
     def test_every_machine(self) -> None:
-        """An app is the sum of what it is on each machine, whichever is asked."""
+        """An app's status is aggregated over all machines, whichever one is asked."""
         for machine in (self.one, self.three):
             [app] = self.ask(machine, "/apps")["apps"]
             self.assertEqual((app["state"], app["wanted"], len(app["workers"])), ("online", 6, 6))
@@ -39,7 +37,7 @@ class StateTests(SeenCase):
         )
 
     def test_trouble(self) -> None:
-        """What one machine alone suffers from is said with its name."""
+        """Trouble is prefixed with the machine's name unless all machines have it."""
         self.two.controller.trouble = ("its port is taken",)
         self.assertEqual(
             self.ask(self.one, "/apps/shop")["trouble"], ["server2: its port is taken"]
@@ -49,16 +47,16 @@ class StateTests(SeenCase):
         self.assertEqual(self.ask(self.one, "/apps/shop")["trouble"], ["its port is taken"])
 
     def test_worst(self) -> None:
-        """An app that does not run everywhere is not online."""
+        """An app that is stopped on any machine is not reported as online."""
         self.successResultOf(self.two.controller.stop("shop"))
         self.assertEqual(self.ask(self.one, "/apps/shop")["state"], "stopped")
         self.assertEqual(self.there()["server2"], ("stopped", 0, 0))
 
     def test_some_machines(self) -> None:
-        """An app that names its machines is no matter of the others, whoever is asked."""
+        """An app pinned to some machines takes its state from those machines only."""
         for machine in self.cluster.machines:
             self.successResultOf(machine.controller.configure("shop", {"machines": ["server2"]}))
-        for machine in (self.one, self.three):  # as those are that don't run it
+        for machine in (self.one, self.three):  # as on machines that don't run it
             self.successResultOf(machine.controller.stop("shop"))
         self.assertEqual(self.there(), {"server2": ("online", 2, 2)})
         self.assertEqual(self.ask(self.one, "/apps/shop")["state"], "online")
@@ -66,7 +64,7 @@ class StateTests(SeenCase):
         self.assertEqual(self.ask(self.one, "/apps/shop")["state"], "unknown")
 
     def test_hanging(self) -> None:
-        """A machine that hangs is waited for once, named, and asked again later."""
+        """A hung machine is marked as not answering and skipped until the backoff ends."""
         self.two.hangs = True
         asked = self.cluster.members[0].asked
         asked.clear()
@@ -81,7 +79,7 @@ class StateTests(SeenCase):
         self.assertEqual(self.there()["server2"], ("online", 2, 2))
 
     def test_away(self) -> None:
-        """A machine that the majority misses is not even asked."""
+        """A machine that the majority considers down is not queried."""
         self.cluster.members[0].away("server3")
         asked = self.cluster.members[0].asked
         asked.clear()
@@ -89,19 +87,19 @@ class StateTests(SeenCase):
         self.assertNotIn("server3", [name for name, _ in asked])
 
     def test_no_majority(self) -> None:
-        """It is said that there is none."""
+        """The response says whether the cluster has a majority."""
         self.assertTrue(self.ask(self.one, "/apps")["majority"])
         self.cluster.shared.majority = False
         self.assertFalse(self.ask(self.one, "/apps")["majority"])
 
     def test_unknown_app(self) -> None:
-        """An app that is not there is refused, and one that the others don't know yet is shown."""
+        """An unknown app gets 404, but an app that only this machine knows so far is shown."""
         self.assertEqual(self.send(self.one, "/apps/none")[1].code, 404)
         self.add(self.one, "new")
         self.assertEqual(self.ask(self.one, "/apps/new")["wanted"], 2)
 
     def test_stream(self) -> None:
-        """The stream of states tells of all machines, and of one that stops answering."""
+        """The status stream covers all machines and reports one that stops answering."""
         reader = self.read(self.one, "/events?kinds=status")
         self.assertIn('"wanted":6', reader.text())
         self.cluster.members[0].away("server3")
@@ -111,7 +109,7 @@ class StateTests(SeenCase):
         self.assertIn('"answers":false', change)
 
     def test_single_machine(self) -> None:
-        """The stream tells of the first machine, too: the web page invites others from there."""
+        """The stream lists a lone machine too, since the web UI invites others from there."""
         for name in ("server2", "server3"):
             del self.cluster.members[0].machines[name]
         reader = self.read(self.one, "/events?kinds=status")
@@ -119,10 +117,8 @@ class StateTests(SeenCase):
 
 
 class MetricsTests(SeenCase):
-    """What Prometheus reads."""
-
     def test_metrics(self) -> None:
-        """A machine tells of its own apps, and how the cluster is."""
+        """Metrics cover the machine's own apps and the health of the cluster."""
         self.cluster.members[0].away("server3")
         stub = StubTreq(self.one.api.root)
         sent = stub.get(f"{BASE}/metrics", headers=HEADERS)
@@ -142,10 +138,10 @@ class MetricsTests(SeenCase):
 
 
 class PastTests(SeenCase):
-    """What has been."""
+    """Deaths, history and events."""
 
     def test_deaths(self) -> None:
-        """Deaths of all machines stand by time, each with its machine."""
+        """Deaths from all machines are sorted by time and labelled with their machine."""
         self.one.controller.dead = DeathList(deaths=(death(5), death(1)))
         self.two.controller.dead = DeathList(deaths=(death(3),), pattern="all at noon")
         found = self.ask(self.three, "/apps/shop/deaths")
@@ -154,7 +150,7 @@ class PastTests(SeenCase):
         self.assertEqual(found["pattern"], "server2: all at noon")
 
     def test_history(self) -> None:
-        """Requests of all machines are added up, moment by moment."""
+        """Request rates from all machines are summed per timestamp."""
         self.one.history.requests = {60: 1.0, 120: 2.0}
         self.two.history.requests = {120: 5.0}
         points = self.ask(self.one, "/apps/shop/history?hours=1")["points"]
@@ -162,7 +158,7 @@ class PastTests(SeenCase):
         self.assertEqual(told, [(60, 1.0, 1.0), (120, 7.0, 5.0)])
 
     def test_events(self) -> None:
-        """What happens on one machine is told by all, and once."""
+        """An event on one machine appears exactly once in another machine's stream."""
         reader = self.read(self.one, "/events?kinds=deploy")
         self.two.events.publish("deploy", "shop runs r1", "shop")
         self.one.events.publish("deploy", "shop runs r2", "shop")
@@ -172,7 +168,7 @@ class PastTests(SeenCase):
         self.assertIn('"machine":"server2"', text)
 
     def test_shared_events(self) -> None:
-        """A change of what all machines share is told once, though each of them has it."""
+        """A change to shared state is reported once, although every machine publishes it."""
         reader = self.read(self.one, "/events?kinds=configured")
         for machine in self.cluster.machines:
             machine.events.publish("configured", "shop was changed", "shop")
@@ -182,19 +178,17 @@ class PastTests(SeenCase):
 
 
 class LogTests(SeenCase):
-    """Logs."""
-
     def texts(self, lines: list[Any]) -> list[tuple[str, str]]:
         return [(line["machine"], line["text"]) for line in lines]
 
     def log(self, machine: SeenMachine, second: int, text: str) -> None:
-        """Have the next line of a machine be of a certain time."""
+        """Append a log line with the given timestamp on a machine."""
         lines = machine.controller.lines.setdefault("shop", [])
         time = f"2026-01-02T03:04:{second:02}.000Z"
         lines.append(LogLine(time=time, instance=0, stream="out", text=text))
 
     def test_last_lines(self) -> None:
-        """The last lines of all machines are those of the last moments."""
+        """The log tail holds the most recent lines across all machines."""
         self.log(self.one, 1, "first")
         self.log(self.two, 2, "second")
         self.log(self.one, 3, "third")
@@ -202,7 +196,7 @@ class LogTests(SeenCase):
         self.assertEqual(self.texts(lines), [("server2", "second"), ("server1", "third")])
 
     def test_follow(self) -> None:
-        """Lines come from all machines, and none twice."""
+        """Following a log yields lines from all machines without duplicates."""
         for second, machine in enumerate(self.cluster.machines):
             self.log(machine, second, f"old {machine.name}")
         reader = self.read(self.one, "/apps/shop/log?follow=true&lines=2")
@@ -215,7 +209,7 @@ class LogTests(SeenCase):
         self.assertEqual(sorted(texts[2:]), [(one.name, "new") for one in self.cluster.machines])
 
     def test_stop(self) -> None:
-        """Nobody goes on following an ood that ends."""
+        """Stopping the service ends all log and event streams."""
         readers = [self.read(self.one, path) for path in ("/apps/shop/log?follow=true", "/events")]
         self.one.service.stopService()
         for reader in readers:
@@ -224,7 +218,7 @@ class LogTests(SeenCase):
         self.assertEqual(self.one.controller.followers, 0)
 
     def test_machine_that_comes_back(self) -> None:
-        """One that stops answering is named, and its lines go on where they were."""
+        """The log notes a machine that stops answering, and resumes its lines without a gap."""
         self.log(self.two, 1, "before")
         reader = self.read(self.one, "/apps/shop/log?follow=true")
         members = self.cluster.members[0]

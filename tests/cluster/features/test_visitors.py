@@ -1,4 +1,4 @@
-"""What machines of a cluster tell each other so that visitors can be passed on."""
+"""The state that cluster machines exchange so that edges can forward visitors."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from tests.support.cluster import Members, SharedValues
 
 
 class EdgesHere:
-    """The edges of a machine, as far as they are told.
+    """Fake edges of one machine, which record the cluster state they are given.
 
-    :ivar apps: the programs that have workers.
-    :ivar state: what the edges know of the cluster.
+    :ivar apps: worker counts by app.
+    :ivar state: the last cluster state received.
     """
 
     def __init__(self, secret: bytes) -> None:
@@ -77,13 +77,12 @@ class VisitorsTests(SynchronousTestCase):
             edges.sock.close()
 
     def state(self, name: str) -> ClusterState:
-        """Return what the edges of a machine know."""
         state = self.edges[name].state
         assert state is not None
         return state
 
     def test_everybody_knows(self) -> None:
-        """All know the same keys, and who can answer for which app."""
+        """All machines have the same keys and know which machine serves which app."""
         one, two = self.state("one"), self.state("two")
         self.assertEqual((one.certificate, one.machines), (two.certificate, two.machines))
         self.assertEqual((one.me, two.me), ("one", "two"))
@@ -93,7 +92,7 @@ class VisitorsTests(SynchronousTestCase):
         self.assertEqual(one.machines["two"].secret, b"two")
 
     def test_workers_that_go(self) -> None:
-        """The others learn of it, and again when there are some."""
+        """Other machines learn when an app loses its workers and when it regains them."""
         for apps in ({}, {"shop": 1}):
             self.edges["two"].apps = apps
             self.edges["two"].changed()
@@ -101,7 +100,7 @@ class VisitorsTests(SynchronousTestCase):
             self.assertEqual(self.state("one").machines["two"].apps, apps)
 
     def test_a_machine_that_does_not_answer(self) -> None:
-        """It is left out; but without a majority nobody can say who answers, and all may."""
+        """An unresponsive machine is left out, unless there is no majority to judge that."""
         self.members["one"].away("two")
         self.assertNotIn("two", self.state("one").machines)
         self.shared.majority = False
@@ -109,7 +108,7 @@ class VisitorsTests(SynchronousTestCase):
         self.assertIn("two", self.state("one").machines)
 
     def test_without_a_majority(self) -> None:
-        """What could not be told is told as soon as there is one."""
+        """An update that could not be published is sent once the majority is back."""
         self.shared.majority = False
         self.edges["two"].apps = {}
         self.edges["two"].changed()
@@ -120,7 +119,7 @@ class VisitorsTests(SynchronousTestCase):
         self.assertEqual(self.state("one").machines["two"].apps, {})
 
     def test_a_machine_that_leaves(self) -> None:
-        """The keys that it has are worth nothing any more, and nothing is left of it."""
+        """When a machine leaves, the keys are rotated and its entry is removed."""
         before = self.state("one").certificate
         members = self.members["one"]
         members.machines = {"one": members.machines["one"]}
@@ -132,7 +131,7 @@ class VisitorsTests(SynchronousTestCase):
         self.assertEqual([*self.state("one").machines], ["one"])
 
     def test_files_that_are_missing(self) -> None:
-        """A site whose files are not here is another machine's to answer for."""
+        """A machine does not offer a static site whose files it lacks."""
         self.document.apps["docs"] = App(cwd="/nowhere", type="static", running=True)
         self.clock.advance(RETRY_SECONDS)
         self.edges["one"].changed()
@@ -146,7 +145,7 @@ class VisitorsTests(SynchronousTestCase):
         self.assertIn("docs", self.state("one").machines["one"].apps)
 
     def test_while_something_is_missing(self) -> None:
-        """News are told as soon as ever."""
+        """Missing files do not delay other updates."""
         self.document.apps["docs"] = App(cwd="/nowhere", type="static", running=True)
         for apps in ({}, {"shop": 1}):
             self.edges["two"].apps = apps
