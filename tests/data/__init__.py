@@ -1,1 +1,1 @@
-"""Tests of sites' data: databases, and copies of all that a site has."""
+"""Tests of site data: databases and full copies of a site."""

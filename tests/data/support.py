@@ -1,4 +1,4 @@
-"""A machine with sites, without processes: real files, and databases that are files, too."""
+"""A machine with sites but no processes: real files, and fake databases stored as files."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ from ood.testing.monitor import MemoryMonitor
 from ood.testing.releases import MemoryReleases
 
 USER = "nobody" if os.geteuid() == 0 else None
-"""Whose sites are; nobody has no other files."""
+"""Owner of the sites; ``nobody`` owns no other files."""
 OLD, NEW = "20260102-030405-0001", "20260102-030405-0002"
 """Releases of a site."""
 
 
 @implementer(IDatabaseEngine)
 class LineEngine:
-    """Databases that are text files with a row on each line.
+    """Databases stored as text files with one row per line.
 
-    :param directory: where they are.
-    :ivar broken: whether none can be loaded.
+    :param directory: where the files are stored.
+    :ivar broken: if true, every load fails.
     """
 
     name, title, packages = "lines", "Lines", ("coreutils",)
@@ -75,7 +75,7 @@ class LineEngine:
 
 @implementer(IDatabases)
 class LineDatabases:
-    """One database for each site that has any."""
+    """At most one database per site."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(exist_ok=True)
@@ -104,12 +104,12 @@ class LineDatabases:
         await self._engine.drop(await self._engine.login(app))
 
     async def keep(self, app: str, login: Login) -> None:
-        """Nothing is noted: files tell."""
+        """Do nothing: the files themselves are the record."""
 
 
 @implementer(ICertificateCopies)
 class Certificates:
-    """:ivar kept: those of this machine."""
+    """:ivar kept: this machine's certificates."""
 
     def __init__(self) -> None:
         self.kept: dict[str, bytes] = {}
@@ -122,10 +122,10 @@ class Certificates:
 
 
 class Machine:
-    """What a service has of its home.
+    """The data-handling parts of a service, on one home directory.
 
-    :param home: may be that of an earlier service that was killed.
-    :param databases: by default those that are files.
+    :param home: may be the home of an earlier service that was killed.
+    :param databases: defaults to the file-backed fakes.
     """
 
     def __init__(self, home: Path, databases: IDatabases | None = None) -> None:
@@ -159,7 +159,7 @@ class Machine:
     # -- a site
 
     def make(self, name: str = "shop", release: str | None = OLD, **values: object) -> App:
-        """Add a running site; its release says which one it is."""
+        """Add a running site whose files and rows contain its release name."""
         app = App(port=3001, source="/srv/shop", release=release, user=USER, running=True)
         app = msgspec.structs.replace(app, **values)
         files, account = ReleaseFiles(self.apps), find(USER, None)
@@ -177,13 +177,13 @@ class Machine:
         return app
 
     def write(self, path: Path, text: str) -> None:
-        """Write a file as the site does."""
+        """Write a file owned by the site's user."""
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
         self.give(path.parent, path)
 
     def note(self, path: Path, text: str) -> None:
-        """Add a row to a database of SQLite."""
+        """Add a row to an SQLite database."""
         with closing(sqlite3.connect(path)) as database, database:
             database.execute("CREATE TABLE IF NOT EXISTS notes (text)")
             database.execute("INSERT INTO notes VALUES (?)", [text])
@@ -195,7 +195,7 @@ class Machine:
                 shutil.chown(path, USER)
 
     def state(self, name: str = "shop") -> dict[str, object]:
-        """Return what the site's visitors would find."""
+        """Return the site's observable state."""
         document: Document = self.store.document
         app = document.apps[name]
         data = self.apps / name / "data"

@@ -1,4 +1,4 @@
-"""Copies of directories that a site writes to, on real files."""
+"""Copying directories that a site is writing to, on real files."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from ood.errors import UnavailableError
 from tests.support.ood import wait_until
 
 SITE, OTHER = 61_001, 61_002
-"""Users without an account."""
+"""UIDs without an account."""
 
 
 class CopyingCase(SynchronousTestCase):
-    """A site's directory, and a place for copies where only ood comes."""
+    """A site directory, and a directory for copies that only ood can access."""
 
     def setUp(self) -> None:
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
@@ -39,7 +39,7 @@ class CopyingCase(SynchronousTestCase):
         self.copies.mkdir(mode=0o700)
 
     def give(self, uid: int = SITE) -> None:
-        """Have everything so far belong to the site's user."""
+        """Give all existing files to the site's user."""
         if os.geteuid() == 0:
             for top, inner, names in os.walk(os.fsencode(self.site)):
                 for name in (b".", *inner, *names):
@@ -57,7 +57,7 @@ class CopyingCase(SynchronousTestCase):
 
 class InterruptedTests(CopyingCase):
     def test_small_files(self) -> None:
-        """A stop doesn't wait for many files, even without content."""
+        """A copy checks for interruption even between empty files."""
         (self.site / "empty").touch()
         interrupt = Event()
         interrupt.set()
@@ -77,7 +77,7 @@ while True:
 
 
 class PausingTests(CopyingCase):
-    """Databases of several files, which SQLite's way doesn't help."""
+    """Multi-file databases, which SQLite's backup mechanism does not cover."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -99,7 +99,7 @@ class PausingTests(CopyingCase):
         wait_until(lambda: self.sizes(self.site) != before, "the program goes on")
 
     def test_one_moment(self) -> None:
-        """All files are of the same moment, and their program goes on."""
+        """The writer is paused for a consistent copy and resumed afterwards."""
         uid = self.site.stat().st_uid
         work = TreeCopy(Reader(identity_of(uid), frozenset({uid}), workers=(self.writer.pid,)))
         copy = self.copies / "1"
@@ -112,7 +112,7 @@ class PausingTests(CopyingCase):
         self.check_goes_on()
 
     def test_killed_meanwhile(self) -> None:
-        """The program goes on, too, if ood is killed while it is paused."""
+        """The writer also resumes if ood is killed while it is paused."""
         pid = os.fork()
         if pid == 0:
             with copying.paused([self.writer.pid]):
@@ -122,10 +122,8 @@ class PausingTests(CopyingCase):
 
 
 class TreeTests(CopyingCase):
-    """What a site may have in its directory."""
-
     def test_all_kinds(self) -> None:
-        """Links, holes, odd names, modes and times are in the copy; sockets are made anew."""
+        """Links, holes, odd names, owners and times are preserved; sockets are skipped."""
         odd = os.fsencode(self.site) + b"/caf\xe9\n"
         Path(os.fsdecode(odd)).write_text("odd")
         (self.site / "below").mkdir()
@@ -154,7 +152,7 @@ class TreeTests(CopyingCase):
 
     @skipUnless(os.geteuid() == 0, "only root can read what the site can't")
     def test_others_secrets(self) -> None:
-        """What the site itself can't read is named, and not copied."""
+        """A file that the site's user can't read is named in the error and not copied."""
         self.give()
         (self.site / "shadow").write_text("secret")
         (self.site / "shadow").chmod(0o600)
@@ -165,7 +163,7 @@ class TreeTests(CopyingCase):
         self.assertFalse((self.copies / "1/shadow").exists())
 
     def test_unchanged_files(self) -> None:
-        """A further copy shares unchanged files, and only these, whatever their times say."""
+        """A later copy hard-links only unchanged files, even if an mtime has been reset."""
         self.patch(cloning, "CHANGING_SECONDS", 0)
         for name in ("kept", "changed"):
             (self.site / name).write_text("1")
@@ -174,7 +172,7 @@ class TreeTests(CopyingCase):
         first = self.copy()
         changed = self.site / "changed"
         before = changed.stat().st_ctime_ns
-        while changed.stat().st_ctime_ns == before:  # the kernel's clock proceeds in steps
+        while changed.stat().st_ctime_ns == before:  # the kernel's clock is coarse
             changed.write_text("2")
             os.utime(changed, (1, 1))
         second = self.copy("2", first)
@@ -201,16 +199,16 @@ for name, mode, *statements in eval(sys.argv[1]):
 print(flush=True)
 sys.stdin.read()
 """
-"""Creates databases and keeps them open.  It is a process of its own, as a site's, because one that
-closes any descriptor of a file loses its locks.
+"""Creates databases and keeps them open. Runs as a separate process, like a real site, because a
+process that closes any descriptor of a file loses its locks on that file.
 """
 
 
 class DatabaseTests(CopyingCase):
-    """SQLite's databases, wherever they are."""
+    """SQLite databases in the site's directory."""
 
     def run_site(self, *databases: tuple[str, ...]) -> None:
-        """Have the site open databases, each a name, a journal mode and statements."""
+        """Start a site that opens databases, each given as name, journal mode and statements."""
         self.give()
         site = subprocess.Popen(
             [sys.executable, "-c", SITE_PROGRAM, repr(databases), str(SITE)],
@@ -223,7 +221,7 @@ class DatabaseTests(CopyingCase):
         self.assertEqual(site.stdout.readline(), b"\n")
 
     def test_in_use(self) -> None:
-        """A copy has all that was committed, and nothing that was not, with and without a log."""
+        """A copy has exactly the committed rows, with both WAL and rollback journals."""
         unfinished = ("BEGIN IMMEDIATE", "INSERT INTO notes VALUES ('unfinished')")
         self.run_site(("WAL", "WAL", *unfinished), ("DELETE", "DELETE", *unfinished))
         copied = self.copy().copied
@@ -233,14 +231,14 @@ class DatabaseTests(CopyingCase):
             self.assertEqual(sqlite.counts(str(self.copies / "1" / mode)), {"notes": 1})
 
     def test_locked(self) -> None:
-        """A database that nobody may read is named."""
+        """A database under an exclusive lock is named in the error."""
         self.patch(sqlite, "LOCKED_TRIES_MAX", 1)
         self.run_site(("notes.db", "DELETE", "BEGIN EXCLUSIVE"))
         error = self.assertRaises(UnreadableError, self.copy)
         self.assertIn("notes.db is a database that can't be copied: its program", error.message)
 
     def test_half_a_database(self) -> None:
-        """What only begins like a database is a file like others."""
+        """A file that merely starts with an SQLite header is copied as a plain file."""
         (self.site / "upload.db").write_bytes(sqlite.HEADER + b"and no more")
         self.give()
         self.assertEqual(self.copy().copied.databases, {})

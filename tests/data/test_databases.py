@@ -1,4 +1,4 @@
-"""Which site has which database, whatever happens to ood meanwhile."""
+"""The record of which site owns which database, across restarts and crashes."""
 
 import os
 import shutil
@@ -30,16 +30,16 @@ class DatabasesTests(TestCase):
         self.databases = self.started()
 
     def started(self):
-        """Return the databases as an ood knows them that starts now."""
+        """Return the Databases of a freshly started ood."""
         return Databases(self.path, self.path.parent, lambda: {"postgres": lambda: self.engine})
 
     async def test_databases(self):
-        """One server for both, since starting one takes seconds."""
+        """Both checks share one server, since starting one takes seconds."""
         await self.check_provided()
         await self.check_unfinished()
 
     async def check_provided(self):
-        """A site's database stays the same one until it is removed; the file is secret."""
+        """A site keeps the same database until it is removed, and the record is owner-only."""
         first = await self.databases.provide("wiki", "postgres")
         self.assertEqual(self.path.stat().st_mode & 0o777, 0o600)
         self.databases = self.started()
@@ -59,7 +59,7 @@ class DatabasesTests(TestCase):
         self.assertEqual(self.started().names(), [])
 
     async def check_unfinished(self):
-        """What an ood that was killed has left is removed by the next one, and nothing else."""
+        """The next start removes a killed ood's scratch databases, and nothing else."""
         wiki = await self.databases.provide("wiki", "postgres")
         left = await self.databases.scratch("postgres")
         self.databases = self.started()
@@ -80,7 +80,7 @@ class DatabasesTests(TestCase):
 
 class StartTests(TestCase):
     def test_engines(self):
-        """Engines aren't loaded where there are no databases, nor a server that an ood left."""
+        """Engines are loaded at startup only if there are databases or a leftover server."""
         top = Path(self.mktemp())
         top.mkdir()
         found = mock.Mock(return_value={"lines": mock.Mock()})
@@ -94,7 +94,7 @@ class StartTests(TestCase):
 
 class AdminTests(TestCase):
     async def test_changed_path(self):
-        """Who can change the path of a dump has no more of root's files loaded than it may read."""
+        """A user who controls the dump's path can't use a symlink to load root's files."""
         own = Path(self.mktemp())
         own.mkdir()
         (own / "secret").write_text("secret")
@@ -127,7 +127,7 @@ class AdminTests(TestCase):
 
 class TextTests(TestCase):
     def test_urls(self):
-        """A URL is read as drivers do, and written the same."""
+        """A URL is parsed as drivers parse it, and round-trips."""
         url = "postgresql://me:p%40%2Fss@[::1]:5433/my%20db?sslmode=require"
         login = parse_url("postgres", 5432, url)
         self.assertEqual((login.host, login.port, login.password), ("::1", 5433, "p@/ss"))
@@ -138,7 +138,7 @@ class TextTests(TestCase):
             self.assertRaises(ValueError, parse_url, "postgres", 5432, wrong)
 
     def test_names(self):
-        """Names need no quotes, and are free."""
+        """Database names need no quoting and avoid names already taken."""
         self.assertEqual(database_name("Wiki.example", (), 63), "wiki_example")
         self.assertEqual(database_name("1-shop", (), 63), "db_1_shop")
         self.assertEqual(database_name("wiki", ("wiki", "wiki_2"), 63), "wiki_3")

@@ -1,7 +1,7 @@
-"""A service that is killed while it replaces a site's data, at any change that it makes to a file.
+"""Kill the service at each file operation while it replaces a site's data.
 
-Each run is a process of its own, since nothing of a killed one may go on.  A few moments are tried
-by default, and all with ``OOD_DATA_KILLS=all``.
+Each run is a separate process, so that nothing survives the kill. A sample of kill points is tried
+by default; ``OOD_DATA_KILLS=all`` tries them all.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from tests.data.support import NEW, Machine
 CHANGES = frozenset(
     {"chmod", "chown", "link", "mkdir", "rename", "replace", "rmdir", "symlink", "unlink", "write"}
 )
-"""Functions of Python that change files; ood can't be interrupted in another state."""
+"""Python functions that change files; these calls are the only distinct kill points."""
 KILLS = os.environ.get("OOD_DATA_KILLS", "4")
 KILLED = 9
 
 
 def changes(work: Callable[[], None], killed_at: int = 0) -> int:
-    """Do something in a process of its own; return how many changes it made.
+    """Run ``work`` in a child process and return the number of file changes it made.
 
-    :param killed_at: the change before which it is killed; 0: none.
+    :param killed_at: kill the child just before this change; 0 means never.
     """
     reading, writing = os.pipe()
     pid = os.fork()
@@ -62,39 +62,37 @@ def changes(work: Callable[[], None], killed_at: int = 0) -> int:
     with open(reading, encoding="ascii") as pipe:
         told = pipe.read()
     status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    assert status in {0, KILLED}, status  # with other times of files there may be fewer changes
+    assert status in {0, KILLED}, status  # the number of changes varies with file times
     return int(told or killed_at)
 
 
 def moments(count: int) -> list[int]:
-    """Return at which of its changes something is to be killed."""
+    """Return the kill points to try, out of ``count`` changes."""
     every = range(1, count + 1)
     return list(every) if KILLS == "all" else sorted(random.Random(27).sample(every, int(KILLS)))
 
 
 def done(work: Coroutine[Any, Any, None]) -> None:
-    """Run something that waits for nothing."""
+    """Run a coroutine that completes synchronously."""
     results: list[object] = []
     Deferred.fromCoroutine(work).addBoth(results.append)
     assert results == [None], results
 
 
 class KilledTests(SynchronousTestCase):
-    """A site with a copy of what it was."""
-
     def setUp(self) -> None:
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, self.top)
         self.top.chmod(0o711)
 
     def home(self, number: int) -> Path:
-        """Return a copy of the home, with the owners of all files."""
+        """Return a copy of the home directory, preserving file owners."""
         home = self.top / f"home-{number}"
         subprocess.run(["cp", "-a", self.top / "home", home], check=True)
         return home
 
     def test_load(self) -> None:
-        """After the next start, the site is as it was or as it was saved."""
+        """After a restart, the site is entirely in either its previous or its saved state."""
         machine, saved = Machine(self.top / "home"), self.top / "saved"
         machine.make()
         old = machine.state()
@@ -117,7 +115,7 @@ class KilledTests(SynchronousTestCase):
         self.assertEqual(put_back, sorted(put_back), "once it is done, it stays so")
 
     def test_create(self) -> None:
-        """A site that is created from a copy is there as a whole, or can be created again."""
+        """A site created from a copy is either complete or can be created again."""
         machine, saved = Machine(self.top / "first"), self.top / "saved"
         machine.make()
         done(machine.sites.save("shop", saved))

@@ -33,7 +33,7 @@ class MariadbTests(TestCase):
         return await self.assertFailure(Deferred.fromCoroutine(work), kind)
 
     async def test_engine(self):
-        """Sites are kept apart, and a dump replaces everything or nothing."""
+        """Sites are isolated from each other, and loading a dump is atomic."""
         self.server = managed(self, ManagedMariadb)
         engine = MariadbEngine(Clients(reactor), self.server, self.server.directory, clock)
         wiki = await engine.login("a.b")
@@ -75,7 +75,7 @@ class MariadbTests(TestCase):
         await engine.check(other)
 
     async def check_killed(self, engine, wiki):
-        """The next ood brings back what was there before a load that was cut off."""
+        """After an interrupted load, the next start restores the previous contents."""
         saved = self.server.directory / BEFORE
         await engine.dump(wiki, saved)
         before = saved / f"127.0.0.1%3A{wiki.port}%3A{wiki.database}.sql"

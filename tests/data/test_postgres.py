@@ -25,13 +25,13 @@ SELECT lo_from_bytea(0, 'large');
 
 
 class PostgresTests(TestCase):
-    """One server for many steps, since starting one takes a second."""
+    """All checks share one server, since starting one takes a second."""
 
     skip = NO_POSTGRES or None
     timeout = 120
 
     async def test_engine(self):
-        """Sites are kept apart, and dumps replace everything or nothing."""
+        """Sites are isolated from each other, and loading a dump is atomic."""
         self.server = managed(self, ManagedPostgres)
         self.engine = PostgresEngine(Clients(reactor), self.server)
         self.wiki = await self.engine.login("wiki.example")
@@ -49,7 +49,7 @@ class PostgresTests(TestCase):
         return await self.assertFailure(Deferred.fromCoroutine(work), kind)
 
     async def check_sites(self):
-        """A site owns its database, nobody else gets in, and no log has its password."""
+        """A site owns its database, other sites can't connect, and passwords are not logged."""
         engine, wiki = self.engine, self.wiki
         self.assertEqual(wiki.database, "wiki_example")
         server = self.server
@@ -76,7 +76,7 @@ class PostgresTests(TestCase):
         await engine.create(shop)
 
     async def check_dumps(self):
-        """A dump replaces everything in any database, or nothing."""
+        """A dump can be loaded into any database, and replaces all of it or nothing."""
         engine, wiki, directory = self.engine, self.wiki, Path(self.mktemp())
         await psql(wiki, TABLES)
         counts = {"pages": 2, "other.A table": 0}
@@ -99,7 +99,7 @@ class PostgresTests(TestCase):
         self.assertEqual(await psql(wiki, "SELECT count(*) FROM pg_largeobject_metadata"), "1\n")
 
     async def check_foreign_dump(self):
-        """SQL from another machine is loaded without the users that it had there."""
+        """Owners and grants in a dump from another machine are ignored."""
         dump = """
 CREATE TABLE pages (title text);
 ALTER TABLE public.pages OWNER TO somebody;

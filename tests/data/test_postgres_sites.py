@@ -1,4 +1,4 @@
-"""Sites with databases in a real PostgreSQL, saved and put back."""
+"""Saving and restoring sites with databases in a real PostgreSQL."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from tests.support.databases import NO_POSTGRES, postgres, psql
 
 
 class PostgresSitesTests(TestCase):
-    """One server for all machines and steps, since starting one takes a second."""
+    """All machines and steps share one server, since starting one takes a second."""
 
     skip = NO_POSTGRES or None
     timeout = 120
 
     async def test_all(self) -> None:
-        """Rows are as they were, here and on another machine, where the database is another one."""
+        """Rows are restored, both in place and into a new database on another machine."""
         top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, top)
         top.chmod(0o711)
@@ -50,7 +50,7 @@ class PostgresSitesTests(TestCase):
         self.assertNotEqual(other.database, login.database)
         self.assertEqual(await engine.counts(other), {"notes": 1})
 
-        # A database that isn't ood's may be newer than what was saved of it.
+        # An external database may be newer than its dump, so it is not overwritten.
         external = replace(login, external=True)
         third, fourth = machine("third"), machine("fourth")
         third.make()

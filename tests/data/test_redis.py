@@ -21,7 +21,7 @@ class RedisTests(TestCase):
         return await self.assertFailure(Deferred.fromCoroutine(work), kind)
 
     async def test_engine(self):
-        """Sites have servers of their own, which a dump replaces as a whole or not at all."""
+        """Each site has its own server, and loading a dump is atomic."""
         servers = server_directory(self) / "redis"
         engine = redis(self, servers)
         shop = await engine.login("shop")
@@ -52,7 +52,7 @@ class RedisTests(TestCase):
         await engine.end()
         engine.start([wiki])
         self.assertEqual(await engine.counts(wiki), {"db0": 1})
-        await engine.end()  # killed before the server has read a dump that breaks it
+        await engine.end()  # simulate a kill before the server has read a corrupt dump
         snapshot = home / DATA / SNAPSHOT
         snapshot.rename(home / BEFORE)
         snapshot.write_bytes(b"broken")

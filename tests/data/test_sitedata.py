@@ -1,4 +1,4 @@
-"""Sites that are saved, put back, and checked, on real files."""
+"""Saving, restoring and verifying sites, on real files."""
 
 from __future__ import annotations
 
@@ -31,8 +31,6 @@ from tests.data.support import NEW, OLD, Machine
 
 
 class SiteDataCase(SynchronousTestCase):
-    """A site that is saved."""
-
     def setUp(self) -> None:
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, self.top)
@@ -48,21 +46,18 @@ class SiteDataCase(SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(work))
 
     def ruin(self) -> None:
-        """Have a further release change everything."""
+        """Deploy a new release that changes code, files and databases."""
         machine, data = self.machine, self.machine.apps / "shop/data"
         machine.make(release=NEW)
         machine.write(data / "new.txt", "new")
 
 
 class LoadTests(SiteDataCase):
-    """What is there after a site was put back."""
-
     def test_interface(self) -> None:
-        """The contract is kept."""
         verifyObject(ISiteData, self.machine.sites)
 
     def test_replaced(self) -> None:
-        """Code, data and databases are as before; what was there is kept, and can be put back."""
+        """Code, files and databases are restored; the replaced state is kept and can return."""
         old = self.machine.state()
         self.save()
         self.ruin()
@@ -75,7 +70,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(self.machine.state(), new)
 
     def test_another_machine(self) -> None:
-        """A machine without the site creates it, with a port and files of its own."""
+        """Restoring on another machine creates the site there, with a free port."""
         self.machine.certificates.kept["shop.localhost"] = b"PEM"
         self.save()
         other = Machine(self.top / "other")
@@ -94,7 +89,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(other.certificates.kept, self.machine.certificates.kept)
 
     def test_without_port(self) -> None:
-        """A program without a port gets none, even beside others without one."""
+        """A portless program stays portless, even next to other portless programs."""
         self.machine.make(release=NEW, port=0, type=WORKER)
         self.save()
         other = Machine(self.top / "other")
@@ -103,7 +98,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(other.store.document.apps["shop"].port, 0)
 
     def test_routes(self) -> None:
-        """A site that sends some of its requests to another one comes back, too."""
+        """A site's routes to another site are restored."""
         self.machine.make("stock", port=3002)
         old = self.machine.make(release=NEW, routes={"/stock": Route("stock")})
         self.save()
@@ -113,7 +108,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(other.store.document.apps["shop"].routes, old.routes)
 
     def test_another_architecture(self) -> None:
-        """Programs for one kind of machine are built again, of the sources and the lock file."""
+        """On another architecture, native code is rebuilt from the sources and the lock file."""
         release = self.machine.apps / f"shop/releases/{OLD}"
         self.machine.write(release / "package-lock.json", "{}")
         self.machine.write(release / "node_modules/left/build/native.node", "\x7fELF")
@@ -138,7 +133,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual((other.apps / "shop/data/notes.txt").read_text(), OLD)
 
     def test_own_directory(self) -> None:
-        """A site without a release gets its directory back; elsewhere it becomes a release."""
+        """A site without a release is restored to its directory or, if that is gone, a release."""
         cwd = self.top / "site"
         self.machine.write(cwd / "server.js", "old")
         self.machine.note(cwd / "notes.db", "old")
@@ -163,7 +158,7 @@ class LoadTests(SiteDataCase):
         self.assertFalse(cwd.exists())
 
     def test_database_is_down(self) -> None:
-        """If a database can't be replaced, nothing is."""
+        """If a database can't be restored, nothing is changed."""
         self.save()
         self.ruin()
         before = self.machine.state()
@@ -173,7 +168,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(self.machine.state(), before)
 
     def test_finished_later(self) -> None:
-        """What the disk interrupts is tried again, while visitors wait."""
+        """A restore interrupted by an I/O error is retried while visitors are held."""
         old = self.machine.state()
         self.save()
         self.ruin()
@@ -194,7 +189,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(self.machine.state(), old)
 
     def test_interrupted_backup(self) -> None:
-        """Whoever takes a site back doesn't wait for a backup, which can be made again."""
+        """A restore interrupts a running backup, which can be repeated later."""
         old = self.machine.state()
         self.save()
         self.ruin()
@@ -212,7 +207,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(self.machine.state(), old)
 
     def test_stopped_dump(self) -> None:
-        """A stop doesn't wait for a large database."""
+        """Stopping the service does not wait for a database dump."""
         engine: Any = self.machine.databases.engine("lines")
         self.patch(engine, "dump", lambda *_: Deferred())
         backup = Deferred.fromCoroutine(self.machine.sites.save("shop", self.saved))
@@ -221,7 +216,7 @@ class LoadTests(SiteDataCase):
         self.failureResultOf(backup)
 
     def test_stopped_removal(self) -> None:
-        """A stop doesn't wait for the removal of replaced files; the next ood removes them."""
+        """Stopping does not wait for replaced files to be deleted; the next start deletes them."""
         old = self.machine.state()
         self.save()
         self.ruin()
@@ -238,7 +233,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(Machine(self.machine.home).state(), old)
 
     def test_links_elsewhere(self) -> None:
-        """What a site has on another disk is not copied, and named."""
+        """Symlink targets on another disk are listed rather than copied."""
         disk, data = self.top / "disk", self.machine.apps / "shop/data"
         self.machine.write(disk / "photos/1.png", "")
         (data / "photos").symlink_to(disk / "photos")
@@ -249,7 +244,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(found, (str(disk / "photos"),))
 
     def test_check(self) -> None:
-        """A damaged copy is noticed."""
+        """The check detects a damaged copy."""
         self.save()
         self.done(self.machine.sites.check(self.saved))
         dump = SavedDirectory(self.saved).dump(0) / "dump"
