@@ -1,4 +1,4 @@
-"""The way to one target: new tries, a bounded queue, the end."""
+"""Delivery to a target: retries, the bounded queue, and shutdown."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TARGET = NotifyTarget(webhook=HOOK)
 
 
 class ChannelTests(SynchronousTestCase):
-    """One channel; each try is answered by the test."""
+    """One target queue; the test completes each delivery attempt."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -57,7 +57,7 @@ class ChannelTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, observe)
 
     def test_tries_again(self) -> None:
-        """A few times, with longer pauses; then the next message is tried."""
+        """A message is retried a few times with growing delays, then the next one is sent."""
         self.watch_log()
         self.channel.take(event(1))
         self.channel.take(event(2, "errored"))
@@ -76,7 +76,7 @@ class ChannelTests(SynchronousTestCase):
         self.assertNotIn("verysecret", self.lines[0])
 
     def test_refused(self) -> None:
-        """What will not be better later is not tried again; the log says so now and then."""
+        """A permanent failure is not retried, and its logging is rate-limited."""
         self.watch_log()
         for number in range(3):
             self.channel.take(event(number, app=str(number)))
@@ -88,7 +88,7 @@ class ChannelTests(SynchronousTestCase):
         self.assertEqual(len(self.lines), 2)
 
     def test_coalesced(self) -> None:
-        """A crash loop is two messages: the first at once, the rest in the end."""
+        """A crash loop sends two messages: the first event at once, the rest after the window."""
         for number in range(50):
             self.channel.take(event(number))
         self.answer()
@@ -98,7 +98,7 @@ class ChannelTests(SynchronousTestCase):
         self.answer()
 
     def test_bounded(self) -> None:
-        """Behind a target that does not answer, the newest messages are kept."""
+        """While a target hangs, the queue keeps only the newest messages."""
         for number in range(60 + QUEUE_MAX):
             self.channel.take(event(number, app=str(number)))
             self.clock.advance(60)
@@ -108,12 +108,12 @@ class ChannelTests(SynchronousTestCase):
         self.assertEqual(sent, [0, *range(60, 60 + QUEUE_MAX)])
 
     def test_not_wanted(self) -> None:
-        """Events that the target does not want are nothing to it."""
+        """Events that the target has not subscribed to are ignored."""
         self.channel.take(event(1, "worker"))
         self.assertEqual(self.tries, [])
 
     def test_finish(self) -> None:
-        """At the end what waits for its window or its next try is told once more."""
+        """At shutdown, messages awaiting their window or a retry get one last attempt."""
         self.channel.take(event(1))
         self.answer(SendError("no answer", retryable=True))
         self.channel.take(event(2))
@@ -128,7 +128,7 @@ class ChannelTests(SynchronousTestCase):
 
 
 class NotifierTests(SynchronousTestCase):
-    """The service, with a web and programs of the test's."""
+    """The notifier service, with fake HTTP and fake programs."""
 
     def setUp(self) -> None:
         self.clock, self.events = Clock(), EventBus()
@@ -157,7 +157,7 @@ class NotifierTests(SynchronousTestCase):
         self.successResultOf(self.notifier.stopService())
 
     def test_targets_come_and_go(self) -> None:
-        """Who is named is told, who is not any more is not."""
+        """Only targets in the current configuration are notified."""
         run = NotifyTarget(command=("/bin/page",))
         self.converge(TARGET, run)
         self.events.publish("death", "x died", "x")
@@ -170,7 +170,7 @@ class NotifierTests(SynchronousTestCase):
         self.stop()
 
     def test_statuses(self) -> None:
-        """A server's own trouble and too many requests are for later; a refusal is not."""
+        """5xx and 429 responses are retryable; other failures are not."""
         for status, retryable in ((500, True), (429, True), (404, False), (302, False)):
             sent = self.begin()
             self.answers[-1].callback(status)
@@ -182,7 +182,7 @@ class NotifierTests(SynchronousTestCase):
         return Deferred.fromCoroutine(work)
 
     def test_errors_hide_the_url(self) -> None:
-        """Of an error only its kind is told, in words; no answer is one, too."""
+        """Errors and timeouts are described without revealing the URL."""
         refused = ConnectionRefusedError(f"{HOOK} refused")
         for error, told in ((ValueError(HOOK), "ValueError"), (refused, "connection refused")):
             sent = self.begin()
@@ -207,7 +207,7 @@ class NotifierTests(SynchronousTestCase):
         self.assertIn("no response within", str(self.failureResultOf(sent, SendError).value))
 
     def test_test(self) -> None:
-        """Every target is told at once, and what came of it is said without secrets."""
+        """A test notifies every target immediately and reports the results without secrets."""
         self.fault = "exited with status 1"
         self.converge(TARGET, NotifyTarget(command=("/bin/page",), events=("errored",)))
         tested = self.notifier.test()
@@ -218,7 +218,7 @@ class NotifierTests(SynchronousTestCase):
         self.stop()
 
     def test_end(self) -> None:
-        """The end waits until what happened last is told, but not for ever."""
+        """Shutdown waits for pending notifications, up to a timeout."""
         self.converge(TARGET)
         self.events.publish("death", "x died", "x")
         self.events.publish("death", "x died again", "x")

@@ -1,4 +1,4 @@
-"""Who is told what, and when."""
+"""Notification logic: coalescing, filtering, message formats and settings."""
 
 from __future__ import annotations
 
@@ -32,10 +32,8 @@ def event(number: int = 1, kind: str = "death", app: str = "site", **data: Any) 
 
 
 class CoalesceTests(SynchronousTestCase):
-    """Few messages for many events."""
-
     def test_first_at_once(self) -> None:
-        """The first one at once, what follows as one message with a count."""
+        """The first event is sent at once, and the following ones as one message with a count."""
         one = Coalescer()
         self.assertIsNone(one.due(0.0))
         one.take(event(1))
@@ -52,14 +50,14 @@ class CoalesceTests(SynchronousTestCase):
         self.assertEqual(one.ready(10.0 + 3 * WINDOW_SECONDS)[0].count, 1, "after a rest, at once")
 
     def test_apart(self) -> None:
-        """Another app or kind does not wait."""
+        """Events of another app or kind are not delayed."""
         one = Coalescer()
         for number, (app, kind) in enumerate((("a", "death"), ("b", "death"), ("a", "errored"))):
             one.take(event(number, kind, app))
             self.assertEqual(len(one.ready(0.0)), 1)
 
     def test_hour(self) -> None:
-        """Never more than some messages an hour; what waits is told when there is room."""
+        """Messages over the hourly limit are held until the limit allows them."""
         one = Coalescer()
         for number in range(MESSAGES_PER_HOUR_MAX + 5):
             one.take(event(number, app=f"app{number}"))
@@ -69,7 +67,7 @@ class CoalesceTests(SynchronousTestCase):
         self.assertIsNone(one.due(HOUR_SECONDS))
 
     def test_rest(self) -> None:
-        """At the end everything that waits is told."""
+        """Flushing returns all pending events."""
         one = Coalescer()
         one.take(event(1))
         one.ready(0.0)
@@ -80,7 +78,7 @@ class CoalesceTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(st.integers(0, 3), st.sampled_from("abc"), st.integers(0, 900))))
     def test_nothing_is_lost(self, steps: list[tuple[int, str, int]]) -> None:
-        """Every event is in the count of one message; windows are kept."""
+        """Every event is counted in exactly one message, and windows are respected."""
         one, now, told = Coalescer(), 0.0, 0
         last: dict[str, float] = {}
         for count, app, pause in steps:
@@ -95,7 +93,7 @@ class CoalesceTests(SynchronousTestCase):
         self.assertEqual(told, sum(count for count, _, _ in steps))
 
     def test_bounded(self) -> None:
-        """However many apps there are, memory is bounded and all are counted."""
+        """Memory is bounded for any number of apps, and every event is still counted."""
         one = Coalescer()
         for number in range(KEYS_MAX + 50):
             one.take(event(number, app=str(number)))
@@ -106,10 +104,8 @@ class CoalesceTests(SynchronousTestCase):
 
 
 class MessageTests(SynchronousTestCase):
-    """What is told."""
-
     def test_wants(self) -> None:
-        """By default what somebody may have to act on; else just what is named."""
+        """By default a target gets actionable events; otherwise only those it lists."""
         plain = NotifyTarget(webhook=HOOK)
         for kind in DEFAULT_EVENTS:
             self.assertTrue(message.wants(plain, event(kind=kind, outcome="failed")))
@@ -126,7 +122,7 @@ class MessageTests(SynchronousTestCase):
         self.assertTrue(message.wants(some, event(kind="errored", app="shop")))
 
     def test_chat(self) -> None:
-        """Slack's control characters are text, nobody is called, and it is never too long."""
+        """Chat messages escape Slack's control characters, ping nobody, and are length-limited."""
         one = Event(id=1, time="t", kind="death", app="x", text="<!channel> & @everyone" * 200)
         body = message.chat(Notification(one), "host")
         self.assertIn("&lt;!channel&gt; &amp; @everyone", body["text"])
@@ -136,7 +132,7 @@ class MessageTests(SynchronousTestCase):
         json.dumps(body)
 
     def test_count(self) -> None:
-        """A message for several events says so."""
+        """A message that covers several events gives their count."""
         batch = Notification(event(5), 4, "2026-01-01T00:00:02.000Z")
         text = "[h] site death (4 such events since 2026-01-01T00:00:02.000Z)"
         self.assertEqual(message.sentence(batch, "h"), text)
@@ -145,19 +141,19 @@ class MessageTests(SynchronousTestCase):
         self.assertEqual(environment["OOD_EVENT_KIND"], "death")
 
     def test_no_nul(self) -> None:
-        """What no variable can hold is left out."""
+        """NUL bytes are dropped, since environment variables can't hold them."""
         one = Event(id=1, time="t", kind="death", app="x", text="a\0b")
         self.assertEqual(message.environment(Notification(one), "h")["OOD_EVENT_TEXT"], "ab")
 
 
 class SettingTests(SynchronousTestCase):
-    """The setting ``notify``."""
+    """The ``notify`` setting."""
 
     def parsed(self, value: Any) -> tuple[NotifyTarget, ...]:
         return check_settings({"notify": value}).notify
 
     def test_right(self) -> None:
-        """Objects, a list or one, as JSON or its text."""
+        """The setting accepts a list or a single object, parsed or as JSON text."""
         hook = {"webhook": HOOK, "events": ["death"], "apps": ["site"]}
         run = {"command": ["/bin/page", "a b"]}
         expected = (
@@ -170,7 +166,7 @@ class SettingTests(SynchronousTestCase):
         self.assertEqual(self.parsed([]), ())
 
     def test_wrong(self) -> None:
-        """Refused with the reason, which does not repeat the URL."""
+        """An invalid value is rejected with a reason that does not echo the URL."""
         for value, why in (
             ("[", "not valid JSON"),
             (3, "not a list"),
@@ -189,7 +185,7 @@ class SettingTests(SynchronousTestCase):
             self.assertNotIn("verysecret", str(error))
 
     def test_masked(self) -> None:
-        """A masked URL tells host and nothing more, and stands for the stored one."""
+        """A masked URL reveals only the host, and resolves to the stored URL when sent back."""
         self.assertRegex(
             mask("https://u:pw@h.example:8443/a?b#c"), r"^https://h\.example:8443/\*\*\*#"
         )
