@@ -1,4 +1,4 @@
-"""The planted bugs of ``scripts/raft-mutations`` still fit the code."""
+"""The mutations for ``scripts/raft-mutations`` still apply to the code."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ PATIENCE_SECONDS = 300
 
 
 LENGTH = 900
-"""Units of time; TLC takes a few seconds for them."""
+"""Length of a history in simulated time units; TLC checks one in a few seconds."""
 
 KINDS = ["crash", "crash-all", "isolate", "link", "pause", "slow-disk", "split", "transfer"]
 

@@ -100,7 +100,7 @@ class StartTests(SynchronousTestCase):
         self.assertEqual(node.identity, _node().identity)
 
     def test_log_without_origin(self) -> None:
-        """Members of an older cluster know each other, even if their first entries differ."""
+        """Logs from before origins existed share one origin, even if their first entries differ."""
         origins = set()
         for voters in ("abc", "ab", "a"):
             first = configurations.encode(Configuration(voters=frozenset(voters)))
@@ -112,7 +112,7 @@ class StartTests(SynchronousTestCase):
             _node(stored)
 
     def test_emptied_log(self) -> None:
-        """A member that has voted doesn't begin again with an empty log."""
+        """A member that has voted refuses to start with an empty log."""
         with self.assertRaisesRegex(CorruptLogError, "part in term 5, but its log is empty"):
             _node(Stored(HardState(5, "b")))
 

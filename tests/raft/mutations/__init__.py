@@ -1,7 +1,7 @@
-"""Bugs to be planted in the core, one at a time: the suite must notice every one.
+"""Bugs to plant in the core, one at a time; the suite must catch each of them.
 
-``scripts/raft-mutations`` plants them.  A number is that of the bug in the design's
-list of what went wrong elsewhere.
+``scripts/raft-mutations`` plants them. The numbers refer to the design's list of bugs found in
+other Raft implementations.
 """
 
 from __future__ import annotations

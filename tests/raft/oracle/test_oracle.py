@@ -1,10 +1,12 @@
-"""The same events through etcd's RawNode and ours: who leads, commits and logs must agree.
+"""Feeds the same events to etcd's RawNode and ours; leaders, commits and logs must agree.
 
-Needs Debian's golang-go and golang-etcd-server-dev; skipped by name without.
-``OOD_RAFT_ORACLE=500`` plays more runs.  Only what both implementations must do alike
-is compared: no clock decides an election (the time-outs are random in etcd), and
-after losses both may first be at different points of their retries, so states are
-compared when everything was healed and the leader has sent heartbeats.
+Needs Debian's golang-go and golang-etcd-server-dev, and is skipped without them.
+``OOD_RAFT_ORACLE=500`` plays more runs.
+
+Only behaviour that both implementations must share is compared. Elections are never triggered by a
+timeout, because etcd randomizes those. After message loss the two may be at different points in
+their retries, so states are compared only once the network has healed and the leader has sent
+heartbeats.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ STEPS = 60
 
 
 class Etcd:
-    """etcd's RawNode in a process."""
+    """etcd's RawNode in a subprocess."""
 
     def __init__(self, program: Path) -> None:
         self._process = subprocess.Popen(
@@ -45,12 +47,11 @@ class Etcd:
         return self._process.stdout.readline().strip().split("; ")
 
     def close(self) -> None:
-        """End the process."""
         self._process.communicate()
 
 
 class Pair:
-    """Both implementations, which get the same events."""
+    """Drives both implementations with the same events."""
 
     def __init__(self, etcd: Etcd, random: Random, size: int) -> None:
         self._etcd, self._random = etcd, random
@@ -64,7 +65,7 @@ class Pair:
         """Send a line to both."""
         self.done.append(" ".join((verb, *names)))
         self._theirs = self._etcd.do(verb, *(self.names.index(name) + 1 for name in names))
-        with contextlib.suppress(BusyError, NotLeaderError):  # as it is there
+        with contextlib.suppress(BusyError, NotLeaderError):  # etcd ignores these too
             getattr(self, "do_" + verb, self._plain)(verb, *names)
 
     def _plain(self, verb: str, *names: str) -> None:

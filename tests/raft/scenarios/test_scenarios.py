@@ -21,7 +21,7 @@ def _case(path: Path) -> Callable[[SynchronousTestCase], None]:
 
 
 class ScenarioTests(SynchronousTestCase):
-    """The number in a name is that of a bug in the design's list."""
+    """A number in a script's name refers to a bug in the design's list."""
 
     def test_every_named_bug_has_a_scenario(self) -> None:
         numbers = {path.name[:2] for path in SCRIPTS if path.name[:2].isdigit()}

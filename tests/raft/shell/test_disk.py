@@ -86,7 +86,7 @@ class DiskTests(SynchronousTestCase):
         self.disks[self.leader.id].seconds = 5.0
         begin = self.cluster.clock.seconds()
         self.assertEqual(self.cluster.result(self.leader.command(b"x")), 1)
-        # Committed by the followers; the leader applies what it holds itself.
+        # The followers commit the entry, but the leader applies it only once it has saved it.
         self.assertLess(self.cluster.clock.seconds() - begin, 11)
 
     def test_broken(self) -> None:

@@ -1,4 +1,4 @@
-"""What the driver saves and sends, and when."""
+"""The order and timing of the driver's saves and messages."""
 
 from __future__ import annotations
 
@@ -209,7 +209,7 @@ class AddressTests(SynchronousTestCase):
     """Members' addresses are replicated."""
 
     def test_snapshot(self) -> None:
-        """Snapshots contain the addresses beside the user's state."""
+        """Snapshots contain the addresses alongside the user's state."""
         first, second = AddressedMachine(ListMachine()), AddressedMachine(ListMachine())
         first.apply(address_command({"a": "host:1", "b": "host:2"}))
         first.apply(user_command(b"x"))
@@ -230,7 +230,7 @@ class LinkTests(SynchronousTestCase):
         self.assertIsNone(cluster.result(node.stop(), 1))
 
     def test_wrong_member(self) -> None:
-        """A connection to another member than the expected one is refused."""
+        """A connection that reaches an unexpected member is refused."""
         cluster = MemoryCluster()
         self.addCleanup(cluster.stop)
         node = cluster.node("a", peers={"b": "c"})

@@ -64,7 +64,7 @@ class RemovedTests(ClusterCase):
         self.cluster.until(lambda: seen)
 
     def test_needed(self) -> None:
-        """A member without which the others had no majority stays; one that is gone can go."""
+        """A member that the majority depends on can't be removed; a down member can."""
         leader = self.leader()
         down, up = (node for node in self.nodes.values() if node is not leader)
         self.cluster.result(down.stop())
@@ -75,7 +75,7 @@ class RemovedTests(ClusterCase):
         self.cluster.result(leader.leave(up.id))
 
     def test_newcomer_is_not_removed(self) -> None:
-        """A node that is about to join isn't taken for a removed member."""
+        """A node that is about to join isn't mistaken for a removed member."""
         seen: list[object] = []
         follower, new = self.follower(), self.cluster.node("d", bootstrap=False)
         new.subscribe(lambda event: seen.append(event) if isinstance(event, Removed) else None)
@@ -141,7 +141,7 @@ class RefusalTests(ClusterCase):
             self.cluster.result(leader.read(timeout=0.3))
 
     def test_session_without_a_number(self) -> None:
-        """A session's command needs a sequence above 0, which would only open the session."""
+        """A session's command needs an explicit sequence, since 0 would only open the session."""
         with self.assertRaises(ValueError):
             self.leader().command(b"x", "session")
 
@@ -203,7 +203,7 @@ class StubbornTransport:
 
 class PlainTransportTests(SynchronousTestCase):
     def test_stop_while_connecting(self) -> None:
-        """A node can be stopped while it connects, also if its transport has no ``stop``."""
+        """A node can be stopped while connecting, even if its transport has no ``stop``."""
         cluster = MemoryCluster()
         transport = StubbornTransport()
         node = Node(

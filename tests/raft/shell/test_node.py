@@ -90,9 +90,9 @@ class AloneTests(SynchronousTestCase):
 
 
 class _SlowStore(MemoryPersistence):
-    """Loads when the test says so.
+    """A store whose load is completed by the test.
 
-    :ivar closed: whether it was closed.
+    :ivar closed: whether the store was closed.
     """
 
     def __init__(self) -> None:
@@ -149,7 +149,7 @@ class StartTests(SynchronousTestCase):
 
 
 class ClusterCase(SynchronousTestCase):
-    """Has a cluster that is stopped after the test."""
+    """Provides a cluster that is stopped after the test."""
 
     settings: Settings | None = None
 
@@ -209,7 +209,7 @@ class CommandTests(ClusterCase):
         self.assertEqual(self.cluster.result(again.command(b"2")), 2)
 
     def test_refused(self) -> None:
-        """An exception of the machine fails the command, also when repeated, and stops nobody."""
+        """An exception in the state machine fails the command and its retry, but stops no node."""
 
         class Numbers(ListMachine):
             def apply(self, command: bytes) -> int:
@@ -231,7 +231,7 @@ class CommandTests(ClusterCase):
         self.assertEqual([node.stopped for node in nodes], ["", ""])
 
     def test_no_snapshot(self) -> None:
-        """Failing snapshots and results that can't be encoded stop nobody."""
+        """Failing snapshots and unencodable results do not stop the node."""
 
         class Odd(ListMachine):
             def apply(self, command: bytes) -> object:  # type: ignore[override]
@@ -321,7 +321,7 @@ class CommandTests(ClusterCase):
         assert old is not None
         follower = next(node for node in self.cluster.nodes.values() if node is not old)
         self.cluster.result(follower.command(b"", "s", 0))
-        self.cluster.network.cut |= {(old.id, id) for id in "abc"}  # it hears, but says nothing
+        self.cluster.network.cut |= {(old.id, id) for id in "abc"}  # it receives but can't send
         for number in (1, 2):
             self.assertEqual(self.cluster.result(follower.command(b"x", "s", number), 4), number)
         self.cluster.heal()
@@ -452,8 +452,8 @@ class MembershipTests(ClusterCase):
         self.assertIn(f"remove it with leave('{lost.id}')", told[0])
 
     def test_lost_majority(self) -> None:
-        """Members that begin again with empty disks don't replace what another one still has."""
-        for pause in (0, 3):  # they meet it at once, or after they have founded another cluster
+        """Members that restart with empty disks don't overwrite the surviving member's log."""
+        for pause in (0, 3):  # they meet the survivor at once, or after founding a new cluster
             self.cluster.start("a", "b", "c")
             for _ in range(9):
                 self.cluster.result(self.cluster.nodes["a"].command(b"x"))

@@ -84,7 +84,7 @@ class Story:
         self.give(25)
         for id in ids:
             node = self.cluster.nodes[id]
-            # Whatever did not come to its step stops here, and is torn all the same.
+            # Disks that have not reached their cut yet lose power now, also with torn writes.
             self.disks[id].cut_at = min(self.disks[id].cut_at or 0, len(self.disks[id].steps))
             after = self.disks[id].after_crash(self.random)
             self.cluster.result(node.stop().addErrback(lambda _: None))
@@ -94,7 +94,7 @@ class Story:
 
 class PowerTests(SynchronousTestCase):
     def test_histories(self) -> None:
-        """Members that lose power again and again lose nothing that was acknowledged."""
+        """Repeated power failures lose no acknowledged command."""
         for seed in range(HISTORIES):
             self.play(seed)
         self.flushLoggedErrors()
@@ -109,7 +109,7 @@ class PowerTests(SynchronousTestCase):
             story.crash(story.random.sample("abc", count))
             story.give(5)
         cluster = story.cluster
-        cluster.pass_time(5)  # whatever is still looking for a leader ends
+        cluster.pass_time(5)  # let commands still waiting for a leader finish
         cluster.until(lambda: cluster.leader() is not None)
         cluster.result(cluster.nodes["a"].command(b"last", timeout=20))
         machines: list[Any] = [node.machine for node in cluster.nodes.values()]

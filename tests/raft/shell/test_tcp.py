@@ -167,7 +167,7 @@ class InboundTests(SynchronousTestCase):
         self.assertIn("only members", str(error))
 
     def test_member_speaks_for_itself(self) -> None:
-        """A member can't send messages in another one's name."""
+        """A member can't send messages in another member's name."""
         self.greeted(incarnation="x")
         body = encode_messages([Heartbeat("z", "a", 9, 0)])
         error = self.failureResultOf(self.answer(MESSAGES, body)).value
@@ -196,7 +196,7 @@ class InboundTests(SynchronousTestCase):
 
 class ReconnectTests(SynchronousTestCase):
     def test_back_off(self) -> None:
-        """A link tries again for ever, at growing intervals."""
+        """A link retries forever, with growing intervals."""
         clock, tries = Clock(), []
 
         class Nobody:
@@ -228,7 +228,7 @@ class SocketTests(TestCase):
         connection.listen(lambda type, body, reply: reply(None, body))
 
     async def test_bad_frame(self) -> None:
-        """A peer that sends something else than frames is disconnected, with a log line."""
+        """A peer that sends anything other than frames is disconnected."""
         address = await self.listening(TcpTransport(reactor, plaintext=True))
         host, port = split_address(address)
 
@@ -263,7 +263,7 @@ class SocketTests(TestCase):
         self.assertLess(sent, 100)
 
     async def test_silent_peer(self) -> None:
-        """A peer that acknowledges nothing is given up, with and without TLS."""
+        """Sockets have the options that drop a silent peer, with and without TLS."""
         files = make_certificates(self.mktemp(), ["a"])
         for options in ({"plaintext": True}, {"tls": TlsOptions(*files["a"])}):
             transport = TcpTransport(reactor, **options)  # type: ignore[arg-type]
@@ -273,7 +273,7 @@ class SocketTests(TestCase):
                 self.assertEqual(found, value)
 
     async def test_foreign_authority(self) -> None:
-        """Certificates of another authority are refused by either side."""
+        """Certificates from another authority are refused."""
         ours = make_certificates(self.mktemp(), ["a"])
         theirs = make_certificates(self.mktemp(), ["b"])
         address = await self.listening(TcpTransport(reactor, TlsOptions(*ours["a"])))

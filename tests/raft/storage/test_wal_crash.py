@@ -113,7 +113,7 @@ class Story:
 
 
 def allowed(found: PersistentState, story: Story) -> str:
-    """Return how ``found`` differs from the states that may follow, "" if it doesn't."""
+    """Describe how ``found`` differs from the allowed states; return "" if it is allowed."""
     states = (story.promised, story.tried)
     if (found.hard_state.term, found.hard_state.vote) not in [
         (s.hard_state.term, s.hard_state.vote) for s in states
@@ -126,7 +126,7 @@ def allowed(found: PersistentState, story: Story) -> str:
         return "the log has a hole"
     if _has(found, story.promised, floor) or _has(found, story.tried, floor):
         return ""
-    # Cut between truncation and append of one batch: what both have is there.
+    # Power failed between a batch's truncate and append: entries common to both must survive.
     common = [e for e in story.promised.entries if e in story.tried.entries and e.index > floor]
     if found.entries[: len(common)] == common and all(
         e in story.promised.entries or e in story.tried.entries for e in found.entries
@@ -146,7 +146,7 @@ class CrashTests(SynchronousTestCase):
         return files.steps
 
     def test_every_step(self) -> None:
-        """After a power failure at any step, everything that a write returned for is loaded."""
+        """After a power failure at any step, every completed write is recovered."""
         steps = self.steps()
         self.assertGreater(len(steps), 60)
         for step in range(len(steps)):

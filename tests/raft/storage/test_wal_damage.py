@@ -89,7 +89,7 @@ class DamageTests(SynchronousTestCase):
         self.assert_refused(MemoryFiles(metas), "nothing left")
 
     def test_zeroed_sector_in_an_earlier_batch(self) -> None:
-        """A zeroed sector isn't taken for a torn write if later batches were saved."""
+        """A zeroed sector isn't mistaken for a torn write if later batches were saved."""
         names = self.directory(size=700)
         data = bytearray(names[FIRST])
         data[1024:1536] = bytes(512)
@@ -113,7 +113,7 @@ class DamageTests(SynchronousTestCase):
         self.assert_refused(MemoryFiles(foreign), "foreign")
 
     def test_snapshot(self) -> None:
-        """A damaged snapshot is refused, and a missing one that the log needs."""
+        """A snapshot that is damaged, or missing while the log needs it, is refused."""
         files = MemoryFiles()
         wal = wal_on(files)
         wal.load()
