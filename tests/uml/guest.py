@@ -1,9 +1,8 @@
-"""Process 1 of the guest: builds a root, loads modules, runs the command.
+"""PID 1 of the guest: builds the root file system, loads modules and runs the command.
 
-The host starts this file by its path with a bare interpreter, so it uses the
-standard library only.  The guest's root is the host's, read-only, below a
-tmpfs: the command sees every file of the host and may write anywhere, and
-nothing that it writes gets out, except what it prints.
+The host runs this file by path with a bare interpreter, so it uses only the standard library. The
+guest's root is a tmpfs overlay on the host's read-only root: the command can read every host file
+and write anywhere, but only its output reaches the host.
 """
 
 import ctypes
@@ -33,14 +32,13 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 def check(result, what):
-    """Raise OSError when a call of libc failed."""
+    """Raise OSError if a libc call failed."""
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
 
 
 def mount(source, target, kind, flags=0, options=""):
-    """Mount a file system."""
     arguments = [text.encode() if text else None for text in (source, target, kind)]
     result = libc.mount(*arguments, ctypes.c_ulong(flags), options.encode() or None)
     check(result, f"mount {kind or source} on {target}")
@@ -63,11 +61,11 @@ class Modules:
 
     @staticmethod
     def name(path):
-        """Return a module's name as the kernel says it."""
+        """Return the kernel's name for a module file."""
         return os.path.basename(path).split(".")[0].replace("-", "_")
 
     def load(self, name):
-        """Load a module after those it needs."""
+        """Load a module and its dependencies."""
         if name in self.loaded:
             return
         if name not in self.needs:
@@ -112,7 +110,6 @@ def enter_root():
 
 
 def bring_up(interface):
-    """Set an interface up."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         question = struct.pack("16sH14x", interface.encode(), 0)
         flags = struct.unpack("16sH14x", fcntl.ioctl(sock, SIOCGIFFLAGS, question))[1]
@@ -137,7 +134,7 @@ def run(job, directory):
 
 
 def wait(pid, streams):
-    """Reap every child until ``pid`` ends; hand its output out to the host."""
+    """Reap children until ``pid`` exits, flushing its output to the host meanwhile."""
     since = 0.0
     while True:
         ended, status = os.waitpid(-1, os.WNOHANG)
@@ -157,7 +154,7 @@ def wait(pid, streams):
 
 
 def report(directory, name, text):
-    """Write a small file for the host, in one piece."""
+    """Atomically write a small file for the host."""
     temporary = name + ".new"
     file = os.open(temporary, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=directory)
     os.write(file, text.encode())
@@ -167,7 +164,7 @@ def report(directory, name, text):
 
 
 def main(job_directory):
-    """Do everything, then power off; process 1 must not return."""
+    """Run the job, then power off; PID 1 must not return."""
     mount("proc", "/proc", "proc")
     mount("tmpfs", "/run", "tmpfs", 0, "mode=755")
     os.mkdir(JOB)

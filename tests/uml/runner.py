@@ -1,8 +1,8 @@
-"""Runs a command in user-mode Linux and returns what it said.
+"""Runs a command in user-mode Linux and returns its output.
 
-The packages are Debian's ``user-mode-linux``, and ``iproute2`` and ``ipvsadm``
-for what the tests run inside.  Where they are missing, or where the machine
-forbids what the guest needs, :func:`obstacle` says so, and tests skip by that.
+Needs Debian's ``user-mode-linux``, plus ``iproute2`` and ``ipvsadm`` for the tests that run inside.
+If these are missing, or the machine does not allow the guest to run, :func:`obstacle` returns the
+reason and tests skip with it.
 """
 
 from __future__ import annotations
@@ -34,23 +34,23 @@ IPVS_MODULES = (
 )
 
 ROOM_BYTES = 1 << 30
-"""What the directory with the guest's memory should have free."""
+"""Free space needed in the directory that holds the guest's memory file."""
 
 POWER_OFF_SECONDS = 5
 PR_SET_PDEATHSIG = 1
 
 
 class GuestFailed(Exception):
-    """The guest did not get to the end of its command."""
+    """The guest did not finish its command."""
 
 
 class NoGuestHere(GuestFailed):
-    """The kernel did not come up, or not to our first line."""
+    """The kernel did not boot, or did not reach our init."""
 
 
 @dataclass(frozen=True)
 class Result:
-    """What a command in the guest left behind."""
+    """Exit status and output of a command run in the guest."""
 
     status: int
     output: str
@@ -59,9 +59,9 @@ class Result:
 
 @cache
 def obstacle() -> str | None:
-    """Return why user-mode Linux can't run here, or None when it can.
+    """Return why user-mode Linux can't run here, or None if it can.
 
-    :raises GuestFailed: it can, but our own part of it fails.
+    :raises GuestFailed: the kernel boots, but our init fails.
     """
     for program in (KERNEL, "ip", "ipvsadm"):
         path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
@@ -75,7 +75,7 @@ def obstacle() -> str | None:
 
 
 def run(command: Sequence[str], *, seconds: float, modules: Sequence[str] = IPVS_MODULES) -> Result:
-    """Run ``command`` in a guest of its own, in the project's directory."""
+    """Run ``command`` in a fresh guest, in the project directory."""
     with tempfile.TemporaryDirectory(prefix="ood-uml-", dir=_roomy_directory()) as name:
         job = Path(name)
         _prepare(job, command, modules)
@@ -122,13 +122,13 @@ def _boot(job: Path) -> subprocess.Popen[bytes]:
             cwd="/",
             env={**os.environ, "TMPDIR": str(job.parent)},
             start_new_session=True,
-            # no guest outlives the process that started it; it has no threads here
+            # Kill the guest when this process dies. preexec_fn is safe: there are no threads.
             preexec_fn=lambda: libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0),  # noqa: PLW1509
         )
 
 
 def _end(guest: subprocess.Popen[bytes]) -> None:
-    """End the guest with all its helper processes; they share its process group."""
+    """Kill the guest and its helper processes, which share its process group."""
     with suppress(ProcessLookupError):
         os.killpg(guest.pid, signal.SIGKILL)
     guest.wait(POWER_OFF_SECONDS)
@@ -148,7 +148,7 @@ def _read(path: Path) -> str:
 
 
 def _roomy_directory() -> str:
-    """Return where the guest's memory file may lie: executable and large enough."""
+    """Return a directory for the guest's memory file: not noexec, and with enough space."""
     for directory in ("/dev/shm", tempfile.gettempdir(), "/var/tmp"):
         if not os.access(directory, os.W_OK):
             continue
