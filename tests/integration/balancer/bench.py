@@ -1,7 +1,7 @@
-"""What scenarios are played on: an engine, servers behind it and clients before it.
+"""The test bench for scenarios: an engine with servers behind it and clients in front.
 
-Everything here blocks, and nothing here depends on the engine: the same
-scenario runs over the userspace engine and, in user-mode Linux, the kernel.
+Everything here is blocking and engine-independent, so the same scenario runs against the userspace
+engine and, in user-mode Linux, the kernel.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from contextlib import ExitStack, suppress
 
 ANSWER_SECONDS = 30.0
 SILENCE_SECONDS = 0.3
-"""How long nothing has to come where nothing should."""
+"""How long to wait when no answer is expected."""
 POLL_SECONDS = 0.02
 PATIENCE_SECONDS = 60
 HOST_SECONDS = 60
@@ -32,13 +32,13 @@ def families(host):
 
 
 def allow_many_files():
-    """Let this process open as many descriptors as it may: servers are never closed before."""
+    """Raise the open file limit to its maximum, since servers stay open until the end."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 class Servers:
-    """TCP and UDP servers in a thread; each says its name, then echoes."""
+    """TCP and UDP servers in a thread; each sends its name, then echoes."""
 
     def __init__(self):
         self.poll = select.epoll()
@@ -49,7 +49,7 @@ class Servers:
         self.thread.start()
 
     def add(self, host, port):
-        """Serve TCP and UDP on a port, if it is still free."""
+        """Serve TCP and UDP on a port; raise OSError if it is taken."""
         name = f"{host}|{port}"
         with ExitStack() as both:
             listener, udp = (
@@ -72,7 +72,7 @@ class Servers:
                 if number == self.woken.fileno():
                     return
                 role, sock, name = self.sockets[number]
-                with suppress(OSError):  # a client that gave up is no concern of others
+                with suppress(OSError):  # one client's failure must not affect the others
                     getattr(self, role)(sock, name)
 
     def listener(self, sock, name):
@@ -107,9 +107,9 @@ class Servers:
 
 
 class Client:
-    """A connection that reached a server, or did not (``server`` is None).
+    """A client connection; ``server`` is None if it reached no server.
 
-    :param patience: how long a datagram's answer may take.
+    :param patience: timeout in seconds for the answer to a datagram.
     """
 
     def __init__(self, kind, vip, source="", source_port=0, patience=ANSWER_SECONDS):
@@ -133,7 +133,7 @@ class Client:
         return self.sock.recv(100).decode().strip() or None
 
     def say(self, data):
-        """Send a datagram; return who answered, or None."""
+        """Send a datagram; return the name of the server that answered, or None."""
         self.sock.settimeout(self.patience)
         try:
             self.sock.send(data)
@@ -142,7 +142,7 @@ class Client:
             return None
 
     def echo(self, data):
-        """Return what comes back of ``data`` over TCP."""
+        """Send ``data`` over TCP and return the echo, or None on error."""
         try:
             self.sock.sendall(data)
             got = b""
@@ -160,14 +160,14 @@ class Client:
 
 
 class Bench:
-    """One engine in a process of its own, three servers, and clients."""
+    """An engine in a subprocess, with its servers and clients."""
 
     VIP, VIP6 = "127.0.1.1", "::1"
 
     def __init__(self, kind):
         allow_many_files()
         self.kind = kind
-        self.random = random.Random()  # two of these run at once: not with the same ports
+        self.random = random.Random()  # unseeded, so concurrent benches pick different ports
         self.stack = ExitStack()
         self.servers = Servers()
         self.stack.callback(self.servers.close)
@@ -231,7 +231,7 @@ class Bench:
         return documents
 
     def add_server(self, host):
-        """Start a server on a port that nobody took meanwhile; return the port."""
+        """Start a server on a free port, retrying on a race; return the port."""
         while True:
             port = self.free_port([host])
             try:
@@ -263,7 +263,7 @@ class Bench:
         return client
 
     def reach(self, service, count, sources=("",)):
-        """Open connections that stay open; return the servers in order."""
+        """Open connections and keep them open; return the server numbers in order."""
         reached = [
             self.connect(service, sources[index % len(sources)]).server for index in range(count)
         ]
@@ -271,7 +271,7 @@ class Bench:
 
     @staticmethod
     def index(service, name):
-        """Return a server's number, from 1, in its service."""
+        """Return a server's 1-based position in its service."""
         names = [f"{server['host']}|{server['port']}" for server in service["servers"]]
         return None if name is None else names.index(name) + 1
 
@@ -284,7 +284,7 @@ class Bench:
         select.select([], [], [], seconds)
 
     def eventually(self, question):
-        """Ask again until the answer is true; return it."""
+        """Poll ``question`` until it returns a true value, and return that value."""
         end = time.monotonic() + PATIENCE_SECONDS
         while not (answer := question()):
             if time.monotonic() > end:

@@ -1,7 +1,7 @@
-"""Choice by choice: an engine against the pure schedulers.
+"""Differential test: compare each of an engine's choices with the pure schedulers.
 
-Connections are opened and closed, weights are edited, servers join and leave,
-at random; before each connection the pure pool says where it has to go.
+Random operations open and close connections, change weights, and add and remove servers. Before
+each connection, the pure pool predicts which server it must reach.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Match:
         self.pool_of = bench.add_servers([1] * MOST_SERVERS, six=six)
         for server in self.pool_of:
             server["weight"] = self.random.choice((1, 1, 2, 3, 6))
-            # over IPv6 the kernel's clients take a second to learn of a refusal
+            # Over IPv6, the kernel's clients take a second to notice a refusal.
             server["upper_threshold"] = 0 if six else self.random.choice((0, 0, 0, 4, 9))
         self.document = bench.service(self.pool_of[:3], six=six, **fields)
         service = read_service(self.document)
@@ -90,7 +90,7 @@ class Match:
             self.open.append((client, expected))
 
     def source(self):
-        """Return an address and a port to come from: one that is the next free one."""
+        """Return a source address and the next free source port."""
         host = "::1"
         if not self.six:
             host = f"127.0.{self.random.randrange(3, 6)}.{self.random.randrange(1, 9)}"
@@ -121,7 +121,7 @@ class Match:
 
     def edit(self):
         server = self.random.choice(self.document["servers"])
-        weights = {int(self.six), 1, 2, 4, 5} - {server["weight"]}  # an equal one is no step
+        weights = {int(self.six), 1, 2, 4, 5} - {server["weight"]}  # must differ from the current
         server["weight"] = self.random.choice(sorted(weights))
         self.apply(lambda: self.pool.edit_server(*self.of(server)))
 
@@ -148,7 +148,7 @@ class Match:
 
 
 def can_come_from(host: str, port: int) -> bool:
-    """Tell whether nobody else uses an address and a port: others test on this machine, too."""
+    """Return whether an address and port are free; other tests may share this machine."""
     with socket.socket(families(host)) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

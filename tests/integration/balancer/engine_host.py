@@ -1,7 +1,7 @@
-"""A process with an engine and the balancer's service, driven by lines of JSON.
+"""A process that runs BalancerService on an engine, controlled by JSON lines.
 
-``python -m tests.integration.balancer.engine_host ipvs|userspace`` reads
-``{"do": ..., ...}`` from its standard input and answers each with one line.
+``python -m tests.integration.balancer.engine_host ipvs|userspace`` reads ``{"do": ..., ...}`` from
+standard input and answers each command with one line.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Commands(LineOnlyReceiver):
             self.timeouts.udp_seconds = seconds
 
     async def do_restart(self):
-        """Stop the service as ood does when it ends, and start another one."""
+        """Stop the service as on ood's shutdown, and start a new one."""
         await self.service.stopService()
         self.make()
 

@@ -1,7 +1,7 @@
-"""Plays the real service over the real kernel, in user-mode Linux.
+"""Exercises the real service against the real kernel, in user-mode Linux.
 
-``python -m tests.integration.balancer.kernel_service`` says "done" at its end.
-What the service does is seen from outside, by ``ipvsadm -Ln``.
+``python -m tests.integration.balancer.kernel_service`` prints "done" on success. The service's
+effects are observed from outside with ``ipvsadm -Ln``.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def lay_cable():
 
 @contextmanager
 def lan():
-    """Have the sockets that this thread makes belong to the other namespace."""
+    """Create this thread's sockets in the LAN namespace."""
     libc = ctypes.CDLL(None)
     with open("/proc/thread-self/ns/net") as here, open(LAN) as there:
         assert libc.setns(there.fileno(), 0) == 0
@@ -95,7 +95,7 @@ def service(*ports):
 
 
 def reach_chosen_forwarders(ood):
-    """Each service answers its clients, whatever forwarder was asked for or none."""
+    """Every service answers its clients, with or without an explicit forwarder."""
     server = {"host": SERVER, "port": 8080}
     here = {"host": "127.0.0.1", "port": BACKENDS[0]}
     with lan():
@@ -142,7 +142,7 @@ def play(ood):
 
 
 def relayed():
-    """Tell whether the relay listens; it resets, because the app does not run."""
+    """Return whether the relay is listening; it may reset, since the app is not running."""
     with socket.socket() as sock:
         return sock.connect_ex((APP_SERVICE["host"], APP_SERVICE["port"])) in {0, errno.ECONNRESET}
 

@@ -1,7 +1,7 @@
-"""Plays scenarios on one engine and prints how each went, as lines of JSON.
+"""Runs the scenarios on one engine and prints each result as a JSON line.
 
-``python -m tests.integration.balancer.play ipvs|userspace`` is what the guest
-runs; the host's tests read its lines.
+The guest runs ``python -m tests.integration.balancer.play ipvs|userspace``, and the tests on the
+host read its output.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.support.ipv6 import has_ipv6
 
 
 def scripts(kind):
-    """Return everything that is played on an engine, by name."""
+    """Return the scripts to run on an engine, by name."""
     played = dict(SCENARIOS)
     if kind == "ipvs":
         played.update(KERNEL_ONLY)
@@ -34,11 +34,11 @@ def scripts(kind):
 
 
 SIX = {"ipv6_works", *(f"differential_{case}" for case in CASES if CASES[case].get("six"))}
-"""What needs IPv6."""
+"""Scripts that need IPv6."""
 
 
 def keep(_bench, clause):
-    """Check a clause of the contract on the real kernel, without a service in between."""
+    """Check a contract clause against the real kernel, bypassing BalancerService."""
     engine = KernelEngine(Clock())
     try:
         clause(engine)
@@ -47,7 +47,7 @@ def keep(_bench, clause):
 
 
 def play(bench, script):
-    """Play one; return what went wrong, or None."""
+    """Run a script; return its traceback, or None if it passed."""
     try:
         script(bench)
     except Exception:

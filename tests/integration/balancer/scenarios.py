@@ -1,6 +1,6 @@
-"""What users rely on, whatever the engine: each function is one scenario.
+"""Behaviour that users rely on with any engine, one function per scenario.
 
-A scenario takes a :class:`~tests.integration.balancer.bench.Bench` and asserts.
+Each scenario takes a :class:`~tests.integration.balancer.bench.Bench` and makes assertions.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def same(found, expected):
 
 @scenario
 def rr_takes_turns(bench: Bench):
-    """rr: 30 connections are 10/10/10, newest server first."""
+    """rr splits 30 connections 10/10/10, starting with the newest server."""
     service = bench.configure(bench.service(bench.add_servers(), scheduler="rr"))
     same(bench.reach(service, 6), [3, 2, 1, 3, 2, 1])
     same(bench.shares(service, 24), [8, 8, 8])
@@ -42,7 +42,7 @@ def rr_takes_turns(bench: Bench):
 
 @scenario
 def rr_takes_turns_over_udp(bench: Bench):
-    """UDP: 30 flows are 10/10/10, and a flow stays with its server."""
+    """rr splits 30 UDP flows 10/10/10, and each flow stays with its server."""
     service = bench.configure(bench.service(bench.add_servers(), scheduler="rr", type="udp"))
     same(bench.shares(service, 30), [10, 10, 10])
     for client in bench.clients[:3]:
@@ -51,14 +51,14 @@ def rr_takes_turns_over_udp(bench: Bench):
 
 @scenario
 def wrr_takes_turns_by_weight(bench: Bench):
-    """wrr: weights 1:2:3 share 60 connections 10/20/30."""
+    """wrr with weights 1:2:3 splits 60 connections 10/20/30."""
     service = bench.configure(bench.service(bench.add_servers((1, 2, 3)), scheduler="wrr"))
     same(bench.shares(service, 60), [10, 20, 30])
 
 
 @scenario
 def least_connections_fill_up(bench: Bench):
-    """lc levels open connections; wlc levels them by weight."""
+    """lc balances open connections evenly; wlc balances them by weight."""
     service = bench.configure(bench.service(bench.add_servers((1, 2, 3)), scheduler="lc"))
     same(bench.shares(service, 9), [3, 3, 3])
     bench.drop()
@@ -68,7 +68,7 @@ def least_connections_fill_up(bench: Bench):
 
 @scenario
 def delays_are_kept_short(bench: Bench):
-    """sed prefers fast servers even when slow ones idle; nq never does."""
+    """sed prefers fast servers even when slow ones are idle; nq uses idle ones first."""
     service = bench.configure(bench.service(bench.add_servers((1, 4)), scheduler="sed"))
     same(bench.reach(service, 3), [2, 2, 2])
     bench.drop()
@@ -78,7 +78,7 @@ def delays_are_kept_short(bench: Bench):
 
 @scenario
 def heaviest_first(bench: Bench):
-    """fo: one takes all; ovf: more than its weight goes to the next."""
+    """fo sends everything to the highest weight; ovf overflows to the next past that weight."""
     service = bench.configure(bench.service(bench.add_servers((1, 3, 2)), scheduler="fo"))
     same(bench.shares(service, 6), [0, 6, 0])
     bench.drop()
@@ -88,7 +88,7 @@ def heaviest_first(bench: Bench):
 
 @scenario
 def sh_is_predictable(bench: Bench):
-    """sh: the client's address alone decides, as the kernel's formula says."""
+    """sh picks the server from the client's address, following the kernel's formula."""
     service = bench.configure(bench.service(bench.add_servers(), scheduler="sh"))
     for last in range(1, 21):
         source = f"127.0.3.{last}"
@@ -100,7 +100,7 @@ def sh_is_predictable(bench: Bench):
 
 @scenario
 def persistence_goes_by_netmask(bench: Bench):
-    """A network of clients stays with one server, whatever the scheduler would say."""
+    """All clients in a network stay with one server, regardless of the scheduler."""
     document = bench.service(
         bench.add_servers(), scheduler="rr", persistence=300, netmask="255.255.255.0"
     )
@@ -112,7 +112,7 @@ def persistence_goes_by_netmask(bench: Bench):
 
 @scenario
 def thresholds_set_and_clear(bench: Bench):
-    """Upper 6: the seventh is refused; cleared below three quarters: at 4, not at 5."""
+    """Upper threshold 6 refuses a seventh flow and clears below three quarters: at 4, not 5."""
     bench.do("timeouts", seconds=2)
     servers = bench.add_servers((1,), upper_threshold=6)
     service = bench.configure(bench.service(servers, type="udp", scheduler="rr"))
@@ -125,7 +125,7 @@ def thresholds_set_and_clear(bench: Bench):
 
 @scenario
 def lower_threshold_clears(bench: Bench):
-    """Upper 6, lower 3: cleared at 2, not at 3."""
+    """Upper threshold 6 with lower threshold 3 clears at 2, not at 3."""
     bench.do("timeouts", seconds=2)
     servers = bench.add_servers((1,), upper_threshold=6, lower_threshold=3)
     service = bench.configure(bench.service(servers, type="udp", scheduler="rr"))
@@ -137,7 +137,7 @@ def lower_threshold_clears(bench: Bench):
 
 
 def threshold_clears(bench, service, kept, expected):
-    """Keep some flows alive until the others are over, then try a new one."""
+    """Keep some flows alive until the others expire, then try a new one."""
 
     def others_are_over():
         for client in bench.clients[:kept]:
@@ -153,7 +153,7 @@ def threshold_clears(bench, service, kept, expected):
 
 @scenario
 def quiesced_servers_keep_connections(bench: Bench):
-    """Weight 0: what is open goes on, what is new goes elsewhere."""
+    """A server with weight 0 keeps its open connections and gets no new ones."""
     servers = bench.add_servers((1, 1))
     service = bench.configure(bench.service(servers, scheduler="rr"))
     same(sorted(bench.reach(service, 2)), [1, 2])
@@ -166,7 +166,7 @@ def quiesced_servers_keep_connections(bench: Bench):
 
 @scenario
 def quiesced_servers_free_persistent_clients(bench: Bench):
-    """Weight 0 drains clients that persistence binds, too: they go elsewhere, and stay there."""
+    """Weight 0 also moves persistent clients to another server, where they then stay."""
     servers = bench.add_servers((1, 1))
     service = bench.configure(bench.service(servers, scheduler="rr", persistence=300))
     (first,) = bench.reach(service, 1)
@@ -187,7 +187,7 @@ def no_server_refuses(bench: Bench):
 
 @scenario
 def ipv6_works(bench: Bench):
-    """TCP and UDP over IPv6."""
+    """TCP and UDP are balanced over IPv6."""
     servers = bench.add_servers(six=True)
     tcp = bench.service(servers, six=True, scheduler="rr")
     udp = bench.service(servers, six=True, scheduler="rr", type="udp")
@@ -198,7 +198,7 @@ def ipv6_works(bench: Bench):
 
 @scenario
 def edits_drop_nothing(bench: Bench):
-    """Scheduler, weights and further servers change under live connections."""
+    """Changing the scheduler, weights or servers drops no open connection."""
     servers = bench.add_servers((1, 1))
     service = bench.configure(bench.service(servers, scheduler="rr"))
     bench.reach(service, 4)
@@ -211,7 +211,7 @@ def edits_drop_nothing(bench: Bench):
 
 @scenario
 def leaving_servers_drain(bench: Bench):
-    """A server that leaves keeps its connection, takes no new one, and then goes."""
+    """A removed server keeps its open connection while draining and gets no new ones."""
     servers = bench.add_servers((1, 1))
     service = bench.configure(bench.service(servers, scheduler="rr", drain=60))
     bench.reach(service, 2)
@@ -244,14 +244,14 @@ def statistics_count(bench: Bench):
 
 
 def ipvsadm(*arguments):
-    """Run ipvsadm, which knows nothing of us; return its output's lines of words."""
+    """Run ipvsadm as an independent check; return its output split into lines and words."""
     done = subprocess.run(["ipvsadm", *arguments], capture_output=True, text=True, check=True)
     return [line.split() for line in done.stdout.splitlines()]
 
 
 @kernel_scenario
 def ipvsadm_sees_it(bench: Bench):
-    """What ipvsadm lists is what was configured: services, servers, thresholds, flags."""
+    """ipvsadm lists the configured services, servers, thresholds and flags."""
     servers = bench.add_servers((1, 7), upper_threshold=9, lower_threshold=4)
     tcp = bench.service(
         servers, scheduler="sh", flags=["sh-port"], persistence=90, netmask="255.255.0.0"
@@ -274,7 +274,7 @@ def ipvsadm_sees_it(bench: Bench):
 
 @kernel_scenario
 def others_are_left_alone(bench: Bench):
-    """A service that somebody else configured is there before, during and after."""
+    """A service configured outside ood is left untouched."""
     foreign = ["-t", "127.0.9.9:99", "-s", "rr"]
     ipvsadm("-A", *foreign)
     ipvsadm("-a", "-t", "127.0.9.9:99", "-r", "127.0.9.8:98", "-m")
@@ -292,7 +292,7 @@ def others_are_left_alone(bench: Bench):
 
 @kernel_scenario
 def drift_is_put_right(bench: Bench):
-    """What somebody else changes of ours is undone, and counted."""
+    """External changes to ood's services are reverted and counted."""
     service = bench.configure(bench.service(bench.add_servers((1, 1)), scheduler="rr"))
     place = f"127.0.1.1:{service['port']}"
     ipvsadm("-E", "-t", place, "-s", "wlc")
@@ -305,7 +305,7 @@ def drift_is_put_right(bench: Bench):
 
 @kernel_scenario
 def a_restart_leaves_connections(bench: Bench):
-    """ood ends and starts again: connections go on, and what leaves then is known as ours."""
+    """Connections survive a restart of ood, which still recognizes its own services."""
     service = bench.configure(bench.service(bench.add_servers(), scheduler="rr"))
     bench.reach(service, 3)
     bench.do("restart")
@@ -317,7 +317,7 @@ def a_restart_leaves_connections(bench: Bench):
 
 @kernel_scenario
 def auto_takes_the_kernel(bench: Bench):
-    """Where IPVS can be configured, it is what auto means."""
+    """``auto`` selects the kernel engine when IPVS can be configured."""
     engine, _ = choose_engine("auto", None, Clock())
     same(engine.name, "ipvs")
     engine.close()

@@ -1,4 +1,4 @@
-"""Which engine is chosen on this machine."""
+"""Engine selection on this machine."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ood.errors import InvalidError, UnavailableError
 
 
 def has_ipvs():
-    """Tell whether this process may configure the kernel: its table alone does not tell that."""
+    """Return whether this process may configure IPVS; the table's presence is not enough."""
     try:
         KernelEngine(Clock()).close()
     except UnavailableError:
@@ -32,13 +32,13 @@ class ChoiceTests(TestCase):
         self.clock = MonotonicClock(reactor)
 
     def test_unknown(self):
-        """A wrong setting names the right ones."""
+        """The error for an unknown engine lists the valid ones."""
         with self.assertRaises(InvalidError) as caught:
             choose_engine("lvs", reactor, self.clock)
         self.assertIn("auto, ipvs, userspace", str(caught.exception))
 
     def test_auto(self):
-        """The kernel where it can be configured, else the relay; ipvs insists."""
+        """Without IPVS, ``auto`` falls back to the relay and ``ipvs`` fails."""
         engine, _ = choose_engine("auto", reactor, self.clock)
         self.addCleanup(engine.close)
         self.assertEqual(engine.name, "ipvs" if has_ipvs() else "userspace")
@@ -48,14 +48,14 @@ class ChoiceTests(TestCase):
             self.assertIn("balancerEngine", str(caught.exception))
 
     def test_makers(self):
-        """The makers are plugins that keep their contract."""
+        """Both engine makers are found as plugins and provide IEngineMaker."""
         makers = plugins(IEngineMaker)
         self.assertEqual(set(makers), {"ipvs", "userspace"})
         for maker in makers.values():
             verifyObject(IEngineMaker, maker)
 
     async def test_a_whole_service(self):
-        """What the composition root starts can be stopped, and leaves nothing behind."""
+        """The balancer from make_balancer starts and stops cleanly."""
         balancer = make_balancer(
             "userspace", reactor, self.clock, Path(self.mktemp()), lambda _: None, prober=None
         )

@@ -1,7 +1,7 @@
-"""The scenarios and the differential test, over both engines.
+"""The scenarios and the differential test, on both engines.
 
-The userspace engine is played natively; the kernel once in user-mode Linux,
-and every test reports its part of that run.
+The userspace engine runs natively and the kernel engine in user-mode Linux. Each runs once, and
+every test reports its own part of that run.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def kernel():
     try:
         done = runner.run([*COMMAND, "ipvs"], seconds=RUN_SECONDS)
     except runner.GuestFailed as error:
-        return json.dumps([{}, str(error)])  # once is enough: every test reports it
+        return json.dumps([{}, str(error)])  # cached, so every test reports it
     return results(done.output, done.errors)
 
 
@@ -50,9 +50,9 @@ PLAYS = {"ipvs": kernel, "userspace": userspace}
 
 @cache
 def played(kind):
-    """Return what came of an engine's scripts, which are played once a run.
+    """Return the results of an engine's scripts, which run once per test run.
 
-    While another process plays them, this one plays those of the other engine.
+    If another process is already running them, this process runs the other engine's meanwhile.
     """
     for one in (kind, *PLAYS):
         try:

@@ -1,4 +1,4 @@
-"""The real service over the kernel's engine: twistd in user-mode Linux."""
+"""The real service with the kernel engine: twistd in user-mode Linux."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ COMMAND = [sys.executable, "-m", "tests.integration.balancer.kernel_service"]
 
 class KernelServiceTests(SynchronousTestCase):
     def test_from_the_api_to_the_kernel(self):
-        """Services answer, a PUT is in the kernel's table, a restart leaves connections alone."""
+        """A PUT reaches the kernel's table, services answer, and connections survive a restart."""
         obstacle = runner.obstacle()
         if obstacle:
             raise SkipTest(obstacle)

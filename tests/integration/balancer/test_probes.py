@@ -46,7 +46,7 @@ class ProbeCase(TestCase):
                         client.sendall(answer)
 
         threading.Thread(target=run, daemon=True).start()
-        # shutdown wakes the thread that accepts; close alone would not
+        # shutdown() wakes the accepting thread; close() alone would not.
         self.addCleanup(listener.close)
         self.addCleanup(listener.shutdown, socket.SHUT_RDWR)
         return listener.getsockname()[1]
@@ -70,29 +70,29 @@ class ProbeCase(TestCase):
         )
 
     def closed_port(self):
-        return free_port()  # one of the kernel's own may become the probe's
+        return free_port()  # an ephemeral port could become the probe's source port
 
 
 class TcpProbeTests(ProbeCase):
     async def test_listening(self):
-        """Whoever accepts is alive, over IPv4 and IPv6."""
+        """A server that accepts connections is healthy, over IPv4 and IPv6."""
         self.assertIsNone(await self.probe(self.serve(None), type="tcp"))
         if has_ipv6():
             self.assertIsNone(await self.probe(self.serve(None, "::1"), "::1", type="tcp"))
 
     async def test_refusing(self):
-        """Whoever refuses is dead, and it is said why."""
+        """A refused connection fails the probe with that reason."""
         self.assertIn("refused", await self.probe(self.closed_port(), type="tcp"))
 
     async def test_another_port(self):
-        """A check can ask elsewhere than where the connections go."""
+        """A check can use a different port from the server's."""
         port = self.serve(None)
         self.assertIsNone(await self.probe(self.closed_port(), type="tcp", port=port))
 
 
 class HttpProbeTests(ProbeCase):
     async def test_good_status(self):
-        """The request is one that any server understands."""
+        """The probe sends a plain HTTP/1.1 GET with the configured path and host."""
         port = self.serve(b"HTTP/1.1 204 No Content\r\n\r\n")
         self.assertIsNone(await self.probe(port, type="http", path="/up", host="example.com"))
         (request,) = self.requests
@@ -112,7 +112,7 @@ class HttpProbeTests(ProbeCase):
         self.assertEqual(found, "it closed the connection without an answer")
 
     async def test_silence(self):
-        """A server that accepts and says nothing is dead when the time is up."""
+        """A server that accepts but never responds fails the probe at the timeout."""
         listener = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(listener.close)
         found = await self.probe(listener.getsockname()[1], type="http", timeout=0.2)
@@ -121,7 +121,7 @@ class HttpProbeTests(ProbeCase):
 
 class HttpsProbeTests(ProbeCase):
     async def test_https(self):
-        """TLS is spoken, whatever the certificate is; what speaks none is dead."""
+        """The probe accepts any certificate, but fails on a server that does not speak TLS."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         now = datetime.now(timezone.utc)
         context.load_cert_chain(*write_pair(Path(self.mktemp()), ["internal.example"], now))
@@ -134,7 +134,7 @@ class HttpsProbeTests(ProbeCase):
 
 class ExpectingProbeTests(ProbeCase):
     async def test_tcp(self):
-        """What is sent, and what an answer has to contain."""
+        """A TCP probe sends ``send`` and requires ``expect`` in the answer."""
         port = self.serve(b"+PONG\r\n")
         self.assertIsNone(await self.probe(port, type="tcp", send=r"PING\r\n", expect="PONG"))
         self.assertEqual(self.requests, [b"PING\r\n"])
@@ -142,7 +142,7 @@ class ExpectingProbeTests(ProbeCase):
         self.assertEqual(found, "it closed the connection without an answer")
 
     def datagrams(self, answer):
-        """Start a UDP server that answers each datagram with ``answer``, if that is something."""
+        """Start a UDP server that replies with ``answer``, or stays silent if it is empty."""
         sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         sock.bind(("127.0.0.1", 0))
 
@@ -168,7 +168,7 @@ class ExpectingProbeTests(ProbeCase):
         return address[1]
 
     async def test_udp(self):
-        """A server answers what it should; without a question only a refusal is a bad sign."""
+        """A UDP probe needs a matching answer; with nothing to send, only a refusal fails it."""
         port = self.datagrams(b"\x01\x02")
         self.assertIsNone(await self.probe(port, type="udp", send="x", expect=r"\x02"))
         found = await self.probe(port, type="udp", send="x", expect="no")
@@ -184,7 +184,7 @@ class ExpectingProbeTests(ProbeCase):
 
 class SilenceTests(ProbeCase):
     async def test_no_log(self):
-        """A probe every few seconds is nothing that a log should tell of."""
+        """Probes log nothing, since they run every few seconds."""
         logged = []
         globalLogPublisher.addObserver(logged.append)
         self.addCleanup(globalLogPublisher.removeObserver, logged.append)
@@ -204,12 +204,12 @@ class ScriptProbeTests(ProbeCase):
         self.assertIn("exited with status 3", await self.run_script("raise SystemExit(3)"))
 
     async def test_environment(self):
-        """The command learns which server it is to look at."""
+        """The script gets the server's port in its environment."""
         code = "import os; raise SystemExit(os.environ['OOD_SERVER_PORT'] != '8080')"
         self.assertIsNone(await self.run_script(code))
 
     async def test_hanging(self):
-        """A command that does not end is killed, and the server is dead."""
+        """A script that hangs is killed and fails the probe."""
         code = "import select; select.select([], [], [], 60)"
         found = await self.run_script(code, timeout=0.5)
         self.assertIn("took longer than 0.5 seconds", found)

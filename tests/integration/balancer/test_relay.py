@@ -1,4 +1,4 @@
-"""The relay's own duties over real sockets: bulk, half-closing, resets, leaving nothing behind."""
+"""The relay over real sockets: bulk transfer, half-close, resets and cleanup."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ IP_LOCAL_PORT_RANGE = 51
 
 
 def pattern(size):
-    """Return bytes whose loss, doubling or mixing shows in their digest."""
+    """Return pseudo-random bytes, so that loss, duplication or reordering is detected."""
     return hashlib.shake_128(b"pattern").digest(size)
 
 
@@ -103,10 +103,10 @@ class RelayCase(TestCase):
 
 
 def descriptors():
-    """Return what this process has open."""
+    """Return the targets of this process's open descriptors."""
     found = set()
     for number in os.listdir("/proc/self/fd"):
-        with contextlib.suppress(FileNotFoundError):  # the directory's own
+        with contextlib.suppress(FileNotFoundError):  # listdir's own descriptor
             found.add(os.readlink(f"/proc/self/fd/{number}"))
     return found
 
@@ -132,7 +132,7 @@ def receive_all(sock):
 
 class TcpTests(RelayCase):
     async def test_bulk_both_ways(self):
-        """Tens of megabytes in both directions at once arrive whole, by splice or not."""
+        """Tens of megabytes sent in both directions at once arrive intact."""
         client, server = await self.pair()
         sent = pattern(BULK_BYTES)
         work = [
@@ -149,7 +149,7 @@ class TcpTests(RelayCase):
         self.assertEqual((traffic.connections, traffic.bytes_in), (1, BULK_BYTES))
 
     async def test_a_slow_reader(self):
-        """A reader that stops holds the writer back, and nothing is lost."""
+        """A stalled reader applies back pressure to the writer, and no data is lost."""
         client, server = await self.pair()
         sent = pattern(BULK_BYTES)
         sending = deferToThread(send_all, server, sent)
@@ -160,13 +160,13 @@ class TcpTests(RelayCase):
         self.assertTrue(first + release_pipe == sent)
 
     async def test_a_slow_reader_without_splice(self):
-        """The same for a direction that is copied: what the sink did not take is kept."""
+        """Back pressure also loses no data when the relay copies instead of splicing."""
         self.patch(direction, "BULK_READS", 10**9)
         await self.test_a_slow_reader()
 
     async def test_a_client_that_speaks_first(self):
-        """Data that came before the server was reached is passed on."""
-        # in the reactor's thread, so that nothing is accepted before it was sent
+        """Data sent before the relay has connected to the server is forwarded."""
+        # Connect in the reactor's thread, so the relay can't accept before the data is sent.
         client = socket.create_connection(("127.0.0.1", self.front), SECONDS)
         self.addCleanup(client.close)
         client.sendall(b"early")
@@ -176,7 +176,7 @@ class TcpTests(RelayCase):
         self.assertEqual(await deferToThread(receive, server, 5), b"early")
 
     async def test_sizes_around_the_buffer(self):
-        """Pieces that just fill the buffer, or just do not, are passed on at once."""
+        """Writes at and around the buffer size are forwarded immediately."""
         client, server = await self.pair()
         for size in (1, BUFFER_BYTES - 1, BUFFER_BYTES, BUFFER_BYTES + 1, 3 * BUFFER_BYTES):
             data = pattern(size)
@@ -185,7 +185,7 @@ class TcpTests(RelayCase):
             self.assertTrue(got == data, size)
 
     async def test_half_closing(self):
-        """A client that has said everything still gets its answer."""
+        """A client that has shut down its sending side still gets the answer."""
         client, server = await self.pair()
         await deferToThread(send_all, client, b"question")
         self.assertEqual(await deferToThread(receive_all, server), b"question")
@@ -194,7 +194,7 @@ class TcpTests(RelayCase):
         await self.until(self.idle)
 
     async def test_resets(self):
-        """A reset of one side is a reset for the other one, even after it had ended."""
+        """A reset is propagated to the other side, even after a half-close."""
         for half in (False, True):
             client, server = await self.pair()
             if half:
@@ -218,7 +218,7 @@ class TcpTests(RelayCase):
         await self.until(self.idle)
 
     async def test_the_next_server(self):
-        """A client whose server refuses gets the next one, and notices nothing."""
+        """If a server refuses, the relay transparently tries the next one."""
         dead = [{"host": "127.0.0.1", "port": self.port(), "forwarder": "m"} for _ in range(2)]
         live = {"host": "127.0.0.1", "port": self.listener.getsockname()[1], "forwarder": "m"}
         for fields in ({}, {"persistence": 300}):
@@ -229,11 +229,11 @@ class TcpTests(RelayCase):
                 self.assertEqual(await deferToThread(receive, server, 5), b"first")
 
     async def test_a_server_that_does_not_answer(self):
-        """A client is not left waiting for one: when its time is up, the next one is tried."""
+        """If connecting to a server times out, the relay tries the next one."""
         self.timeouts.connect_seconds = 0.1
         full = socket.create_server(("127.0.0.1", self.port()), backlog=0)
         self.addCleanup(full.close)
-        for _ in range(2):  # the kernel answers no more of them
+        for _ in range(2):  # fill the backlog, so the kernel ignores further SYNs
             client = socket.socket()
             client.setblocking(False)
             client.connect_ex(full.getsockname())
@@ -247,7 +247,7 @@ class TcpTests(RelayCase):
             self.assertEqual(await deferToThread(receive, server, 5), b"first")
 
     async def test_proxy_protocol(self):
-        """The server learns who its client is, before the client's first byte."""
+        """The server receives the client's address ahead of the client's first byte."""
         for version in (1, 2):
             await self.run_service(proxy_protocol=version)
             client, server = await self.pair()
@@ -260,14 +260,14 @@ class TcpTests(RelayCase):
             self.assertEqual(data[header.length :], b"GET /")
 
     async def test_idle_connections_end(self):
-        """Nothing either way for the time-out, and the connection is over."""
+        """A connection that is idle in both directions is reset after the timeout."""
         self.timeouts.tcp_seconds = 0.1
         client, _ = await self.pair()
         with self.assertRaises(ConnectionResetError):
             await deferToThread(client.recv, 1)
 
     async def test_a_removed_server(self):
-        """Whose time is up is cut off; the service goes on listening."""
+        """Removing a server resets its connections, and the service keeps listening."""
         client, _ = await self.pair()
         key = virtual_key(self.services[0])
         await self.engine.execute([RemoveServer(key, server_key(self.services[0].servers[0]))])
@@ -277,18 +277,18 @@ class TcpTests(RelayCase):
         await self.pair()
 
     async def test_out_of_descriptors(self):
-        """Clients wait while there are none, the log says so, and they are served afterwards."""
+        """When descriptors run out, the relay logs it and serves waiting clients later."""
         self.patch(relay_tcp, "REPORT_SECONDS", 0)
         await self.engine.execute([RemoveService(virtual_key(self.services[0]))])
         await self.run_service()
-        await self.pair()  # from here on the reactor has all of its own
+        await self.pair()  # warm up, so the reactor has opened all its own descriptors
         _, most = limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
 
         async def logged():
             return any("raise the limit of open files" in formatEvent(one) for one in events)
 
-        for left in (0, 1):  # none for the client, or for the client but not for its server
+        for left in (0, 1):  # no descriptor for the client, then none for its server
             client = socket.create_connection(("127.0.0.1", self.front), SECONDS)
             self.addCleanup(client.close)
             resource.setrlimit(resource.RLIMIT_NOFILE, (client.fileno() + 1 + left, most))
@@ -301,13 +301,13 @@ class TcpTests(RelayCase):
             server.close()
 
     async def test_no_server(self):
-        """A client whom nobody can take is reset."""
+        """A client is reset if no server is available."""
         await self.run_service(servers=[])
         with self.assertRaises(ConnectionResetError):
             await deferToThread(self.ask)
 
     async def test_a_loop(self):
-        """A service that is its own server passes each connection on once."""
+        """A service that is its own server forwards each connection only once."""
         for count, host in enumerate(("127.0.0.1", "0.0.0.0"), 1):
             await self.run_service(servers=[{"host": host, "port": self.front, "forwarder": "r"}])
             with self.assertRaises(ConnectionResetError):
@@ -332,15 +332,15 @@ class TcpTests(RelayCase):
         self.assertEqual((await self.carried()).traffic.connections, 3)
 
     async def test_nothing_is_left(self):
-        """Closed engines and removed services hold no descriptor."""
-        await self.pair()  # from here on the reactor has all of its own
+        """Removing a service closes all its descriptors."""
+        await self.pair()  # warm up, so the reactor has opened all its own descriptors
         with_it = descriptors()
         await self.engine.execute([RemoveService(virtual_key(self.services[0]))])
         without = descriptors()
         self.assertEqual((len(with_it - without), without - with_it), (3, set()))
 
     async def test_an_address_that_is_taken(self):
-        """The step fails with what to do about it; the others are done."""
+        """Binding a taken or non-local address fails with a hint."""
         taken = self.listener.getsockname()[1]
         foreign = read_services([{"host": "127.0.0.1", "port": taken}])
         away = read_services([{"host": "192.0.2.1", "port": self.port()}])
@@ -374,7 +374,7 @@ class UdpTests(RelayCase):
         return address
 
     async def test_datagrams(self):
-        """Of any size, each as a whole, and a flow keeps its way."""
+        """Datagrams of any size arrive whole, and each flow keeps its own source port."""
         await self.run_service(type="udp")
         client = self.client()
         ways = {await self.exchange(client, pattern(size)) for size in (0, 1, 1400, 60000)}
@@ -382,7 +382,7 @@ class UdpTests(RelayCase):
         self.assertNotIn(await self.exchange(self.client(), b"other"), ways)
 
     async def test_a_loop(self):
-        """A service that is its own server passes each datagram on once."""
+        """A service that is its own server forwards each datagram only once."""
         itself = {"host": "127.0.0.1", "port": self.front, "forwarder": "r"}
         await self.run_service(type="udp", servers=[itself])
         self.client().send(b"x")
@@ -395,7 +395,7 @@ class UdpTests(RelayCase):
         self.assertEqual((await self.carried()).traffic.connections, 1)
 
     async def test_flows_expire(self):
-        """A flow without datagrams is over and no longer counted."""
+        """An idle flow expires and is no longer counted."""
         await self.run_service(type="udp")
         await self.exchange(self.client(), b"x")
         self.timeouts.udp_seconds = 0.1
@@ -407,7 +407,7 @@ class UdpTests(RelayCase):
         await self.until(over)
 
     async def test_one_packet(self):
-        """Every datagram is scheduled by itself and leaves no connection behind."""
+        """With one-packet, each datagram is scheduled separately and leaves no connection."""
         await self.run_service(type="udp", flags=["one-packet"])
         client = self.client()
         for data in (b"one", b"two"):
@@ -417,7 +417,7 @@ class UdpTests(RelayCase):
         self.assertEqual((server.counts.inactive, actual.traffic.connections), (0, 2))
 
     async def test_a_server_that_refuses(self):
-        """Its ICMP errors do not disturb the relay."""
+        """ICMP errors from a closed server port do not break the relay."""
         await self.run_service(type="udp")
         client = self.client()
         address = self.server.getsockname()

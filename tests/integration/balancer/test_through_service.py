@@ -1,4 +1,4 @@
-"""The balancer through the real service: its API, its command, its life."""
+"""The balancer in the real service: API, CLI and restarts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SERVICES_OF_A_PUT = 40
 
 
 class Backend(socketserver.ThreadingTCPServer):
-    """Says its name to everybody who connects."""
+    """Sends its name to every client."""
 
     allow_reuse_address = True
     daemon_threads = True
@@ -47,7 +47,7 @@ class Backend(socketserver.ThreadingTCPServer):
 
 
 def said(port):
-    """Return what who answers on ``port`` says."""
+    """Connect to ``port`` and return everything the server sends."""
     with socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS) as sock:
         return sock.makefile("rb").read()
 
@@ -75,7 +75,7 @@ class Case(SynchronousTestCase):
         return (self.ood.home / "api-token").read_text().strip()
 
     def ask(self, method, path, body=None, **headers):
-        """Return status and value of the API's answer."""
+        """Return the status and decoded body of an API request."""
         request = urllib.request.Request(
             f"http://127.0.0.1:{self.ood.api_port}{path}",
             method=method,
@@ -102,7 +102,7 @@ class Case(SynchronousTestCase):
 
 class LifeTests(Case):
     def test_routes(self):
-        """Every route, in one service's life; a real client reaches the servers in turn."""
+        """Every route works, and a real client reaches the servers in turn."""
         one, two = (backend.server for backend in self.backends())
         one_id = f"127_0_0_1-{one['port']}"
         path = f"/services/{self.service_id}"
@@ -124,7 +124,7 @@ class LifeTests(Case):
         self.assertEqual(self.ask("GET", path), (404, {"error": "No Service Found"}))
 
     def test_tokens(self):
-        """Every way that clients show it; without it 401 and no word; OPTIONS needs none."""
+        """Tokens work in headers and queries; a wrong one gets a bare 401; OPTIONS needs none."""
         token = self.token()
         for header in ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN"):
             self.assertEqual(self.ask("GET", "/services", **{header: token}), (200, []))
@@ -136,7 +136,7 @@ class LifeTests(Case):
         self.assertEqual(self.ask("GET", "/services", **foreign)[0], 403)
 
     def test_refused_whole(self):
-        """What this engine can't do, or what another listens on, changes nothing."""
+        """An unsupported service or a port in use is rejected and changes nothing."""
         self.value("POST", "/services", self.service())
         wrong = self.service({"host": "127.0.0.1", "port": self.port, "forwarder": "g"})
         status, answer = self.ask("PUT", "/services", [wrong])
@@ -153,7 +153,7 @@ class LifeTests(Case):
         self.assertEqual([one["scheduler"] for one in self.value("GET", "/services")], ["rr"])
 
     def test_command_and_restart(self):
-        """What the command configured serves at once, and again after a restart of ood."""
+        """A service added with the CLI works immediately and after a restart."""
         for backend in self.backends():
             where = ("-O", "127.0.0.1", "-R", str(self.port))
             if backend.name == b"one":
@@ -172,7 +172,7 @@ class LifeTests(Case):
         self.assertEqual(self.ood.run("lb", "show-service").returncode, 2)
 
     def test_damaged(self):
-        """Damaged services keep ood from starting; it says every fault and touches nothing."""
+        """With invalid services in its configuration, ood lists every fault and won't start."""
         self.ood.stop()
         file = self.ood.home / "config.json"
         damaged = json.dumps({"services": [{"host": "x", "port": 0}]})
@@ -182,7 +182,7 @@ class LifeTests(Case):
             self.assertIn(key, str(error))
 
     def test_no_ipvs(self):
-        """Asked for a kernel's engine that is not there, ood says so and does not start."""
+        """If ``ipvs`` is unavailable, the API returns 503, and ood won't start with services."""
         if Path("/proc/net/ip_vs").exists() or has_ipvs():
             raise SkipTest("this kernel has IPVS")
         self.ood.stop()
@@ -197,7 +197,7 @@ class LifeTests(Case):
         self.assertIn("no IPVS", str(self.assertRaises(AssertionError, self.ood.start)))
 
     def test_limit(self):
-        """The service may have as many sockets as this user may allow it."""
+        """The service raises its open file limit to the hard limit."""
         limits = Path(f"/proc/{self.ood.pid}/limits").read_text()
         (line,) = (line for line in limits.splitlines() if line.startswith("Max open files"))
         _, soft, hard, _ = line.removeprefix("Max open").split()
@@ -210,10 +210,10 @@ require("http").createServer((_, res) => res.end("from the app")).listen(process
 
 
 class AppTests(Case):
-    """A server may be an app of ood."""
+    """An ood app as a balancer server."""
 
     def test_app(self):
-        """Clients of the service reach the app while it runs, and only then."""
+        """Clients reach the app only while it is running."""
         if shutil.which("node") is None:
             raise SkipTest("node is not installed")
         directory = self.ood.directory / "app"
@@ -237,7 +237,7 @@ class AppTests(Case):
             return response.read()
 
     def carried(self):
-        """Tell whether new connections go to the app now."""
+        """Return whether the app currently receives new connections."""
         path = f"/services/{self.service_id}/servers?statistics=true"
         return any(
             one["statistics"].get("applied") and one["statistics"]["weight_in_use"]
@@ -247,7 +247,7 @@ class AppTests(Case):
 
 class KillTests(Case):
     def versions(self):
-        """Two states that differ in each of many services."""
+        """Return two configurations that differ in every one of many services."""
         ports = free_ports(SERVICES_OF_A_PUT)
         return [
             [self.service(port=port, scheduler=scheduler) for port in ports]
@@ -255,7 +255,7 @@ class KillTests(Case):
         ]
 
     def test_killed_in_the_middle_of_changes(self):
-        """After kill -9 amid PUTs ood comes back with one of the states, in store and engine."""
+        """After kill -9 during PUTs, the store and the engine hold one complete version."""
         versions = self.versions()
         for _ in range(ROUNDS_OF_KILLING):
             self.value("PUT", "/services", versions[0])
@@ -266,7 +266,7 @@ class KillTests(Case):
             self.ood.kill()
             writer.join(ANSWER_SECONDS)
             self.ood.start()
-            # the killed one's announcement is still there, so that was no proof of life
+            # The killed service's announcement file remains, so start() may return too early.
             wait_until(self.answers, "the service is back")
             listed = self.value("GET", "/services?statistics=true")
             self.assertEqual(len(listed), SERVICES_OF_A_PUT)
