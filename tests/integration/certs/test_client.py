@@ -1,4 +1,4 @@
-"""The ACME client against pebble, a real CA that is strict and refuses nonces on purpose."""
+"""The ACME client against pebble, a strict test CA that deliberately rejects some nonces."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ BINDING = ("kid-1", "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkM
 
 
 class Answers:
-    """What the edge would ask."""
+    """The challenge lookups that an edge would make."""
 
     def __init__(self, http: HttpResponder, tls: TlsResponder) -> None:
         self.http = http
@@ -41,7 +41,7 @@ class Answers:
 
 
 class PebbleCase(TestCase):
-    """One CA for each test."""
+    """Starts a fresh CA for each test."""
 
     if MISSING:
         skip = MISSING
@@ -78,7 +78,7 @@ class PebbleCase(TestCase):
         return DnsHookResponder(run_command, command, directory / "dns.json")
 
     async def gets(self, names: tuple[str, ...], responder: Any, client: AcmeClient | None = None):
-        """Get a certificate; check that it is one for the names, with its chain."""
+        """Obtain a certificate and check its names and chain."""
         key = new_key()
         chain = await (client or self.client()).issue(names, key, [responder])
         certificate, leaf = load_pair(key, b"".join(chain), "acme")
@@ -88,10 +88,10 @@ class PebbleCase(TestCase):
 
 
 class IssueTests(PebbleCase):
-    """Every way to prove a name leads to a certificate."""
+    """Issuance with each challenge type."""
 
     def test_http(self) -> Deferred[Any]:
-        """http-01; no token is left."""
+        """http-01 yields a certificate and leaves no token behind."""
 
         async def work() -> None:
             await self.gets(("shop.ood-test.com",), self.http)
@@ -100,7 +100,7 @@ class IssueTests(PebbleCase):
         return Deferred.fromCoroutine(work())
 
     def test_tls(self) -> Deferred[Any]:
-        """tls-alpn-01; no challenge is left."""
+        """tls-alpn-01 yields a certificate and leaves no challenge behind."""
 
         async def work() -> None:
             await self.gets(("shop.ood-test.com",), self.tls)
@@ -109,7 +109,7 @@ class IssueTests(PebbleCase):
         return Deferred.fromCoroutine(work())
 
     def test_dns(self) -> Deferred[Any]:
-        """dns-01 by the hook: a wildcard and its bare name at once; the records are removed."""
+        """dns-01 validates a wildcard and its base name together, then removes the records."""
 
         async def work() -> None:
             await self.gets(("ood-test.com", "*.ood-test.com"), self.hook())
@@ -120,12 +120,12 @@ class IssueTests(PebbleCase):
         return Deferred.fromCoroutine(work())
 
     def test_thirty(self) -> Deferred[Any]:
-        """Thirty names in one order."""
+        """One order can hold thirty names."""
         names = tuple(f"n{number}.ood-test.com" for number in range(30))
         return Deferred.fromCoroutine(self.gets(names, self.http))
 
     def test_account_is_found_again(self) -> Deferred[Any]:
-        """The same key leads to the same account; a CA that forgot it gets a new one."""
+        """The same key finds the same account, which is registered again if the CA forgot it."""
 
         async def work() -> None:
             key = AccountKey.load(AccountKey.generate().pem())
@@ -140,7 +140,7 @@ class IssueTests(PebbleCase):
         return Deferred.fromCoroutine(work())
 
     def test_revoked(self) -> Deferred[Any]:
-        """A certificate is revoked once; a second time the CA says that it is."""
+        """Revoking a certificate a second time fails with alreadyRevoked."""
 
         async def work() -> None:
             client = self.client()
@@ -154,12 +154,12 @@ class IssueTests(PebbleCase):
 
 
 class ChainTests(PebbleCase):
-    """A CA whose certificates lead to several roots."""
+    """A CA that offers chains to several roots."""
 
     environment = {"PEBBLE_ALTERNATE_ROOTS": "2", "PEBBLE_CHAIN_LENGTH": "2"}
 
     def test_preferred(self) -> Deferred[Any]:
-        """The chain to the named root is taken; where there is none, the CA's first one."""
+        """The client picks the chain to the preferred root, or else the CA's default."""
 
         async def work() -> None:
             roots = [certificate_name(self.ca.root(number)) for number in range(3)]
@@ -175,35 +175,34 @@ class ChainTests(PebbleCase):
 
 
 def certificate_name(pem: str) -> str:
-    """Return what a root is called."""
-    return top_issuer([pem.encode()])  # it signed itself
+    return top_issuer([pem.encode()])  # a root is self-signed
 
 
 class ContractTests(CaContract, PebbleCase):
-    """The contract that the CA in memory is held to, too."""
+    """Pebble satisfies the same contract as the in-memory CA."""
 
     def spoil(self, name: str) -> None:
         self.answers.spoiled = b"something else"
 
 
 class ManyNoncesTests(PebbleCase):
-    """Sixty of a hundred good nonces are refused."""
+    """The CA rejects 60% of valid nonces."""
 
     nonce_reject = 60
 
     def test_issue(self) -> Deferred[Any]:
-        """Ten names in one order come through."""
+        """An order for ten names still succeeds."""
         names = tuple(f"n{number}.ood-test.com" for number in range(10))
         return Deferred.fromCoroutine(self.gets(names, self.http))
 
 
 class BindingTests(PebbleCase):
-    """A CA that only knows its customers."""
+    """A CA that requires external account binding."""
 
     binding = BINDING
 
     def test_bound(self) -> Deferred[Any]:
-        """With the secret it works; without, or with a wrong one, the reason is said."""
+        """The right secret works; a missing or wrong one fails without leaking it."""
 
         async def work() -> None:
             client = self.client(binding=ExternalAccountBinding(*BINDING))
@@ -220,7 +219,7 @@ class BindingTests(PebbleCase):
         return Deferred.fromCoroutine(work())
 
     def test_bound_once(self) -> Deferred[Any]:
-        """The account outlives the secret, whether its URL is kept or only its key."""
+        """Once bound, the account works without the secret, from its URL or just its key."""
 
         async def work() -> None:
             key, kept = AccountKey.generate(), []

@@ -1,4 +1,4 @@
-"""Certificates of a cluster against pebble: one machine orders, all serve, any answers the CA."""
+"""Cluster certificates against pebble: one machine orders, any answers the CA, all serve."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SHOP = "shop.ood-test.com"
 
 
 class ClusterTests(TestCase):
-    """Three machines; the CA's questions come to the one that :attr:`asked` names."""
+    """Three machines; the CA's validation requests go to the one named by :attr:`asked`."""
 
     if MISSING:
         skip = MISSING
@@ -53,7 +53,7 @@ class ClusterTests(TestCase):
         return told(self.machines.parts[self.asked]).challenge(server_name)
 
     def begin(self, *names: str, domain: str = SHOP, **settings: Any) -> None:
-        """Start machines, the first one of which orders."""
+        """Start machines; the first one places the orders."""
         ca = {"acme_directory": self.ca.url, "acme_ca_file": str(self.ca.ca_file)}
         settings = {**ca, "acme_agree_tos": True, "acme_challenges": HTTP, **settings}
         for name in names:
@@ -69,12 +69,12 @@ class ClusterTests(TestCase):
         self.fail(f"{what}\n{self.machines.events}\n{self.ca.log.read_text()[-3000:]}")
 
     def served(self, name: str = SHOP) -> set[str]:
-        """Return the certificates that the machines show, "" for none."""
+        """Return the fingerprints that the machines serve, with "" for none."""
         found = [shown(part, name) for part in self.machines.parts.values()]
         return {one.fingerprint if one else "" for one in found}
 
     async def all_serve(self, name: str = SHOP) -> str:
-        """Return which certificate all machines serve, once they do."""
+        """Wait until all machines serve the same certificate; return its fingerprint."""
         await self.until(
             lambda: len(self.served(name)) == 1 and "" not in self.served(name),
             f"all machines serve {name}",
@@ -82,11 +82,11 @@ class ClusterTests(TestCase):
         return self.served(name).pop()
 
     def placed(self) -> int:
-        """Return how many orders the CA got."""
+        """Return the number of orders that the CA has received."""
         return len(re.findall(r"There are now \d+ orders in the db", self.ca.log.read_text()))
 
     def test_once(self) -> Deferred[None]:
-        """One machine orders, another one answers the CA, all of them serve the same."""
+        """One machine orders, another answers the CA, and all serve the same certificate."""
 
         async def work() -> None:
             self.begin(*NAMES)
@@ -102,7 +102,7 @@ class ClusterTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_tls(self) -> Deferred[None]:
-        """The same by tls-alpn-01."""
+        """A single order also suffices with tls-alpn-01."""
 
         async def work() -> None:
             self.begin(*NAMES, acme_challenges=TLS)
@@ -112,7 +112,7 @@ class ClusterTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_wildcard(self) -> Deferred[None]:
-        """The hook of the machine that orders sets the record."""
+        """The DNS hook runs only once for the whole cluster."""
 
         async def work() -> None:
             hook = tuple(self.ca.hook())
@@ -129,7 +129,7 @@ class ClusterTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def dies_at(self, key: str) -> Deferred[None]:
-        """Have the machine that orders die once all know of something."""
+        """Kill the ordering machine once it has shared ``key``; check that another takes over."""
 
         async def work() -> None:
             self.begin("one")
@@ -147,15 +147,15 @@ class ClusterTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_dies_with_order(self) -> Deferred[None]:
-        """A machine dies when it has placed an order: another one goes on with that."""
+        """If a machine dies after placing an order, another machine resumes that order."""
         return self.dies_at(f"files/orders/{SHOP}")
 
     def test_dies_with_answer(self) -> Deferred[None]:
-        """It dies when the CA could ask: another one goes on with its order."""
+        """If a machine dies after publishing the challenge, another resumes its order."""
         return self.dies_at("answers/")
 
     def test_renewed_from_anywhere(self) -> Deferred[None]:
-        """Whoever asks any machine for a new certificate gets it, and all serve it."""
+        """Any machine can renew or revoke a certificate, and all serve the new one."""
 
         async def work() -> None:
             self.begin(*NAMES)
@@ -169,7 +169,7 @@ class ClusterTests(TestCase):
         return Deferred.fromCoroutine(work())
 
     def test_refused_once(self) -> Deferred[None]:
-        """What a CA refuses is tried again by one machine, and all of them say why."""
+        """After one failed order, all machines report the same reason and retry time."""
 
         async def work() -> None:
             self.token = lambda *_: None  # type: ignore[method-assign]

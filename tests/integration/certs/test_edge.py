@@ -1,4 +1,4 @@
-"""The whole service: from ``ood start`` to HTTPS with a certificate, and over its death."""
+"""The whole service, from ``ood start`` to HTTPS with a certificate, including crashes."""
 
 from __future__ import annotations
 
@@ -29,14 +29,15 @@ PATIENCE_SECONDS = 60
 SHOP = "shop.ood-test.com"
 BLOG = "blog.ood-test.com"
 FIRST_ANSWERS, MORE_ANSWERS = 3, 1
-"""Pieces of the CA's answers that the service gets before it is killed: at first, and more with
-every life.  An order is some six of them, after as many others."""
+"""Chunks of CA responses that the service receives before it is killed: initially, and the
+increment per restart. An order takes about six, after about six for setup.
+"""
 
 
 def peer(port: int, name: str, authority: Path | None = None) -> str:
-    """Return the fingerprint of what is served for ``name``, over which a request is answered.
+    """Make an HTTPS request for ``name`` and return the certificate's fingerprint.
 
-    :param authority: who must have signed it; anybody if None.
+    :param authority: CA to verify against; None skips verification.
     """
     context = ssl.create_default_context(cafile=str(authority) if authority else None)
     if authority is None:
@@ -55,7 +56,7 @@ def peer(port: int, name: str, authority: Path | None = None) -> str:
 
 
 class EdgeCase(SynchronousTestCase):
-    """A service whose ports are those that the CA asks."""
+    """A service listening on the ports that the CA validates against."""
 
     if MISSING:
         skip = MISSING
@@ -109,7 +110,7 @@ class EdgeCase(SynchronousTestCase):
 
 
 class Cdn(BaseHTTPRequestHandler):
-    """Fetches everything from the site by HTTPS, with whatever certificate it has."""
+    """A CDN that fetches from the origin over HTTPS without verifying its certificate."""
 
     https_port = 0
 
@@ -141,7 +142,7 @@ class CdnTests(EdgeCase):
         Thread(target=cdn.serve_forever, daemon=True).start()
 
     def test_first_certificate(self) -> None:
-        """A name without a certificate has a self-signed one while the CA asks."""
+        """A name with no certificate gets a self-signed one during validation."""
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()
         self.until_valid(SHOP)
@@ -152,7 +153,7 @@ class HttpTests(EdgeCase):
     """http-01 through the edge."""
 
     def test_fresh_names(self) -> None:
-        """Names are served by HTTPS once the terms are accepted, a domain added later, too."""
+        """Names get HTTPS once the terms are accepted, including a domain added later."""
         self.service.add("shop", self.site, "--domain", SHOP)
         status = self.service.json("status", "shop")["certificate"]
         self.assertEqual(status["state"], "terms")
@@ -168,7 +169,7 @@ class HttpTests(EdgeCase):
         self.assertIn(SHOP, self.service.ood("status", "shop"))
 
     def test_one_bad_name(self) -> None:
-        """Of two names the CA can't look one up: the other is served, and status says why."""
+        """If one of two names does not resolve, the other is served and the status says why."""
         self.ca.spoil(BLOG)
         self.service.add("shop", self.site, "--domain", SHOP, "--domain", BLOG)
         self.agree()
@@ -181,7 +182,7 @@ class HttpTests(EdgeCase):
         self.assertIn(BLOG, self.service.run("status", "shop").stdout)
 
     def test_renewed_by_hand(self) -> None:
-        """ood cert renew puts another certificate in its place, without a restart."""
+        """``ood cert renew`` replaces the certificate without a restart."""
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()
         self.until_valid(SHOP)
@@ -194,7 +195,7 @@ class HttpTests(EdgeCase):
         self.assertIn("in use by shop", refused.stderr)
 
     def test_killed(self) -> None:
-        """Killed at every step of an order, it has the certificate in the end, and keeps it."""
+        """A service killed at every step of an order still obtains and keeps the certificate."""
         gate = Gate(self.ca.port)
         self.addCleanup(gate.stop)
         gate.let(FIRST_ANSWERS)
@@ -227,7 +228,7 @@ class TlsTests(EdgeCase):
     challenges = "tls-alpn-01"
 
     def test_fresh_name(self) -> None:
-        """A validation gets its own certificate, everybody else the real one."""
+        """The CA validates with the challenge certificate, and clients get the real one."""
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()
         self.until_valid(SHOP)
@@ -240,7 +241,7 @@ class WildcardTests(EdgeCase):
     challenges = "http-01,dns-01"
 
     def test_hook(self) -> None:
-        """A wildcard is had by the hook; any name below it is served."""
+        """A wildcard obtained through the DNS hook serves any name below it."""
         self.service.add("shop", self.site, "--domain", "*.ood-test.com")
         self.agree("acmeDnsHook", self.ca.hook()[0])
         self.until_valid("*.ood-test.com")
@@ -251,18 +252,18 @@ class WildcardTests(EdgeCase):
 
 
 class WithoutCaTests(EdgeCase):
-    """Certificates that no CA is asked for."""
+    """Certificates that do not come from an ACME CA."""
 
     def test_local(self) -> None:
-        """A name of this machine, signed by ood's own CA; what a browser checks holds."""
+        """A local name gets a certificate that verifies against ood's own CA."""
         self.service.add("shop", self.site)
-        with contextlib.suppress(ssl.SSLError):  # the first connection makes it
+        with contextlib.suppress(ssl.SSLError):  # the first connection creates it
             peer(self.service.https_port, "shop.localhost")
         authority = self.service.home / "certs" / "local" / "ca.pem"
         peer(self.service.https_port, "shop.localhost", authority)
 
     def test_own(self) -> None:
-        """Own files are served, swapped when they change, and refused with the reason."""
+        """User-supplied files are served and reloaded, and an expired pair is rejected."""
         self.service.add("shop", self.site, "--domain", SHOP)
         files = self.service.directory / "tls"
         cert, key = write_pair(files, [SHOP], wall_time())
@@ -283,7 +284,7 @@ class WithoutCaTests(EdgeCase):
         self.assertEqual(self.state(SHOP).get("source"), "acme")
 
     def test_no_keys(self) -> None:
-        """Neither answers nor the log hold a key, and no file is for others to read."""
+        """Keys appear in neither output nor log, and all certificate files are owner-only."""
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()
         self.until_valid(SHOP)

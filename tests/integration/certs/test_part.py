@@ -1,4 +1,4 @@
-"""The service's part against pebble: from a document to served certificates."""
+"""The certificates part against pebble, from the document to served certificates."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def document(domains: tuple[str, ...], **settings: Any) -> Document:
 
 
 class PartCase(TestCase):
-    """One CA, a directory, and parts that come and go."""
+    """One CA and one directory, shared by successive parts."""
 
     if MISSING:
         skip = MISSING
@@ -93,7 +93,7 @@ class PartCase(TestCase):
         self.fail(f"{what}: {json.dumps(statuses, indent=1)}\n{self.ca.log.read_text()[-3000:]}")
 
     async def served(self, name: str) -> Any:
-        """Wait for a certificate of the CA; a self-signed one is there while it asks."""
+        """Wait for a CA-issued certificate, ignoring the interim self-signed one."""
 
         def issued() -> Any:
             found = shown(self.part, name)
@@ -104,10 +104,10 @@ class PartCase(TestCase):
 
 
 class FreshTests(PartCase):
-    """Names get certificates by themselves."""
+    """Names get certificates automatically."""
 
     def test_http(self) -> Deferred[None]:
-        """http-01; the app's state, the list and the events show it, and no key."""
+        """Certificates from http-01 show in the app's state, list and events, without keys."""
 
         async def work() -> None:
             self.begin("shop.ood-test.com", "www.ood-test.com")
@@ -127,7 +127,7 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_tls(self) -> Deferred[None]:
-        """tls-alpn-01."""
+        """A certificate is obtained with tls-alpn-01."""
 
         async def work() -> None:
             self.begin("shop.ood-test.com", acme_challenges=TLS)
@@ -136,7 +136,7 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_wildcard(self) -> Deferred[None]:
-        """A wildcard by the hook, and the names that it covers are served."""
+        """A wildcard obtained through the DNS hook serves the names it covers."""
 
         async def work() -> None:
             hook = tuple(self.ca.hook())
@@ -150,7 +150,7 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_bad_name(self) -> Deferred[None]:
-        """One of two names can't be validated: the other one is served, the reason is said."""
+        """If one of two names fails validation, the other is served and the reason is shown."""
 
         async def work() -> None:
             self.begin("good.ood-test.com", "bad.ood-test.com", acme_challenges=("http-01",))
@@ -174,7 +174,7 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_account_binding(self) -> Deferred[None]:
-        """The secret comes from a file that only ood can read; otherwise the reason is said."""
+        """A binding secret that others can read is rejected; removing the setting recovers."""
         secret = self.directory / "secret"
 
         async def work() -> None:
@@ -192,7 +192,7 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_revoked(self) -> Deferred[None]:
-        """A certificate is replaced, then revoked: the CA says that it is."""
+        """Revoking replaces the certificate and its key, and revokes the old one at the CA."""
 
         async def work() -> None:
             self.begin("shop.ood-test.com")
@@ -212,7 +212,7 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_restart(self) -> Deferred[None]:
-        """After a restart it is served at once, without a CA; a CA that is gone is no matter."""
+        """After a restart the certificate is served immediately, even with the CA down."""
 
         async def work() -> None:
             self.begin("shop.ood-test.com")
@@ -229,12 +229,12 @@ class FreshTests(PartCase):
 
 
 class CustomerTests(PartCase):
-    """A CA that only serves its customers."""
+    """A CA that requires external account binding."""
 
     binding = ("kid-1", "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W")
 
     def test_bound(self) -> Deferred[None]:
-        """Without the account the reason is said; with it, the next try succeeds at once."""
+        """A missing binding is reported, and setting it triggers a successful retry."""
         secret = self.directory / "secret"
 
         async def work() -> None:
@@ -252,10 +252,8 @@ class CustomerTests(PartCase):
 
 
 class StopTests(PartCase):
-    """The part is stopped and begun anew at any moment."""
-
     def test_again_and_again(self) -> Deferred[None]:
-        """Stopped after each of many short moments, it has a certificate in the end."""
+        """Repeated restarts at varying points of an order still end with certificates."""
 
         async def work() -> None:
             for number in range(12):
@@ -277,7 +275,7 @@ class ManyTests(PartCase):
     nonce_reject = 60
 
     def test_many(self) -> Deferred[None]:
-        """More names than are ordered at once, one certificate each."""
+        """Every name gets its certificate, even with more names than are ordered at once."""
         names = [f"n{number}.ood-test.com" for number in range(13)]
 
         async def work() -> None:
@@ -289,10 +287,10 @@ class ManyTests(PartCase):
 
 
 class UnusedTests(TestCase):
-    """Nothing is loaded, and no CA is asked, where nothing is wanted."""
+    """Nothing is loaded and no CA is contacted unless a certificate is needed."""
 
     def test_nothing(self) -> None:
-        """Neither for local names, nor without the terms, nor with HTTPS off."""
+        """Nothing is created without accepted terms or with HTTPS off."""
         directory = Path(self.mktemp()).absolute()
         part = CertificatesPart(
             directory, reactor, MonotonicClock(reactor), root=False, run=run_command
@@ -313,7 +311,7 @@ class UnusedTests(TestCase):
         self.assertFalse(directory.exists())
 
     def test_local(self) -> None:
-        """A name of this machine has a certificate at the first handshake."""
+        """A local name gets its certificate at the first handshake."""
         directory = Path(self.mktemp()).absolute()
         part = CertificatesPart(
             directory, reactor, MonotonicClock(reactor), root=False, run=run_command

@@ -1,4 +1,4 @@
-"""Certificates that change and workers that are replaced, under HTTPS load: nobody notices."""
+"""Certificate changes and worker replacement under HTTPS load cause no client errors."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CHANGES = 2
 
 
 class UnderLoadTests(EdgeCase):
-    """Connections that are kept, HTTP/2 ones, and one for each request, each checked as TLS is."""
+    """Load from keep-alive, HTTP/2 and single-request TLS connections."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -27,7 +27,7 @@ class UnderLoadTests(EdgeCase):
         self.service.add("shop", self.site, "--domain", SHOP, "--instances", "2")
 
     def load(self, root: str | None = None) -> Load:
-        """Begin to ask; certificates must be signed by ``root``, if one is given."""
+        """Start the load, verifying certificates against ``root`` if given."""
         plain, http2 = (ssl.create_default_context(cadata=root) for _ in range(2))
         if root is None:
             for context in (plain, http2):
@@ -38,20 +38,20 @@ class UnderLoadTests(EdgeCase):
         return load
 
     def nobody_noticed(self, load: Load, certificates: list[str]) -> None:
-        """Look that all was answered, on connections that stayed, by just these certificates."""
+        """Check that no request failed, no connection closed, and only these were served."""
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
         self.assertEqual(load.seen, set(certificates))
         self.assertGreater(load.requests, (KEPT + SHORT + HTTP2) * len(certificates))
 
     def shown(self, load: Load, certificate: str) -> None:
-        """Wait until a new connection is shown ``certificate``."""
+        """Wait until a new connection receives ``certificate``."""
         wait_until(lambda: load.failures or certificate in load.seen, "a new one", PATIENCE_SECONDS)
 
     def current(self) -> str:
         return str(self.state(SHOP)["fingerprint"])
 
     def test_renewals(self) -> None:
-        """The CA's certificates are renewed by themselves and while workers are replaced."""
+        """Renewals disturb no client, whether alone or during a worker restart."""
         self.agree()
         self.until_valid(SHOP)
         certificates = [self.current()]
@@ -74,7 +74,7 @@ class UnderLoadTests(EdgeCase):
         self.nobody_noticed(load, certificates)
 
     def test_own_files(self) -> None:
-        """Own certificates are swapped as their files change; workers are replaced meanwhile."""
+        """Replacing the certificate files while workers restart disturbs no client."""
         made = [
             write_pair(self.service.directory / f"tls{number}", [SHOP], wall_time())
             for number in range(1 + CHANGES)
