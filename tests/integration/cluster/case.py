@@ -1,4 +1,4 @@
-"""What the tests of several machines have in common: the machines, a site, and its visitors."""
+"""Shared fixtures for multi-machine tests: the machines, a site and its visitors."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from tests.support.machines import Machines, why_not
 
 SITE = "require('http').createServer((q, s) => s.end('hello')).listen(process.env.PORT)"
 PAUSE_SECONDS = 0.02
-"""Between two requests of a visitor: six of them are no test of how much a machine can take."""
+"""Pause between a visitor's requests, so that six visitors do not become a load test."""
 
 
 class Visitor:
-    """Somebody outside who asks an address for a site all the time.
+    """An external client that requests a site continuously.
 
-    :param keeps: whether that is on one connection while it lasts; else each time on a new one.
-    :ivar texts: what was answered.
-    :ivar failures: what went wrong.
-    :ivar connections: how many it took.
+    :param keeps: reuse one connection while it lasts, instead of one per request.
+    :ivar texts: bodies of successful responses.
+    :ivar failures: errors and unsuccessful responses.
+    :ivar connections: number of connections opened.
     """
 
     def __init__(self, machines: Machines, address: str, host: str, *, keeps: bool) -> None:
@@ -62,14 +62,15 @@ class Visitor:
 
 
 TURNS = 3
-"""Days in which a complete run has had every test: these are the longest of all."""
+"""These are the slowest tests, so complete runs rotate through them over this many days."""
 
 
 class MachinesCase(TestCase):
-    """Machines in a network of their own, on which no ood is started.
+    """Machines in a private network, with ood not yet started.
 
-    :cvar programs: what they need beside ood.
-    :cvar turn: the day on which a complete run has this test; None: each.
+    :cvar programs: programs needed besides ood.
+    :cvar turn: day of the rotation on which a complete run includes this test; None means every
+        day.
     """
 
     turn: int | None = None
@@ -93,14 +94,14 @@ class MachinesCase(TestCase):
         return visitor
 
     def assertPleased(self, visitor: Visitor) -> None:
-        """See that somebody got answers, and nothing else."""
+        """Stop the visitor and check that it got responses and no failures."""
         visitor.leave()
         self.assertEqual(visitor.failures, [])
         self.assertTrue(visitor.texts)
 
 
 class ClusterCase(MachinesCase):
-    """Three machines that are one cluster."""
+    """Three machines that already form a cluster."""
 
     def setUp(self) -> None:
         super().setUp()

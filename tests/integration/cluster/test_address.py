@@ -1,4 +1,4 @@
-"""An address that floats, with real keepalived: who asks there finds the site, whatever fails."""
+"""A floating address with real keepalived: the site stays reachable through failures."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from tests.support.vrrp import ADDRESS, FloatingName, has_address
 
 BALANCED_PORT = 8000
 ANSWER_SECONDS = 5
-"""How long somebody waits before they ask again: a machine that dies answers nobody any more."""
+"""Client timeout before retrying, since a dead machine never answers."""
 HOUR_MS = 3_600_000
-"""Visitors believe for so long what they have heard last of an address."""
+"""Lifetime of the client's ARP cache entries."""
 PID_FILE = "cluster/keepalived/keepalived.pid"
 
 
@@ -32,28 +32,28 @@ class AddressTests(ClusterCase):
         first.ood("config", "--app", "shop", "--set", "machines", ",".join(self.names))
 
     def having(self) -> set[str]:
-        """Return the machines whose kernel has the address, whatever runs there."""
+        """Return the machines whose kernel has the address, whether or not ood runs there."""
         return {name for name, machine in self.machines.items() if has_address(machine, ADDRESS)}
 
     def holder(self) -> Machine:
-        """Return the machine that has the address, once just one has it."""
+        """Wait until exactly one machine has the address, and return that machine."""
         wait_until(lambda: len(self.having()) == 1, "one machine has the address")
         return self.machines[next(iter(self.having()))]
 
     def kept_visitor(self, address: str) -> Visitor:
-        """Have somebody who stays on one connection."""
+        """Start a visitor that stays on one connection."""
         visitor = self.visit(address, keeps=True)
         wait_until(lambda: visitor.texts, f"{address} answers")
         return visitor
 
     def assertMoves(self, holder: Machine) -> None:
-        """Wait until somebody else has the address, and visitors find the site there."""
+        """Wait until the address has moved to another machine and the site answers there."""
         wait_until(lambda: self.having() - {holder.name}, f"others than {holder.name} have it")
         wait_until(self.answers, "visitors find the site again")
         wait_until(lambda: not has_address(holder, ADDRESS), f"{holder.name} has it no more")
 
     def answers(self, port: int = 80) -> bool:
-        """Tell whether a new visitor finds the site on the address."""
+        """Return whether a new connection to the address reaches the site."""
         client = HTTPConnection(ADDRESS, port, timeout=ANSWER_SECONDS)
         with self.machines.client.network(), closing(client):
             try:
@@ -63,13 +63,13 @@ class AddressTests(ClusterCase):
                 return False
 
     def renew(self, machine: Machine) -> None:
-        """Have ood be loaded anew while everything goes on."""
+        """Upgrade ood in place and wait until the new service has taken over."""
         begun = machine.log().count("is ready: HTTP")
         machine.api("/renew", "POST")
         wait_until(lambda: machine.log().count("is ready: HTTP") > begun, "it took over")
 
     def without_keepalived(self, machine: Machine) -> None:
-        """Have keepalived end on a machine as soon as it is started."""
+        """Restart a machine with a keepalived that exits immediately."""
         machine.stop()
         programs = machine.directory / "programs"
         programs.mkdir()
@@ -78,7 +78,7 @@ class AddressTests(ClusterCase):
         machine.start()
 
     def test_address(self) -> None:
-        """It leaves a machine that dies, whose ood dies, stops or leaves, and no other one."""
+        """The address moves if its machine dies or leaves, or ood stops; not on an upgrade."""
         status = self.machines["server1"].json("cluster", "address", ADDRESS)
         (shown,) = status["addresses"]
         self.assertEqual(shown["machines"], [self.holder().name])
@@ -131,16 +131,16 @@ class AddressTests(ClusterCase):
 
 
 class HealedSplitTests(MachinesCase):
-    """Two machines that could not see each other both had the address."""
+    """Both machines held the address during a network partition."""
 
     names = ("server1", "server2")
     programs = ("keepalived",)
 
     def test_visitors(self) -> None:
-        """Visitors who know the one that gives it up are led to the other."""
+        """After healing, clients that cached the losing machine are directed to the winner."""
         reachable = "/proc/sys/net/ipv4/neigh/eth0/base_reachable_time_ms"
         self.machines.client.shell("sh", "-c", f"echo {HOUR_MS} >{reachable}")
-        once = "    vrrp_garp_master_delay 0\n    script_user"  # not again after some seconds
+        once = "    vrrp_garp_master_delay 0\n    script_user"  # no delayed second GARP
         floating = FloatingName(self.machines, ("    script_user", once))
         wait_until(lambda: floating.answering() == "server1", "the first machine has it")
         self.machines.part(*({name} for name in self.names))
@@ -149,6 +149,6 @@ class HealedSplitTests(MachinesCase):
         entry = (ADDRESS, "dev", "eth0", "lladdr", link.split("link/ether ")[1].split()[0])
         self.machines.client.shell("ip", "neighbour", "replace", *entry, "nud", "reachable")
         self.machines.heal()
-        self.machines.lose("server2", "server1")  # whose messages would have it speak up at once
+        self.machines.lose("server2", "server1")  # its adverts would trigger an immediate GARP
         wait_until(lambda: floating.having() == {"server1"}, "one gives it up")
         wait_until(lambda: floating.answering() == "server1", "visitors know it")

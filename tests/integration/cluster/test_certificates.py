@@ -1,4 +1,4 @@
-"""Certificates of a cluster on real machines: one orders, and each serves and answers the CA."""
+"""Cluster certificates on real machines: one orders, and any serves and answers the CA."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ PORT, MANAGE_PORT, DNS_PORT, DNS_MANAGE_PORT = range(14000, 14004)
 
 
 class Ca:
-    """pebble on the machine outside.
+    """Pebble, running on the external client machine.
 
-    :param asked: the address to which its name server sends it for every name.
+    :param asked: the address that its DNS server returns for every name.
     """
 
     def __init__(self, machines: Machines, asked: str) -> None:
@@ -59,18 +59,18 @@ class Ca:
                 )
 
     def orders(self) -> int:
-        """Return how many were placed."""
+        """Return the number of orders placed."""
         return len(re.findall(r"There are now \d+ orders in the db", self._log.read_text()))
 
 
 class CertificateTests(MachinesCase):
-    """Three machines, and a CA that asks the last one."""
+    """Three machines, and a CA that validates against the last one."""
 
     turn = 2
     programs = ("etcd", "pebble")
 
     def shown(self, machine: Machine) -> bytes:
-        """Return the certificate that a machine shows visitors of the site; empty if none."""
+        """Return the certificate that a machine serves for the site, or b"" if none."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         with self.machines.client.network():
@@ -84,7 +84,7 @@ class CertificateTests(MachinesCase):
                 return b""
 
     def all_show(self, *machines: Machine, but: bytes = b"") -> bytes:
-        """Return the certificate that all of these machines show, once it is another one."""
+        """Wait until the machines serve one certificate other than ``but``, and return it."""
 
         def same() -> bool:
             found = {self.shown(machine) for machine in machines}
@@ -94,7 +94,7 @@ class CertificateTests(MachinesCase):
         return self.shown(machines[0])
 
     def test_certificates(self) -> None:
-        """One order for all; a machine that dies is missed by nobody, and catches up."""
+        """One order serves all; renewal works with a machine down, which then catches up."""
         first, second, last = self.machines.values()
         ca = Ca(self.machines, last.address)
         self.machines.start()

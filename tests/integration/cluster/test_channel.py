@@ -1,4 +1,4 @@
-"""A machine that may no longer talk to the others."""
+"""A removed machine loses access to the others."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ try:
 except (ssl.SSLError, ConnectionError):
     pass
 """
-"""Asks another machine with the certificate of the one that it runs on."""
+"""Sends a request to another machine, using the local machine's certificate."""
 API, ETCD = ("2017", "/api/v1/apps"), ("2018", "/health")
 
 
 def ask(machine: Machine, other: Machine, port: str, path: str) -> str:
-    """Return the status that ``machine`` gets; empty if it gets no answer."""
+    """Return the HTTP status that ``machine`` gets from ``other``, or "" if refused."""
     return machine.shell(sys.executable, "-c", ASK, other.address, port, path).strip()
 
 
 class RemovedTests(ClusterCase):
-    """A machine that was removed while nobody could reach it, and comes back."""
+    """A machine is removed while partitioned, and then reconnects."""
 
     turn = 0
 
     def test_removed(self) -> None:
-        """It still has its certificate, and believes to be a member; nobody else does."""
+        """The machine still has its certificate, but both the API and etcd refuse it."""
         machines = self.machines
         one, two, three = machines.values()
         for place in (API, ETCD):

@@ -27,20 +27,20 @@ SCHEMA = 'datasource db { provider = "postgresql" url = env("DATABASE_URL") }'
 
 
 LONG = "" if os.environ.get("OOD_CLUSTER_DATABASE") else "OOD_CLUSTER_DATABASE is not set"
-"""It takes half a minute; tests.cluster.features has the same without processes."""
+"""Opt-in because it takes 30 s; tests.cluster.features covers the same without processes."""
 
 
 class DatabaseTests(ClusterCase):
     skip = NO_POSTGRES or LONG or None
 
     def sql(self, machine: Machine, text: str) -> tuple[int, list[str]]:
-        """Return what a site's worker on a machine gets from its database."""
+        """Run SQL through the site's worker on a machine; return status and result."""
         with self.machines.client.network(), Client(80, "wiki", machine.address) as client:
             answer = client.ask("/" + text.replace(" ", "%20"))
             return answer.status, json.loads(answer.body)
 
     def test_database(self) -> None:
-        """Workers on all machines use it; while its machine is off, the others say so."""
+        """Workers on any machine use the database, and report it while its machine is down."""
         one, two, _ = self.machines.values()
         source = one.directory / "source"
         source.mkdir()

@@ -1,4 +1,4 @@
-"""Machines that come into a cluster and go, as their administrator has them do it."""
+"""Machines joining and leaving a cluster through the administrator's commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class LifeTests(MachinesCase):
     """From one machine to three, and back."""
 
     def test_life(self) -> None:
-        """Two join at once, the first one leaves and is back, one dies, and the witness leaves."""
+        """The site stays up through concurrent joins, a leave and rejoin, and a machine's death."""
         one, two, three = self.machines.values()
         one.start()
         one.add_script("shop", SITE)
@@ -49,11 +49,11 @@ class LifeTests(MachinesCase):
 
         three.ood("cluster", "leave")
         wait_until(partial(one.sees, "server1"), "one is left")
-        self.assertEqual(three.json("status")["apps"], [])  # as a witness it had none
+        self.assertEqual(three.json("status")["apps"], [])  # a witness has no apps
         self.assertPleased(visitor)
 
     def renew(self, machine: Machine) -> None:
-        """Update ood on a machine as ``ood install`` does; its etcd goes on."""
+        """Upgrade ood on a machine as ``ood install`` does; its etcd keeps running."""
         pid = (machine.home / "cluster/etcd/pid").read_text()
         announced = machine.home / "run/api.json"
         before = announced.stat().st_mtime_ns
@@ -66,21 +66,21 @@ class LifeTests(MachinesCase):
 
 
 class JoinTests(MachinesCase):
-    """A machine that can't join at first."""
+    """A machine whose first attempts to join fail."""
 
     turn = 1
     names = ("server1", "server2")
 
     def test_join_again(self) -> None:
-        """It leaves both machines as they were, and the same token is still good.
+        """A failed join leaves both machines unchanged and the token valid.
 
-        What the machine then brings along goes with it when it leaves, without an interruption.
+        The apps that the machine then brings along leave with it again, without interruption.
         """
         one, two = self.machines.values()
         one.start()
         two.start()
         one.add_script("shop", SITE, "--port", "3001")
-        two.add_script("blog", SITE, "--port", "3001")  # as ood chooses by itself
+        two.add_script("blog", SITE, "--port", "3001")  # the port ood would choose
         one.ood("cluster", "create")
         token = one.json("cluster", "invite")["token"]
         join = ("cluster", "join", "server1", "--token", token)
@@ -108,12 +108,10 @@ class JoinTests(MachinesCase):
 
 
 class CutOffTests(MachinesCase):
-    """A machine whose service dies at a bad moment."""
-
     names = ("server1",)
 
     def test_cut_off(self) -> None:
-        """A service that dies while it makes a cluster stands alone, and can make one then."""
+        """A service killed during ``cluster create`` restarts standalone and can try again."""
         one = self.machines["server1"]
         programs = one.directory / "programs"
         programs.mkdir()
@@ -138,12 +136,12 @@ class CutOffTests(MachinesCase):
 
 
 class MajorityLostTests(MachinesCase):
-    """Two machines of three are gone for good."""
+    """Two of three machines are lost permanently."""
 
     turn = 0
 
     def test_majority_lost(self) -> None:
-        """A machine that is left goes on, and a backup makes a cluster of another one."""
+        """The survivor keeps serving, and a backup can start a new cluster on another machine."""
         self.machines.start()
         one, two, three = self.machines.values()
         one.add_script("shop", SITE)

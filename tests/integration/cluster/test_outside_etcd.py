@@ -1,4 +1,4 @@
-"""A cluster with an etcd that somebody else runs."""
+"""A cluster that uses an externally managed etcd."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from tests.support.ood import wait_until
 
 
 class OutsideEtcdTests(MachinesCase):
-    """It has a machine of its own, and certificates of its own CA."""
+    """etcd runs on its own machine, with certificates from its own CA."""
 
     turn = 2
     names = ("server1", "server2", "etcd1")
 
     def test_outside_etcd(self) -> None:
-        """Machines come and go, and that etcd is none of their business."""
+        """Machines join and leave without running an etcd of their own."""
         one, two, etcd = self.machines.values()
         files = etcd.directory / "etcd"
         Identity.establish(files, etcd.name, etcd.address)
@@ -33,13 +33,13 @@ class OutsideEtcdTests(MachinesCase):
         )
         with (etcd.directory / "log").open("wb") as log:
             process = etcd.popen("etcd", *options, stdout=log, stderr=log)
-        self.addCleanup(process.wait)  # it ends with its machine
+        self.addCleanup(process.wait)  # etcd exits with its machine
         self.addCleanup(etcd.kill)
         one.start()
         two.start()
 
         create = ("cluster", "create", "--etcd", url)
-        self.assertIn("can't be used", one.run(*create).stderr)  # nobody knows that CA
+        self.assertIn("can't be used", one.run(*create).stderr)  # etcd's CA is not trusted
         self.assertFalse((one.home / "cluster").exists())
         one.ood(*create, "--etcd-ca", mine[0], "--etcd-cert", mine[1])
         two.join(one)

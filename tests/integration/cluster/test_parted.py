@@ -1,4 +1,4 @@
-"""What people change while the network between machines is cut, in every way."""
+"""Configuration changes during network partitions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class PartedTests(MachinesCase):
         return machine.ood("config", "--get", "acmeEmail").strip()
 
     def assertRefused(self, machine: Machine) -> None:
-        """A change is refused by the cause's name, soon, and what is served goes on."""
+        """Check that a change is promptly refused for lack of a majority and has no effect."""
         before, began = self.email(machine), time.monotonic()
         done = machine.run("config", "--set", "acmeEmail", "refused@a.example")
         self.assertLess(time.monotonic() - began, 10 * CHANGE_SECONDS)
@@ -50,7 +50,7 @@ class PartedTests(MachinesCase):
         )
         self.assertIn("first", self.email(one))
         one.kill_service()
-        one.start()  # without a majority it begins with what it knew
+        one.start()  # without a majority it starts from its last known state
         self.assertIn("first", self.email(one))
         self.assertRefused(one)
         self.machines.heal()

@@ -1,4 +1,4 @@
-"""Deployments over three machines, with visitors on each of them all the time."""
+"""Deployments across three machines under continuous traffic."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ HOW
 
 
 class ReleaseTests(ClusterCase):
-    """What one machine is told holds on all, or on none."""
+    """A deploy takes effect on all machines or on none."""
 
     turn = 1
 
@@ -34,7 +34,7 @@ class ReleaseTests(ClusterCase):
         (self.site / "server.js").write_text(SERVER.replace("TEXT", text).replace("HOW", how))
 
     def text(self, machine: Machine) -> str:
-        """Return what a machine answers to a visitor."""
+        """Return the site's response body from a machine."""
         with self.machines.client.network(), Client(80, HOST, machine.address) as client:
             return client.ask().body.decode()
 
@@ -42,12 +42,12 @@ class ReleaseTests(ClusterCase):
         return {self.text(machine) for machine in self.machines.values()}
 
     def visitors(self, *machines: Machine) -> list[Visitor]:
-        """Have two at each machine: one stays on a connection."""
+        """Start two visitors per machine, one of them on a persistent connection."""
         kinds = product(machines, (True, False))
         return [self.visit(one.address, HOST, keeps=keeps) for one, keeps in kinds]
 
     def check(self, visitors: list[Visitor], *texts: str) -> None:
-        """See that nobody noticed anything but other texts."""
+        """Check that the visitors saw exactly ``texts``, in order, and no failures."""
         for visitor in visitors:
             wait_until(lambda one=visitor: one.texts[-1:] == [texts[-1]], f"{texts[-1]} is seen")
             visitor.leave()
@@ -55,7 +55,7 @@ class ReleaseTests(ClusterCase):
             self.assertEqual([*dict.fromkeys(visitor.texts)], [*texts])
 
     def test_releases(self) -> None:
-        """A good one, one that fails on one machine, one that somebody misses, one that is left."""
+        """Deploys that succeed, fail on one machine, miss a machine, or lose their coordinator."""
         one, two, three = self.machines.values()
         self.write("first")
         one.ood("init", "shop", str(self.site), "--user", "nobody")

@@ -15,7 +15,7 @@ class RemovedTests(MachinesCase):
     programs = ("etcd", "etcdctl")
 
     def reads(self, machine: Machine, other: Machine) -> bool:
-        """Whether a machine can read what is in the etcd of another one."""
+        """Return whether ``machine`` can read from the etcd of ``other``."""
         own = machine.home / "cluster/machine.pem"
         command = machine.inside(
             "etcdctl",
@@ -31,7 +31,7 @@ class RemovedTests(MachinesCase):
         return done.returncode == 0
 
     def test_no_access(self) -> None:
-        """Even a certificate that it issues itself with the CA's key opens nothing any more."""
+        """A removed machine gets no access, even with a new certificate from its CA key."""
         self.machines.start()
         one, two, three = self.machines.values()
         one.add_script("shop", SITE)

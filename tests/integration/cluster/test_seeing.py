@@ -1,4 +1,4 @@
-"""Any machine of a cluster shows all of them, also while one hangs and another one is dead."""
+"""Any machine reports on the whole cluster, even while a machine hangs or is dead."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class SeeingTests(ClusterCase):
     """Commands on three machines that run the same app."""
 
     def row(self, machine: Machine) -> list[str]:
-        """Return how a machine shows the app: its state, then each machine's workers."""
+        """Return the app's status row on a machine: state, then workers per machine."""
         lines = machine.run("status").stdout.splitlines()
         return next(line.split()[1:5] for line in lines if line.startswith("shop "))
 
@@ -28,7 +28,7 @@ class SeeingTests(ClusterCase):
         return machine.run("status").stdout.partition("\n")[0]
 
     def follow(self, machine: Machine) -> Path:
-        """Follow the log of the app; return the file with what that tells."""
+        """Follow the app's log; return the file that receives the output."""
         told = Path(self.mktemp())
         with told.open("w") as file:
             process = machine.popen("ood", "log", "shop", "-f", stdout=file)
@@ -37,7 +37,7 @@ class SeeingTests(ClusterCase):
         return told
 
     def test_all_machines(self) -> None:
-        """From status to doctor: everything is there, and who is silent is named."""
+        """status, log, why and doctor cover all machines and name the unresponsive ones."""
         one, two, three = self.machines.values()
         one.add_script("shop", SITE)
         one.ood("config", "-a", "shop", "-s", "machines", "server1,server2,server3")

@@ -1,8 +1,8 @@
-"""Changes of the configuration while machines die and come back, checked for linearizability.
+"""Linearizability of configuration changes while machines die and restart.
 
-Each change puts a value of its own in place of the last one and notes which that was.  So those
-that took effect are a chain from the first value to the last: what was acknowledged has a place in
-it, what was refused has none, and each comes after all that had ended before it began.
+Each change writes a unique value and records the value it replaced, so the changes that took effect
+form a chain. Every acknowledged change must be in the chain, no refused change may be, and each
+must come after all changes that ended before it began.
 """
 
 import os
@@ -23,16 +23,16 @@ from tests.support.etcd import MISSING, Etcds, clock, patiently, run, until
 
 MACHINES = ("one", "two", "three")
 SECONDS = float(os.environ.get("OOD_TEST_STATE_SECONDS", "12"))
-"""How long machines are disturbed; longer runs see more."""
+"""Duration of fault injection; longer runs find more."""
 SEED = int(os.environ.get("OOD_TEST_SEED", "0")) or random.randrange(1, 1 << 30)
 
 
 @dataclass
 class Change:
-    """One that was tried.
+    """An attempted change.
 
-    :ivar before: the value that it found last.
-    :ivar done: whether it was acknowledged; None: nobody knows whether it took effect.
+    :ivar before: the value it replaced, as of its last attempt.
+    :ivar done: whether it was acknowledged; None if the outcome is unknown.
     """
 
     value: str
@@ -44,7 +44,7 @@ class Change:
 
 @dataclass
 class History:
-    """What machines did, and what each of them was told."""
+    """The changes attempted, and the values that each machine observed."""
 
     changes: dict[str, Change] = field(default_factory=dict)
     told: dict[str, list[str | None]] = field(default_factory=dict)
@@ -119,7 +119,7 @@ class Linearizability(TestCase):
                 self.stores[name] = self.open(name)
 
     async def disturb(self, end):
-        """Kill members and stop them for a while, sometimes so many that there is no majority."""
+        """Kill and pause members, sometimes enough of them to lose the majority."""
         while clock.seconds() < end:
             await deferLater(clock, self.random.random() * 2)
             hit = self.random.sample(MACHINES, self.random.choice((1, 1, 1, 2, 3)))
@@ -135,10 +135,10 @@ class Linearizability(TestCase):
             try:
                 os.kill(self.etcds.members[name].pid, number)
             except ProcessLookupError:
-                continue  # it is being started again
+                continue  # it is being restarted
 
     async def test_linearizable(self):
-        """Nothing acknowledged is lost, nothing refused is done, and there is one order."""
+        """No acknowledged change is lost, no refused one applied, and all agree on the order."""
         for store in self.stores.values():
             await patiently(lambda: store.update(unchanged))  # noqa: B023 - in this round
         end = clock.seconds() + SECONDS

@@ -1,4 +1,4 @@
-"""Visitors of a cluster, whichever machine they come to."""
+"""Visitors are served whichever cluster machine they connect to."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ require('http').createServer((request, response) => {
   });
 }).listen(process.env.PORT);
 """
-"""It tells on which machine it runs, how much it got, and from whom."""
+"""Responds with its host name, the request body's size and the client's address."""
 
 
 VISITORS = 4
 
 
 def answers(visitors: Sequence[Visitor]) -> Counter[str]:
-    """Return how often each machine has answered them."""
+    """Count the visitors' responses by machine."""
     return Counter(text.split()[0] for visitor in visitors for text in tuple(visitor.texts))
 
 
@@ -42,17 +42,15 @@ def runs_site(process: psutil.Process) -> bool:
 
 
 class VisitorsTests(ClusterCase):
-    """Three machines."""
-
     @contextmanager
     def connect(self, machine: str) -> Iterator[Client]:
-        """Have a connection from outside to a machine."""
+        """Open an external connection to a machine."""
         address = self.machines[machine].address
         with self.machines.client.network(), Client(80, "shop", address) as client:
             yield client
 
     def ask(self, machine: str, body: bytes | None = None, cookie: str = "") -> list[str]:
-        """Ask for the site on a machine; return what it says."""
+        """Request the site through a machine; return the words of the response."""
         with self.connect(machine) as client:
             answer = client.ask("/", body=body, headers={"Cookie": cookie} if cookie else {})
         return answer.body.decode().split()
@@ -61,7 +59,7 @@ class VisitorsTests(ClusterCase):
         self.machines["server1"].ood("config", "--app", "shop", "--set", key, value)
 
     def cookie(self, machine: str, cookies: dict[str, str]) -> bool:
-        """Come to a machine for the first time, and keep its cookie; tell whether it gave one."""
+        """Store the cookie from a first visit to a machine; return whether one was set."""
         with self.connect(machine) as client:
             given = client.ask("/").headers.get("Set-Cookie", "")
         cookies[machine] = given.partition(";")[0]
@@ -75,7 +73,7 @@ class VisitorsTests(ClusterCase):
         return [one for one in self.machines[machine].processes() if runs_site(one)]
 
     def test_visitors(self) -> None:
-        """They are served wherever they come, while workers die, and while a machine is lost."""
+        """Visitors are served through any machine, even as workers die or a machine is lost."""
         one, two, three = self.machines.values()
         one.add_script("shop", SITE)
         self.configure("machines", "server1,server2")
@@ -98,7 +96,7 @@ class VisitorsTests(ClusterCase):
             for name in self.machines:
                 self.assertEqual(self.ask(name, cookie=cookies[home])[0], home)
 
-        self.configure("handoff", "never")  # workers that die lose no requests then
+        self.configure("handoff", "never")  # so that dying workers lose no requests
         visitors = self.visitors(two)
         wait_until(lambda: answers(visitors)["server2"], "they are there")
         for worker in self.workers("server2"):
