@@ -1,4 +1,4 @@
-"""Clients that note what they asked and saw, for a judge of linearizability."""
+"""Clients that record their calls and results for the linearizability checker."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ def sleep(seconds: float) -> Deferred[None]:
 
 
 class Recorder:
-    """Several clients, working on a few keys until they are told to stop.
+    """Several clients that work on a few keys until stopped.
 
-    :ivar calls: everything that was asked, with its result.
+    :ivar calls: every call made, with its result.
     """
 
     def __init__(
@@ -53,7 +53,6 @@ class Recorder:
         self._working: list[Deferred[None]] = []
 
     def start(self) -> None:
-        """Let every client work."""
         self._working = [
             Deferred.fromCoroutine(self._work(number, client))
             for number, client in enumerate(self._clients)
@@ -82,7 +81,7 @@ class Recorder:
             end = time.monotonic_ns()
             self.done += 1
         except RaftError as error:
-            self.errors.append(str(error))  # unknown: it may have happened at any time
+            self.errors.append(str(error))  # outcome unknown: it may apply at any time
         self.calls.append(Call(operation, start, end, result))
 
     async def _ask(self, client: RaftClient, operation: RegisterOperation) -> Any:
@@ -94,9 +93,9 @@ class Recorder:
         return len(before or "")
 
     async def until_more(self, count: int, seconds: float) -> None:
-        """Return when ``count`` more calls were answered.
+        """Wait until ``count`` more calls have been answered.
 
-        :raises AssertionError: they were not, in that time.
+        :raises AssertionError: if that takes longer than ``seconds``.
         """
         goal, end = self.done + count, time.monotonic() + seconds
         while self.done < goal:
@@ -108,12 +107,12 @@ class Recorder:
             await sleep(0.02)
 
     async def stop(self) -> None:
-        """Stop; return when every client has ended."""
+        """Stop the clients and wait for them to finish."""
         self._stopping = True
         await gatherResults(self._working)
         for client in self._clients:
             await client.close()
 
     def problems(self) -> list[str]:
-        """Return the keys whose history no order explains."""
+        """Return the keys whose histories are not linearizable."""
         return violations(self.calls)

@@ -1,4 +1,4 @@
-"""Members as processes: started, killed, paused, cut off, and asked."""
+"""Raft members as processes that tests can start, kill and pause."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[3]
 SERVER = ROOT / "examples" / "raft-kv" / "server.py"
 CLUSTER = "kv"
 
-# Short, so that a test sees several elections; a loaded machine still holds it.
+# Short enough for a test to see several elections, long enough for a loaded machine.
 TICK_SECONDS = 0.03
 ELECTION_TICKS = 10
 
@@ -25,10 +25,10 @@ ELECTION_TICKS = 10
 class Processes:
     """A cluster of ``examples/raft-kv`` processes.
 
-    :param count: how many members.
-    :param hosts: their addresses; loopback if not given.
-    :param prefix: for each member, what its command is run by (``ip netns exec``).
-    :param options: more options of every server.
+    :param count: number of members.
+    :param hosts: their addresses; loopback by default.
+    :param prefix: command prefix for each member, such as ``ip netns exec``.
+    :param options: extra options for every server.
     """
 
     def __init__(
@@ -49,12 +49,12 @@ class Processes:
         }
         self._prefix = dict(zip(self.names, prefix or [[]] * count, strict=True))
         self.options = options if options is not None else ["--plaintext"]
-        self.peers: dict[str, str] | None = None  # the first members, if not all
+        self.peers: dict[str, str] | None = None  # the initial members, if not all
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         self._logs: list[IO[bytes]] = []
 
     def start(self, *names: str) -> None:
-        """Start members, all if none is named."""
+        """Start the named members, or all of them."""
         for name in names or self.names:
             command = [*self._prefix[name], sys.executable, str(SERVER), "--id", name]
             command += ["--cluster", CLUSTER, "--listen", self.addresses[name]]
@@ -70,11 +70,10 @@ class Processes:
             self._running[name] = subprocess.Popen(command, stdout=log, stderr=log, env=environ)
 
     def signal(self, name: str, number: int) -> None:
-        """Send a signal to a member."""
         self._running[name].send_signal(number)
 
     def kill(self, name: str) -> None:
-        """Kill a member; return when it is gone."""
+        """Kill a member and wait for it to exit."""
         self.signal(name, signal.SIGKILL)
         self._running.pop(name).wait()
 
@@ -83,7 +82,7 @@ class Processes:
         return self._running[name].poll()
 
     def log(self, name: str) -> str:
-        """Return what a member wrote."""
+        """Return a member's output."""
         return (self.directory / f"{name}.log").read_text(errors="replace")
 
     def stop(self) -> None:

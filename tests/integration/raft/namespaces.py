@@ -1,7 +1,7 @@
-"""A little network of its own for each member, to be cut as one likes.
+"""A network that tests can partition at will.
 
-Every member lives in a network namespace; their cables meet in a bridge in a
-namespace in the middle, and so does a cable of the test's own.
+Each member has its own network namespace. Veth pairs connect the members, and the test process, to
+a bridge in a hub namespace.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from random import Random
 
 
 class IpError(Exception):
-    """``ip`` refused."""
+    """An ``ip`` command failed."""
 
 
 def ip(*words: str) -> None:
     """Run ``ip``.
 
-    :raises IpError: with what it said.
+    :raises IpError: with its error output.
     """
     done = subprocess.run(["ip", *words], capture_output=True, check=False)
     if done.returncode:
@@ -29,7 +29,7 @@ def ip(*words: str) -> None:
 
 
 def why_not() -> str:
-    """Return why there can be no namespaces here, "" if there can."""
+    """Return why network namespaces are unavailable, or "" if they are available."""
     if os.geteuid() != 0:
         return "network namespaces need root"
     if shutil.which("ip") is None:
@@ -47,10 +47,10 @@ def why_not() -> str:
 
 
 class Network:
-    """Members' namespaces and the cables between them.
+    """The members' namespaces and the links between them.
 
     :ivar hosts: the members' addresses.
-    :ivar prefixes: what runs a command in each member's namespace.
+    :ivar prefixes: command prefix that enters each member's namespace.
     """
 
     def __init__(self, names: str) -> None:
@@ -62,9 +62,9 @@ class Network:
         self.prefixes = [["ip", "netns", "exec", self._space(name)] for name in names]
 
     def _take_net(self) -> str:
-        """Return a net that no other process that tests uses: 10.213.<random>.0/24.
+        """Reserve a 10.213.<random>.0/24 network that no other test process uses.
 
-        The name of a socket holds it until the end.
+        An abstract socket name holds the reservation until :meth:`down`.
         """
         self._holder = socket.socket(socket.AF_UNIX)
         for number in Random(os.urandom(4)).sample(range(1, 255), 254):
@@ -77,7 +77,7 @@ class Network:
         return f"ood{name}{self._tag}"
 
     def up(self) -> None:
-        """Make everything."""
+        """Create the namespaces, the bridge and the links."""
         ip("netns", "add", self._hub)
         ip("-n", self._hub, "link", "add", "br0", "type", "bridge")
         ip("-n", self._hub, "link", "set", "br0", "up")
@@ -99,7 +99,7 @@ class Network:
         ip(*inside, "link", "set", near, "up")
 
     def unplug(self, name: str) -> None:
-        """Cut a member off from everybody."""
+        """Disconnect a member from the network."""
         ip("-n", self._hub, "link", "set", f"h{name}{self._tag}", "down")
 
     def plug(self, name: str) -> None:
@@ -107,7 +107,7 @@ class Network:
         ip("-n", self._hub, "link", "set", f"h{name}{self._tag}", "up")
 
     def lose(self, source: str, target: str) -> None:
-        """Lose everything that one member sends to another; not the other way."""
+        """Drop all packets from one member to another, in that direction only."""
         ip("-n", self._space(source), "route", "add", "blackhole", f"{self._host(target)}/32")
 
     def carry(self, source: str, target: str) -> None:
@@ -118,7 +118,7 @@ class Network:
         return self.hosts[self._names.index(name)]
 
     def down(self) -> None:
-        """Remove everything, whatever of it was made."""
+        """Remove the network, even if it was only partly created."""
         for space in [*(self._space(name) for name in self._names), self._hub]:
             with suppress(IpError):
                 ip("netns", "del", space)

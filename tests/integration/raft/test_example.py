@@ -1,4 +1,4 @@
-"""The example works as its documentation says."""
+"""The example works as documented."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class ExampleTests(ProcessCase):
         self.addCleanup(self.pool.closeCachedConnections)
 
     async def ask(self, method: str, port: int, path: str, body: bytes = b"") -> tuple[int, str]:
-        """Return status and text; wait for a server that is still starting."""
+        """Return status and body, retrying while the server is still starting."""
         url = f"http://127.0.0.1:{port}{path}"
         for _ in range(int(RECOVERY_SECONDS / 0.1)):
             with contextlib.suppress(ConnectError):
@@ -34,7 +34,7 @@ class ExampleTests(ProcessCase):
         raise AssertionError("the server does not answer")
 
     async def test_http(self) -> None:
-        """Writes on one member are read on another; members come and go; figures are there."""
+        """Writes are readable on other members, members join and leave, and metrics work."""
         processes: Processes = self.cluster(4)
         ports = dict(zip(processes.names, free_ports(4), strict=True))
         everyone, processes.names = processes.names, "abc"

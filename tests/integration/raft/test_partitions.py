@@ -1,4 +1,4 @@
-"""Clusters whose network is cut in every way, under clients that are judged."""
+"""Network partitions, with client histories checked for linearizability."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class PartitionTests(ProcessCase):
         await recorder.until_more(30, RECOVERY_SECONDS)
 
     async def test_isolated_leader(self) -> None:
-        """The leader is cut off from everybody, twice; the rest goes on, nothing is lost."""
+        """The leader is isolated twice; the others continue and nothing is lost."""
         recorder = await self.working(self.processes)
         for _ in range(2):
             leader = await leader_of(self.processes.addresses)
@@ -54,7 +54,7 @@ class PartitionTests(ProcessCase):
         await self.judge(recorder)
 
     async def test_one_way(self) -> None:
-        """The leader's messages to all others get lost, theirs to it don't."""
+        """The leader's outgoing messages are lost while it still receives the others'."""
         recorder = await self.working(self.processes)
         leader = await leader_of(self.processes.addresses)
         others = [name for name in "abc" if name != leader]
@@ -67,7 +67,7 @@ class PartitionTests(ProcessCase):
         await self.judge(recorder)
 
     async def test_cut_off_from_members(self) -> None:
-        """Clients still reach the old leader, members don't: it must not serve old values."""
+        """An old leader that only clients can reach must not serve stale values."""
         recorder = await self.working(self.processes)
         for _ in range(2):
             leader = await leader_of(self.processes.addresses)
@@ -86,13 +86,13 @@ class PartitionTests(ProcessCase):
         await self.judge(recorder)
 
     async def test_no_majority(self) -> None:
-        """With all cables out nothing is acknowledged; with them in again all goes on."""
+        """Nothing is acknowledged while all members are disconnected; they recover afterwards."""
         recorder = await self.working(self.processes)
         for name in "abc":
             self.network.unplug(name)
         before = recorder.done
         await sleep(2)
-        self.assertLessEqual(recorder.done - before, 4)  # answers that were on their way
+        self.assertLessEqual(recorder.done - before, 4)  # answers already in flight
         for name in "abc":
             self.network.plug(name)
         await self.goes_on(recorder)

@@ -1,4 +1,4 @@
-"""Clusters of processes on loopback, with everything that happens to processes."""
+"""Clusters of real processes on loopback, with crashes, pauses and disk faults."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.integration.raft.clients import Recorder, clock, sleep
 from tests.integration.raft.cluster import CLUSTER, Processes
 from tests.raft.certificates import make_certificates
 
-# A change of leader and everything after it on a machine that is busy elsewhere.
+# Allows for a leader change and recovery on a heavily loaded machine.
 RECOVERY_SECONDS = 60.0
 
 
 async def leader_of(addresses: dict[str, str], seconds: float = RECOVERY_SECONDS) -> str:
-    """Return the name of the member that leads."""
+    """Return the name of the current leader."""
     transport = TcpTransport(reactor, plaintext=True)
     end = clock().seconds() + seconds
     try:
@@ -56,7 +56,7 @@ class ProcessCase(TestCase):
         return processes
 
     async def working(self, processes: Processes) -> Recorder:
-        """Return clients that have had their first answers."""
+        """Start clients and return their recorder once they have had some answers."""
         recorder = Recorder(list(processes.addresses.values()))
         self.addCleanup(recorder.stop)
         recorder.start()
@@ -64,16 +64,14 @@ class ProcessCase(TestCase):
         return recorder
 
     async def judge(self, recorder: Recorder) -> None:
-        """Stop the clients; everything they saw has to be explained."""
+        """Stop the clients and check that their history is linearizable."""
         await recorder.stop()
         self.assertEqual(recorder.problems(), [])
 
 
 class LoopbackTests(ProcessCase):
-    """What happens to processes on one machine."""
-
     async def test_killed_leaders(self) -> None:
-        """Three members: each leader in turn is killed under load and started again."""
+        """The history stays linearizable as successive leaders are killed under load."""
         processes = self.cluster(3)
         processes.start()
         recorder = await self.working(processes)
@@ -86,7 +84,7 @@ class LoopbackTests(ProcessCase):
         await self.judge(recorder)
 
     async def test_five_lose_two(self) -> None:
-        """Five members go on with three; then all are killed and nothing is lost."""
+        """Five members tolerate losing two, and lose nothing when all are then killed."""
         processes = self.cluster(5)
         processes.start()
         recorder = await self.working(processes)
@@ -103,7 +101,7 @@ class LoopbackTests(ProcessCase):
         await self.judge(recorder)
 
     async def test_paused_leader(self) -> None:
-        """A leader that is stopped for longer than a time-out does not serve old values."""
+        """A leader paused for longer than the election timeout serves no stale values."""
         processes = self.cluster(3)
         processes.start()
         recorder = await self.working(processes)
@@ -116,7 +114,7 @@ class LoopbackTests(ProcessCase):
         await self.judge(recorder)
 
     async def test_full_disk(self) -> None:
-        """A member whose disk is full stops and says why; the others go on."""
+        """A member whose disk is full stops with an explanation; the others continue."""
         if os.geteuid() != 0 or shutil.which("mount") is None:
             raise SkipTest("a small file system can only be mounted by root")
         processes = self.cluster(3)
@@ -142,7 +140,7 @@ class LoopbackTests(ProcessCase):
         await self.judge(recorder)
 
     async def fill(self, client: RaftClient, processes: Processes) -> None:
-        """Write more than one segment, until the member has ended."""
+        """Write more than one segment, until member ``a`` exits."""
         body = msgspec.msgpack.encode(["put", "big", "x" * (1 << 20)])
         for _ in range(60):
             if processes.ended("a") is not None:
@@ -151,13 +149,13 @@ class LoopbackTests(ProcessCase):
         raise AssertionError("the full disk was not noticed")
 
     async def test_damaged_log(self) -> None:
-        """A member whose acknowledged log was damaged refuses to start and says where."""
+        """A member with a corrupt acknowledged log refuses to start and names the location."""
         processes = self.cluster(3)
         processes.start()
         recorder = await self.working(processes)
         place = processes.data["b"]
         while not any(b"append" in one.read_bytes()[400:] for one in place.glob("*.wal")):
-            await recorder.until_more(20, RECOVERY_SECONDS)  # the other two may do without it
+            await recorder.until_more(20, RECOVERY_SECONDS)  # the other two may commit without b
         processes.kill("b")
         log = next(place.glob("*.wal"))
         data = bytearray(log.read_bytes())
@@ -178,7 +176,7 @@ class TlsTests(ProcessCase):
     """Members and clients with certificates."""
 
     async def test_mutual_tls(self) -> None:
-        """With certificates the cluster works; without one nobody gets in."""
+        """Clients with certificates are served; a plaintext client is not."""
         path = Path(self.mktemp())
         files = make_certificates(str(path), ["a", "b", "c", "client"])
         processes = self.cluster(3)
