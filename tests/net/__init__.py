@@ -1,1 +1,1 @@
-"""Tests of the sockets that others build on."""
+"""Tests of the low-level socket layer."""

@@ -1,4 +1,4 @@
-"""Accepting, also when the system has nothing left to give."""
+"""Accepting connections, including when the process is out of file descriptors."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from ood.net.accept import PAUSE_SECONDS, Acceptor
 
 
 class Full(socket.socket):
-    """A listening socket of a process that may open no more files."""
+    """A listening socket whose ``accept`` fails with EMFILE."""
 
     def accept(self) -> Any:
         raise OSError(errno.EMFILE, "Too many open files")
 
 
 class AcceptorTests(SynchronousTestCase):
-    """A listening socket on the reactor, which is a set of readers here."""
+    """The test case stands in for the reactor and keeps its readers in a set."""
 
     def setUp(self) -> None:
         self.readers: set[Any] = set()
@@ -37,7 +37,7 @@ class AcceptorTests(SynchronousTestCase):
         return Acceptor(reactor, self.clock, sock, accepted or self.accepted.append)
 
     def test_connections_are_given(self) -> None:
-        """All that wait are taken in one turn."""
+        """One read event accepts all pending connections."""
         listening = socket.socket()
         acceptor = self.acceptor(listening)
         self.addCleanup(acceptor.close)
@@ -49,7 +49,7 @@ class AcceptorTests(SynchronousTestCase):
         self.assertEqual(self.readers, {acceptor})
 
     def test_a_connection_that_fails(self) -> None:
-        """An error in dealing with one costs that one; the next is taken."""
+        """An error in the handler closes only that connection; the next is still accepted."""
         errors = [ValueError("on purpose")]
 
         def fail_once(sock: socket.socket) -> None:
@@ -69,7 +69,7 @@ class AcceptorTests(SynchronousTestCase):
         self.assertEqual(len(self.accepted), 1)
 
     def test_no_descriptors_left(self) -> None:
-        """It pauses: a level-triggered reactor would spin; and is read again later."""
+        """On EMFILE the acceptor pauses for a while, or a level-triggered reactor would spin."""
         acceptor = self.acceptor(Full())
         acceptor.doRead()
         self.assertEqual(self.readers, set())

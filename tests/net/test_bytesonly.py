@@ -1,4 +1,4 @@
-"""Streams on which a site's process sends more than bytes."""
+"""Streams on which a site's process sends file descriptors along with its data."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class SiftedTests(SynchronousTestCase):
         self.addCleanup(os.close, self.reader)
 
     def test_descriptors(self) -> None:
-        """Bytes are read, and what came with them is closed, not by the kernel."""
+        """The data is read, and attached descriptors are closed by ood rather than the kernel."""
         ours = as_bytes_only(self.ours)
         self.addCleanup(ours.close)
         socket.send_fds(self.theirs, [b"some"], [self.writer] * 20)
@@ -27,7 +27,7 @@ class SiftedTests(SynchronousTestCase):
         self.assertEqual(os.read(self.reader, 1), b"")
 
     def test_only_bytes(self) -> None:
-        """Descriptors are refused, or else sifted out."""
+        """Descriptors are either refused by the kernel or discarded on receipt."""
         ours = refuse_descriptors(self.ours)
         self.addCleanup(ours.close)
         try:

@@ -1,4 +1,4 @@
-"""Closing what a site's process has: it never takes the time that the site wants."""
+"""Closing a descriptor shared with a site's process never blocks, whatever the site set on it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RESET = struct.pack("ii", 1, 0)
 
 
 class ClosingTests(SynchronousTestCase):
-    """Each test has a client, and the server's end of its connection."""
+    """Each test has a client socket and the server's end of its connection."""
 
     def setUp(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -26,7 +26,7 @@ class ClosingTests(SynchronousTestCase):
             self.addCleanup(self.sock.close)
 
     def fill(self) -> int:
-        """Send more than the client reads; return how much the kernel took."""
+        """Fill the send buffer and return the number of bytes that the kernel accepted."""
         self.sock.setblocking(False)
         sent = 0
         try:
@@ -36,21 +36,21 @@ class ClosingTests(SynchronousTestCase):
             return sent
 
     def read(self) -> int:
-        """Return how much the client gets until the end."""
+        """Read the client's socket to EOF and return the number of bytes."""
         read = 0
         while data := self.client.recv(1 << 20):
             read += len(data)
         return read
 
     def test_a_lingering_socket(self) -> None:
-        """The caller goes on at once, and the client gets everything, and then the end."""
+        """``close`` returns at once despite SO_LINGER, and the client gets all data and EOF."""
         sent = self.fill()
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, HOUR)
         held(self.sock).close()
         self.assertEqual(self.read(), sent)
 
     def test_a_reset_stays_one(self) -> None:
-        """A socket that is to be reset lingers for no time."""
+        """A linger time of zero is kept, so closing still resets the connection."""
         sock = held(self.sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)
         sock.close()
@@ -58,7 +58,7 @@ class ClosingTests(SynchronousTestCase):
         self.assertRaises(ConnectionResetError, self.client.recv, 1)
 
     def test_threads_that_wait(self) -> None:
-        """When sockets keep all threads busy, the next one to be closed frees a thread."""
+        """When lingering sockets block all threads, the next close frees a thread."""
         self.patch(closing, "_NO_LINGER", HOUR)  # the site has won the race
         self.patch(closing, "THREADS_MAX", 1)
         closer = closing._Closer()
@@ -72,21 +72,21 @@ class ClosingTests(SynchronousTestCase):
             try:
                 self.assertEqual(theirs.recv(1), b"")
                 break
-            except BlockingIOError:  # it was woken before it had begun to wait
+            except BlockingIOError:  # the thread was woken before it began to block
                 closer.close((os.dup(theirs.fileno()),))
         theirs.close()
 
 
 class HeldTests(SynchronousTestCase):
     def test_what_is_no_socket(self) -> None:
-        """Any descriptor can be closed."""
+        """Descriptors other than sockets can be closed too."""
         reader, writer = os.pipe()
         close_held((writer,))
         self.assertEqual(os.read(reader, 1), b"")
         os.close(reader)
 
     def test_held_once(self) -> None:
-        """A socket that came back again is the same one."""
+        """``held`` returns an already held socket unchanged."""
         ours, theirs = socket.socketpair()
         theirs.close()
         sock = held(ours)

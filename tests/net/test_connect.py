@@ -15,7 +15,7 @@ from tests.support.ipv6 import has_ipv6
 
 class LocalTests(SynchronousTestCase):
     def test_either_address(self) -> None:
-        """A program that listens on localhost is found on both of its addresses."""
+        """A program on localhost is reached on either the IPv4 or the IPv6 loopback address."""
         addresses = [(socket.AF_INET, LOOPBACK)]
         addresses += [(socket.AF_INET6, LOOPBACK_6)] if has_ipv6() else []
         for family, address in addresses:
@@ -31,7 +31,7 @@ class LocalTests(SynchronousTestCase):
                     self.assertEqual(address, sock.getpeername()[0])
 
     def test_another_user(self) -> None:
-        """Who listens on the port of a program that has died doesn't get its visitors."""
+        """A different user who listens on a dead program's port doesn't get its connections."""
         if not owners_supported():
             self.skipTest("this kernel doesn't tell who listens")
         user = os.geteuid() or 12_345
@@ -50,7 +50,7 @@ class LocalTests(SynchronousTestCase):
             self.assertEqual(error, errno.ECONNREFUSED)
 
     def test_nobody(self) -> None:
-        """The error is there for whoever waits for the connection."""
+        """A failed connection attempt leaves its error in SO_ERROR for the caller."""
         with socket.socket() as unused:
             unused.bind((LOOPBACK, 0))
             sock = connect_local(unused.getsockname()[1])

@@ -1,4 +1,4 @@
-"""URLs of requests, and bodies of responses."""
+"""The HTTPS client's URL escaping and response body handling."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.net.httpsclient import TooLongError, escape_url, receive_body, whole_bo
 
 
 class Response:
-    """Delivers a body to a protocol as a test says."""
+    """A fake response whose body the test delivers."""
 
     def __init__(self) -> None:
         self.transport = StringTransport()
@@ -28,7 +28,7 @@ class Response:
 
 class UrlTests(SynchronousTestCase):
     def test_escaping(self) -> None:
-        """Addresses of both families stay; names and paths are encoded."""
+        """IPv4 and IPv6 addresses are unchanged; host names and paths are encoded."""
         for url, escaped in (
             ("https://[fd00::1]:2018/ä?b=c", "https://[fd00::1]:2018/%C3%A4?b=c"),
             ("http://10.0.0.1/", "http://10.0.0.1/"),
@@ -50,7 +50,7 @@ class BodyTests(SynchronousTestCase):
         self.assertEqual(self.successResultOf(whole), b"x" * 99 + b"y")
 
     def test_endless(self) -> None:
-        """One without an end is given up together with its connection."""
+        """A body over the limit fails and its connection is closed."""
         whole = Deferred.fromCoroutine(whole_body(self.response, 100))
         self.response.body.dataReceived(b"x" * 101)
         self.failureResultOf(whole, TooLongError)
@@ -63,7 +63,7 @@ class BodyTests(SynchronousTestCase):
         self.failureResultOf(whole, ConnectionLost)
 
     def test_slow_receiver(self) -> None:
-        """The next piece waits for whoever works on the last one, and so does the sender."""
+        """While the receiver is busy, the transport is paused and later pieces are queued."""
         pieces, busy = [], [Deferred(), None]
 
         def received(piece: bytes) -> Deferred | None:

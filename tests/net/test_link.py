@@ -1,4 +1,4 @@
-"""Messages between the service and an edge: whole, in order, with their descriptors."""
+"""Messages between the service and an edge arrive intact, in order, with their descriptors."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.proxy.state import EdgeState, SiteFiles, Update
 
 
 class LinkTests(TestCase):
-    """Both ends on the reactor."""
+    """Both ends of a link run on the real reactor."""
 
     timeout = 60
 
@@ -48,7 +48,7 @@ class LinkTests(TestCase):
             await deferLater(reactor, 0.01, lambda: None)
 
     async def test_order(self) -> None:
-        """Small ones and one of many megabytes come as they were sent, each with its socket."""
+        """Small messages and a multi-megabyte one arrive in order, each with its own socket."""
         for number in range(40):
             here, there = socket.socketpair()
             with here, there:
@@ -68,14 +68,14 @@ class LinkTests(TestCase):
                 self.assertEqual(sock.recv(10), b"%d" % number)
 
     async def test_nonsense(self) -> None:
-        """An end that does not keep to the messages is lost, and so is the other one then."""
-        self.service.send(m.Done(1))  # type: ignore[arg-type] - what only edges tell
+        """An invalid message closes the receiving end of the link, and then the sending end."""
+        self.service.send(m.Done(1))  # type: ignore[arg-type] - only edges send this
         await self.until(2)
         self.assertEqual(self.ended, ["edge", "service"])
         self.assertEqual(len(self.flushLoggedErrors()), 1)
 
     async def test_a_failing_receiver(self) -> None:
-        """What can't be dealt with is logged, and the next message comes all the same."""
+        """An error in the handler is logged, and the next message is still delivered."""
         self.service.send(m.Stop())
         self.service.send(m.Pause(1))
         await self.until(1)

@@ -12,13 +12,13 @@ from tests.support.ipv6 import has_ipv6
 
 class BindTests(SynchronousTestCase):
     def test_listens(self) -> None:
-        """A bound socket takes connections before anything else is started."""
+        """Clients can connect to a bound socket before anything else is started."""
         with bind("127.0.0.1", 0, what="test") as sock, socket.socket() as client:
             client.connect(sock.getsockname())
             self.assertFalse(sock.getblocking())
 
     def test_both_families(self) -> None:
-        """A public port is open for IPv4 and, where there is any, for IPv6."""
+        """A public port listens on IPv4 and, if available, on IPv6."""
         sockets = bind_public(0, what="test")
         self.addCleanup(lambda: [sock.close() for sock in sockets])
         port = sockets[0].getsockname()[1]
@@ -32,7 +32,7 @@ class BindTests(SynchronousTestCase):
                 pass
 
     def test_occupied(self) -> None:
-        """The error says which port, who has it, and what to do."""
+        """The error names the port, the process that holds it, and the remedy."""
         with bind("127.0.0.1", 0, what="test") as taken:
             port = taken.getsockname()[1]
             error = self.assertRaises(StartupError, bind, "127.0.0.1", port, what="HTTP (httpPort)")
@@ -41,7 +41,7 @@ class BindTests(SynchronousTestCase):
         self.assertIn("choose another port", str(error))
 
     def test_occupied_on_ipv6_only(self) -> None:
-        """A port that is half taken is refused, and nothing of it stays open."""
+        """Binding fails if the port is taken on IPv6 only, and the IPv4 socket is released."""
         if not has_ipv6():
             raise SkipTest("no IPv6 here")
         with bind("::", 0, what="test") as taken:
@@ -54,14 +54,14 @@ class BindTests(SynchronousTestCase):
         self.assertIn("can't listen on 203.0.113.1:0", str(error))
 
     def test_early(self) -> None:
-        """What is needed while the machine boots is bound before its address is there."""
+        """An ``early`` socket can be bound during boot, before its address is configured."""
         addresses = ["192.0.2.1", *(["2001:db8::1"] if has_ipv6() else [])]
         for address in addresses:
             with bind(address, 0, what="members", early=True) as sock:
                 self.assertEqual(sock.getsockname()[0], address)
 
     def test_privileged(self) -> None:
-        """An ordinary user is told what to do about a low port."""
+        """An unprivileged user gets a clear error for a low port."""
         if os.geteuid() == 0:
             raise SkipTest("root may")
         error = self.assertRaises(StartupError, bind, "127.0.0.1", 81, what="HTTP")

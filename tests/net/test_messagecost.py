@@ -1,4 +1,4 @@
-"""How much a worker may have to say."""
+"""Limits on the cost of a worker's messages."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ class MessageCostTests(SynchronousTestCase):
             self.assertNotEqual(self.add(now, **{name: 1}), "")
 
     def test_a_window(self) -> None:
-        """What was long ago does not count."""
+        """Costs from earlier windows don't count."""
         for now in range(0, 100, 5):
             self.assertEqual(self.add(now, seconds=messagecost.TIME_SECONDS_MAX), "")
 
     def test_connections_that_come_back(self) -> None:
-        """A process that drains may give back many connections, which takes some time."""
+        """A draining process can return many connections without exceeding the limits."""
         for _ in range(50_000):
             self.assertEqual(self.add(0, seconds=0.0001, descriptors=1), "")

@@ -13,7 +13,7 @@ from ood.net.stream import READ_BYTES, READ_BYTES_MAX, WRITE_HIGH_BYTES, WRITE_L
 
 
 class Recorder(Stream):
-    """Writes down what it is told."""
+    """A stream that records its callbacks."""
 
     def __init__(self, reactor: MemoryReactor, sock: socket.socket, connecting: bool = False):
         self.told: list[object] = []
@@ -68,7 +68,7 @@ class StreamTests(SynchronousTestCase):
         return self.stream in self.reactor.getReaders()
 
     def drain_peer(self) -> bytes:
-        """Read what is there, letting the stream write until it has no more."""
+        """Read from the peer until the stream has flushed its backlog."""
         self.peer.setblocking(False)
         data = b""
         while True:
@@ -84,19 +84,19 @@ class StreamTests(SynchronousTestCase):
             data += part
 
     def fill(self) -> None:
-        """Write until well over the high-water mark waits."""
+        """Write until the backlog exceeds the high-water mark."""
         while self.stream.backlog <= WRITE_HIGH_BYTES:
             self.stream.write(bytes(100_000))
 
     def test_at_once(self) -> None:
-        """What the kernel takes never enters the reactor."""
+        """A write that the kernel accepts at once doesn't involve the reactor."""
         self.stream.write(b"abc")
         self.assertEqual(b"abc", self.peer.recv(9))
         self.assertFalse(self.writing())
         self.assertFalse(self.reading())
 
     def test_reading(self) -> None:
-        """It reads when told to, and tells the peer's end once."""
+        """The stream reads after ``resume_reading`` and reports EOF once."""
         self.stream.resume_reading()
         self.peer.send(b"abc")
         self.stream.doRead()
@@ -107,7 +107,7 @@ class StreamTests(SynchronousTestCase):
         self.assertFalse(self.reading())
 
     def test_longer_reads(self) -> None:
-        """Where much comes more is read at once, until it is little again."""
+        """The read size grows during a bulk transfer and shrinks after a short read."""
         self.stream.resume_reading()
         self.peer.sendall(bytes(100_000))
         self.stream.doRead()
@@ -121,7 +121,7 @@ class StreamTests(SynchronousTestCase):
         self.assertLess(100_000, READ_BYTES_MAX)
 
     def test_backlog(self) -> None:
-        """What the kernel does not take waits, in order, and its owner learns when it is little."""
+        """Data that the kernel doesn't accept is queued in order; ``drained`` follows later."""
         self.stream.write(b"first")
         self.fill()
         self.stream.write(b"last")
@@ -132,7 +132,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual(["flushed", "drained"], self.stream.told)
 
     def test_drained_at_the_mark(self) -> None:
-        """The owner is told at the low-water mark, not at each write."""
+        """``drained`` is called at the low-water mark, not after each write."""
         self.fill()
         self.peer.setblocking(False)
         while "drained" not in self.stream.told:
@@ -143,7 +143,7 @@ class StreamTests(SynchronousTestCase):
         self.assertLessEqual(self.stream.backlog, WRITE_LOW_BYTES)
 
     def test_a_file(self) -> None:
-        """A peer that does not read a file has nobody else wait, though the socket is blocking."""
+        """Sending a file to a peer that doesn't read never blocks, even on a blocking socket."""
         size = 10 * WRITE_HIGH_BYTES
         self.assertIsNotNone(self.stream.write_file(MemoryFile(size), 0, size))
         self.stream.doWrite()
@@ -151,7 +151,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual(size, len(self.drain_peer()))
 
     def test_a_file_on_a_held_socket(self) -> None:
-        """A site with a copy of the socket could make it blocking again."""
+        """``write_file`` declines a held socket, which a site could make blocking again."""
         stream = Recorder(self.reactor, held(self.stream.sock.dup()))
         self.addCleanup(stream.close)
         file = MemoryFile(1)
@@ -159,7 +159,7 @@ class StreamTests(SynchronousTestCase):
         self.assertIsNone(stream.write_file(file, 0, 1))
 
     def test_finish(self) -> None:
-        """It closes when all was sent."""
+        """``finish`` closes the stream once the backlog is sent."""
         self.fill()
         self.stream.finish()
         self.assertFalse(self.stream.closed)
@@ -167,7 +167,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual("gone", self.stream.told[-1])
 
     def test_end_writing(self) -> None:
-        """The peer sees the end after the last byte and can still send."""
+        """After ``end_writing`` the peer gets all data, then EOF, and can still send."""
         self.fill()
         self.stream.end_writing()
         self.assertTrue(self.drain_peer())
@@ -177,7 +177,7 @@ class StreamTests(SynchronousTestCase):
         self.assertIn(b"x", self.stream.told)
 
     def test_a_broken_pipe(self) -> None:
-        """Writing to nobody is noted; nobody is called out of a write."""
+        """A write to a closed peer marks the stream as broken but runs no callback."""
         self.peer.close()
         self.stream.write(b"x")
         self.assertTrue(self.stream.broken)
@@ -186,7 +186,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual(["gone"], self.stream.told)
 
     def test_lost(self) -> None:
-        """An owner learns of a lost connection once."""
+        """A lost connection is reported only once."""
         self.stream.resume_reading()
         self.stream.connectionLost(Failure(ConnectionError()))
         self.stream.connectionLost(Failure(ConnectionError()))
@@ -205,7 +205,7 @@ class ConnectingTests(SynchronousTestCase):
         return stream
 
     def test_established(self) -> None:
-        """What was written meanwhile is sent when the connection stands."""
+        """Data written while connecting is sent once the connection is established."""
         with socket.create_server(("127.0.0.1", 0)) as server:
             stream = self.connecting(server.getsockname())
             stream.write(b"abc")
@@ -224,7 +224,7 @@ class ConnectingTests(SynchronousTestCase):
 
 
 class Owing:
-    """A socket that has to send something by itself before it can read on, as TLS may."""
+    """A socket that must write before it can read again, as TLS sometimes does."""
 
     def __init__(self) -> None:
         self.debt = 0
@@ -251,7 +251,7 @@ class Owing:
 
 
 class OwingTests(SynchronousTestCase):
-    """A socket that blocks where a plain one never does."""
+    """Streams on a socket that blocks where a plain socket never would."""
 
     def setUp(self) -> None:
         self.reactor = MemoryReactor()
@@ -259,7 +259,7 @@ class OwingTests(SynchronousTestCase):
         self.stream = Recorder(self.reactor, self.sock)
 
     def test_reading_waits_for_writing(self) -> None:
-        """It is not asked again and again, but once it can write, and then nothing is missing."""
+        """A read that needs a write is retried when the socket is writable, and loses no data."""
         self.sock.debt = 2
         self.stream.resume_reading()
         self.stream.doRead()
@@ -273,7 +273,7 @@ class OwingTests(SynchronousTestCase):
         self.assertNotIn(self.stream, self.reactor.getWriters())
 
     def test_paused_meanwhile(self) -> None:
-        """Who does not want to read any more is not read for."""
+        """A blocked read is not retried if reading was paused in the meantime."""
         self.sock.debt = 1
         self.stream.resume_reading()
         self.stream.doRead()
@@ -284,7 +284,7 @@ class OwingTests(SynchronousTestCase):
         self.assertNotIn(self.stream, self.reactor.getWriters())
 
     def test_the_end_waits(self) -> None:
-        """An end that can't be told yet is told later."""
+        """A shutdown that would block is retried when the socket is writable."""
         self.sock.debt = 2
         self.stream.end_writing()
         for _ in range(2):

@@ -1,4 +1,4 @@
-"""What systemd is told, and what is taken over from it."""
+"""Notifications to systemd, and sockets inherited from it."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ class SupervisorTests(SynchronousTestCase):
         self.addCleanup(self.systemd.close)
 
     def passed(self, *sockets: socket.socket) -> SystemdNotifier:
-        """Return a supervisor that was passed ``sockets``; the process keeps its own."""
-        # Beyond all that is open: what follows a gap below may be somebody's.
+        """Return a notifier that has inherited duplicates of ``sockets``."""
+        # Start above all open descriptors: those after a lower gap may be in use.
         first = fcntl.fcntl(sockets[0], fcntl.F_DUPFD, max(map(int, os.listdir("/proc/self/fd"))))
         os.close(first)
         for place, sock in enumerate(sockets):
@@ -41,13 +41,13 @@ class SupervisorTests(SynchronousTestCase):
         return SystemdNotifier(self.environ, PID)
 
     def test_environment(self) -> None:
-        """What is only for this process does not reach those that it starts."""
+        """systemd's variables are removed from the environment, so children don't inherit them."""
         with bind(LOOPBACK, 0, what="test") as sock:
             self.passed(sock).release_unused()
         self.assertEqual(self.environ, {"PATH": "/bin"})
 
     def test_messages(self) -> None:
-        """Ready and about to end, in systemd's words."""
+        """Readiness and shutdown are reported in the sd_notify format."""
         known = SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path}, PID)
         known.ready()
         known.stopping()
@@ -71,7 +71,7 @@ class SupervisorTests(SynchronousTestCase):
         self.assertEqual((event["log_level"], event["state"]), (LogLevel.warn, "READY=1"))
 
     def test_kept(self) -> None:
-        """New public sockets are sent; the next process takes them, and binds nothing."""
+        """New public sockets go to the descriptor store, and the next process reuses them."""
         known = SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path}, PID)
         before = bind_public(0, what="test", systemd=known)
         names = [name_of(sock) for sock in before]
@@ -80,7 +80,7 @@ class SupervisorTests(SynchronousTestCase):
         self.assertEqual(list(self.systemd.kept), names)
         port = before[0].getsockname()[1]
         next_one = self.passed(*before)
-        # Another program could not have the port: it is taken, and who has it is not asked.
+        # The port is still bound, so this only succeeds with the inherited sockets.
         after = bind_public(port, what="test", systemd=next_one)
         for sock in before:
             sock.close()
@@ -92,7 +92,7 @@ class SupervisorTests(SynchronousTestCase):
             sock.close()
 
     def test_other_port(self) -> None:
-        """A kept socket that nobody wants any more is given up, here and there."""
+        """An unused inherited socket is closed and removed from the descriptor store."""
         with bind(LOOPBACK, 0, what="test") as sock:
             port = sock.getsockname()[1]
             known = self.passed(sock)
@@ -103,7 +103,7 @@ class SupervisorTests(SynchronousTestCase):
             self.assertNotEqual(client.connect_ex((LOOPBACK, port)), 0)
 
     def test_strange_descriptors(self) -> None:
-        """What is no listening TCP socket is closed."""
+        """An inherited descriptor that isn't a listening TCP socket is closed."""
         one, other = socket.socketpair()
         with one, other:
             known = self.passed(one)

@@ -1,4 +1,4 @@
-"""Whose connection a process sent."""
+"""Identifying the client of a socket that a process sent."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class VisitorTests(SynchronousTestCase):
         self.assertEqual((b"!", None), self.sent())
 
     def test_what_is_none(self) -> None:
-        """Neither are files, other sockets, and connections that have been reset."""
+        """Files, Unix sockets and reset connections identify no client."""
         with open(os.devnull) as file:
             self.assertEqual((b"!", None), self.sent(file.fileno()))
         self.assertEqual((b"!", None), self.sent(self.theirs.fileno()))
@@ -47,7 +47,7 @@ class VisitorTests(SynchronousTestCase):
 
     @skipIf(os.geteuid() != 0, "only root can change whose a socket is")
     def test_one_that_a_site_made(self) -> None:
-        """A site can have a connection from any address, but not one that ood has accepted."""
+        """A socket owned by a site's user is rejected: a site can connect from any address."""
         self.assertEqual(self.visitor, visitor_of(self.accepted))
         os.fchown(self.accepted.fileno(), SITE_USER, -1)
         self.assertIsNone(visitor_of(self.accepted))
