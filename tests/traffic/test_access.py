@@ -1,4 +1,4 @@
-"""Access logs on the disk: late by a second at most, and never in anybody's way."""
+"""Access logs on disk: flushed within a second, and never blocking requests."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def record(target: str = "/") -> RequestRecord:
 
 
 class AccessLogTests(SynchronousTestCase):
-    """One directory of logs, with a Clock."""
+    """Access logs in a temporary directory, on a fake clock."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-access-"))
@@ -38,7 +38,7 @@ class AccessLogTests(SynchronousTestCase):
         self.path = self.directory / "a" / "access" / "current.log"
 
     def test_flush(self) -> None:
-        """Lines are in the file a second later, in order, and nothing is due then."""
+        """Lines are flushed in order after a second, and no timer is left."""
         log = self.logs.of("a")
         for number in range(3):
             log.write(record(f"/{number}"), "common")
@@ -51,21 +51,21 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual(self.path.stat().st_mode & 0o027, 0)
 
     def test_close(self) -> None:
-        """The end of the service writes what is left."""
+        """Closing flushes the buffered lines."""
         self.logs.of("a").write(record(), "json")
         self.successResultOf(self.logs.close())
         self.assertEqual(self.path.read_bytes().count(b"\n"), 1)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_purge(self) -> None:
-        """Lines that wait don't bring back the file of an app that was purged."""
+        """Buffered lines don't recreate the log of a purged app."""
         self.logs.of("a").write(record(), "common")
         self.successResultOf(self.logs.purge("a"))
         self.clock.advance(access.FLUSH_SECONDS)
         self.assertFalse(self.path.exists())
 
     def test_bounded(self) -> None:
-        """What can't be kept is counted; when there is room again it goes on."""
+        """Lines that overflow the buffer are counted as lost, and logging resumes after a flush."""
         log = self.logs.of("a")
         self.patch(access, "BUFFER_BYTES_MAX", 300)
         for _ in range(10):
@@ -77,7 +77,7 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual(log.lost, lost)
 
     def test_no_disk(self) -> None:
-        """A file that can't be written costs its lines and one message, no more."""
+        """Lines for an unwritable file count as lost, and logging resumes once it is fixed."""
         (self.directory / "a").write_text("in the way")
         log = self.logs.of("a")
         for _ in range(2):
@@ -91,7 +91,7 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual(self.path.read_bytes().count(b"\n"), 1)
 
     def test_reading(self) -> None:
-        """The last lines, and those to come."""
+        """``tail`` returns the last lines, and ``follow`` delivers new ones until it is stopped."""
         log = self.logs.of("a")
         seen: list[LogLine] = []
         end = self.logs.follow("a", seen.append)
@@ -106,7 +106,7 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual((tail[0].time, tail[0].stream), ("1970-01-01T00:00:01.000Z", "access"))
 
     def test_settings(self) -> None:
-        """An app's own word counts more than that of the settings; what is gone is forgotten."""
+        """An app's format overrides the global setting, and removed apps are forgotten."""
         traffic = Traffic(self.clock, self.logs.of)
         apps = {
             "a": App(cwd="/", port=1), "b": App(cwd="/", port=2, access_log="off"),
@@ -120,7 +120,7 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual(traffic.of("a").form, "off")
 
     def test_metric_of_lost_lines(self) -> None:
-        """Prometheus hears of lines that a worker could not tell of."""
+        """Lost lines are exported as a Prometheus metric."""
         traffic = Traffic(self.clock, self.logs.of)
         traffic.converge(Document(apps={"a": App(cwd="/", port=1, access_log="json")}))
         traffic.of("a").lose(2)

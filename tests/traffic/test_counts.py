@@ -1,4 +1,4 @@
-"""Counts of requests, and what the last seconds were like."""
+"""Request counters, and statistics over the last few seconds."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class HistogramTests(SynchronousTestCase):
 
     @given(DURATIONS, st.sampled_from([0.01, 0.5, 0.95, 0.99, 1.0]))
     def test_quantile(self, durations: list[float], share: float) -> None:
-        """The quantile lies in the bucket in which the true one lies."""
+        """The estimated quantile is in the same bucket as the true one."""
         counts = [0] * histogram.BUCKETS
         for one in durations:
             counts[bisect_left(histogram.BOUNDS_MS, one)] += 1
@@ -38,10 +38,10 @@ class HistogramTests(SynchronousTestCase):
 
 
 class TallyTests(SynchronousTestCase):
-    """What was counted, and when."""
+    """Counting requests over a sliding window."""
 
     def test_window(self) -> None:
-        """Only the last seconds count; what is over is forgotten, also when nothing comes."""
+        """Requests expire from the window, even without new ones, while the totals are kept."""
         tally = RequestCounts()
         for second in range(100):
             tally.count(float(second), 500 if second % 2 else 200, 0.003, 10)
@@ -56,7 +56,7 @@ class TallyTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(st.floats(0, 3), st.sampled_from([200, 404, 503])), max_size=60))
     def test_bounds(self, steps: list[tuple[float, int]]) -> None:
-        """The window never has less than the last 10 s, nor more than 1 s beyond them."""
+        """The window covers the last ``WINDOW_SECONDS``, to within one second."""
         tally, now, all_times = RequestCounts(), 0.0, []
         for pause, status in steps:
             now += pause
@@ -68,7 +68,7 @@ class TallyTests(SynchronousTestCase):
         self.assertTrue(within <= sum(counts) <= beyond, (within, sum(counts), beyond))
 
     def test_together(self) -> None:
-        """Several ways count as one app."""
+        """Several tallies are combined into one app's statistics."""
         one, two = RequestCounts(), RequestCounts()
         one.count(0.0, 200, 0.001, 0)
         two.add(0.0, [0, 0, 0, 0, 0, 3], [0] * 14 + [3], seconds=60.0, size=5)

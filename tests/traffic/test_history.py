@@ -1,4 +1,4 @@
-"""What apps were like over hours and days: taken down by the minute, kept for a month."""
+"""App history over hours and days: sampled every minute and kept for a month."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DAY = 86_400
 
 
 class HistoryTests(SynchronousTestCase):
-    """A keeper on a real file, and a clock that both times go by."""
+    """A keeper with a real file, and one fake clock for both timers and wall time."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-history-"))
@@ -49,7 +49,7 @@ class HistoryTests(SynchronousTestCase):
         self.addCleanup(lambda: self.successResultOf(self.keeper.stopService()))
 
     def minute(self, *answers: tuple[int, float], app: str = "shop") -> None:
-        """Let a minute go by in which ``app`` gave ``answers``: status and seconds."""
+        """Advance one minute in which ``app`` gave ``answers``, as (status, seconds) pairs."""
         tally = self.traffic.of(app).tally("tcp")
         for status, seconds in answers:
             tally.count(self.clock.seconds(), status, seconds, 0)
@@ -59,7 +59,7 @@ class HistoryTests(SynchronousTestCase):
         return self.successResultOf(self.keeper.history(app, hours))
 
     def test_minutes(self) -> None:
-        """Each minute tells of its own requests, and of no others."""
+        """Each point covers only the requests of its own minute."""
         self.minute((200, 0.004), (500, 0.004), (200, 3))
         self.minute()
         self.minute(*[(200, 0.02)] * 60)
@@ -74,14 +74,14 @@ class HistoryTests(SynchronousTestCase):
         self.assertEqual((third.cpu_percent, third.memory_bytes), (5, 100))
 
     def test_nothing_runs(self) -> None:
-        """A stopped app that nobody asks for takes no room."""
+        """Nothing is recorded for a stopped app without requests."""
         self.memory.clear()
         self.minute()
         self.assertEqual(self.history().points, ())
         self.assertEqual(self.history(app="other").points, ())
 
     def test_days(self) -> None:
-        """Minutes are summed up before they are forgotten; in the end everything is."""
+        """Minutes are aggregated before they expire, and the aggregates expire eventually too."""
         self.minute((200, 0.1), (200, 0.1))
         self.memory["shop"] = 900
         self.minute((503, 0.1))
@@ -102,7 +102,7 @@ class HistoryTests(SynchronousTestCase):
         self.assertGreater(oldest, NOON + DAY)
 
     def test_clock_set_back(self) -> None:
-        """What was recorded in the future hides nothing of the present."""
+        """After the clock is set back, records from the future don't hide current ones."""
         self.clock.advance(99 * DAY)
         for _ in range(16):
             self.minute()
@@ -114,12 +114,12 @@ class HistoryTests(SynchronousTestCase):
         self.assertEqual(len(self.history(7 * 24).points), 2)
 
     def test_points_are_few(self) -> None:
-        """However far one looks back, a chart can show it."""
+        """Every time range has few enough points for a chart."""
         for hours, step in STEPS_SECONDS:
             self.assertLessEqual(hours * 3600 / step, 400)
 
     def test_removed_app(self) -> None:
-        """What an app was like goes with it: another one of its name has a past of its own."""
+        """A removed app's history is deleted, so a new app with its name starts afresh."""
         self.minute()
         self.traffic.converge(Document())
         for _ in range(15):
@@ -127,14 +127,14 @@ class HistoryTests(SynchronousTestCase):
         self.assertEqual(self.history().points, ())
 
     def test_an_app_that_is_made_again(self) -> None:
-        """A new app doesn't go on from what a deleted one of its name had."""
+        """A recreated app doesn't continue from the deleted app's counters."""
         self.minute(*[(200, 3)] * 60)
         self.traffic.converge(Document())
         self.minute(*[(500, 0.02)] * 30)
         self.assertEqual([one.errors_per_second for one in self.history().points], [0, 0.5])
 
     def test_many(self) -> None:
-        """Hundreds of apps are asked in turns, each once."""
+        """Many apps are sampled in batches, each exactly once."""
         for number in range(3 * APPS_A_TURN + 1):
             self.memory[f"app-{number}"] = 1
             self.traffic.of(f"app-{number}")
@@ -144,7 +144,7 @@ class HistoryTests(SynchronousTestCase):
         self.assertEqual(found, (3 * APPS_A_TURN + 2,))
 
     def test_next_run(self) -> None:
-        """Another run of the service goes on where the last one ended."""
+        """The history survives a restart of the service."""
         self.minute()
         self.successResultOf(self.keeper.stopService())
         self.begin()
@@ -152,14 +152,14 @@ class HistoryTests(SynchronousTestCase):
         self.assertEqual(len(self.history().points), 2)
 
     def test_broken(self) -> None:
-        """What is no database is put aside, and a new one begun."""
+        """A corrupt database is moved aside and replaced with a new one."""
         self.path.write_text("not a database at all, and long enough to be looked at" * 30)
         self.minute()
         self.assertEqual(len(self.history().points), 1)
         self.assertTrue(self.path.with_name(self.path.name + BROKEN_SUFFIX).exists())
 
     def test_disk(self) -> None:
-        """A disk that takes nothing costs that minute only, and who asks is told."""
+        """An unusable file loses only that minute, and queries fail with a clear error."""
         self.path.mkdir()
         self.minute()
         failure = self.failureResultOf(self.keeper.history("shop", 1), UnavailableError)

@@ -1,4 +1,4 @@
-"""How requests stand in an access log, whatever clients send."""
+"""Access log formats, and escaping of client-supplied values."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ def record(**fields: object) -> RequestRecord:
 
 
 class FormatTests(SynchronousTestCase):
-    """Each format as others write it."""
+    """Each format matches that of other web servers."""
 
     def test_combined(self) -> None:
-        """The line that every program for web logs reads."""
+        """The combined format is the standard one that log analysers read."""
         self.assertEqual(
             records.combined(record()),
             b'10.0.0.1 - - [10/Oct/2000:20:55:36 +0000] "GET /a?b=c HTTP/1.1" 200 2326 '
@@ -51,21 +51,21 @@ class FormatTests(SynchronousTestCase):
         )
 
     def test_common(self) -> None:
-        """No referer and agent; no bytes is a dash."""
+        """The common format omits referer and user agent, and writes zero bytes as a dash."""
         self.assertEqual(
             records.common(record(size=0, status=304)),
             b'10.0.0.1 - - [10/Oct/2000:20:55:36 +0000] "GET /a?b=c HTTP/1.1" 304 -\n',
         )
 
     def test_user(self) -> None:
-        """Who gave a password is named where the formats have a place for that."""
+        """The authenticated user appears, escaped, in the common and combined formats."""
         for user, shown in (("ann", b"ann"), ('a b"\n', b"a\\x20b\\x22\\x0A")):
             start = b"10.0.0.1 - %b [10/Oct/2000:" % shown
             for write in (records.common, records.combined):
                 self.assertTrue(write(record(user=user)).startswith(start))
 
     def test_json(self) -> None:
-        """Everything that is known."""
+        """The JSON format includes every field."""
         self.assertEqual(
             json.loads(records.as_json(record())),
             {
@@ -89,7 +89,7 @@ class FormatTests(SynchronousTestCase):
         )
 
     def test_time(self) -> None:
-        """A line tells its time again, in every format; anything else has none."""
+        """The timestamp can be read back from a line of any format, but not from garbage."""
         for write in records.WRITERS.values():
             self.assertEqual(records.time_of(write(record()))[:19], "2000-10-10T20:55:36")
         for line in (b"", b"{", b"{}", b"{\xff}", b"[10/Xyz/2000:20:55:36 +0000]"):
@@ -97,11 +97,11 @@ class FormatTests(SynchronousTestCase):
 
 
 class InjectionTests(SynchronousTestCase):
-    """What clients choose can't leave its place."""
+    """Client-supplied values can't break out of their fields."""
 
     @given(st.text(), st.text(), st.text(), st.text(), st.text())
     def test_one_line(self, target: str, referer: str, agent: str, client: str, user: str) -> None:
-        """Whatever is sent, a record is one line of printable ASCII with its quotes in place."""
+        """A record is always one line of printable ASCII with intact quoting."""
         one = record(target=target, referer=referer, agent=agent, client="x" + client, user=user)
         self.assertRegex(records.combined(one), COMBINED)
         for write in records.WRITERS.values():
@@ -110,11 +110,11 @@ class InjectionTests(SynchronousTestCase):
 
     @given(st.text(st.characters(blacklist_categories=["Cs"])))
     def test_json_is_faithful(self, text: str) -> None:
-        """JSON gives back what was sent."""
+        """JSON round-trips any text."""
         self.assertEqual(json.loads(records.as_json(record(agent=text)))["userAgent"], text)
 
     def test_escapes(self) -> None:
-        """Bytes are shown in the way of nginx."""
+        """Bytes are escaped as nginx does."""
         self.assertEqual(records.escape('a"b\\c\n\x1b\xe9 d'), "a\\x22b\\x5Cc\\x0A\\x1B\\xE9 d")
 
 
