@@ -1,4 +1,4 @@
-"""Servers that the tests run themselves, and a proxy before them."""
+"""Test support: a proxy in front of external servers that the tests run."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 class Backend(Server):
     """A server that remembers its connections.
 
-    :ivar every: all of them.
+    :ivar every: all connections accepted so far.
     """
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class Backend(Server):
 
 
 class RemoteTestCase(ProxyTestCase):
-    """A proxy for an app of type proxy; checks are off unless a test wants them."""
+    """A proxy for an app of type ``proxy``. Health checks are off by default."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -81,25 +81,25 @@ class RemoteTestCase(ProxyTestCase):
         self.proxy.converge(document)
 
     def backends(self, name: str) -> IBackends:
-        """Return what the proxy asks for."""
+        """Return an app's backends; the test case acts as the proxy's pool."""
         return self.external_apps.apps.get(name) or FakeWorkerPool().backends(name)
 
     def server(self) -> tuple[Backend, str]:
-        """Return a new server and its address."""
+        """Start a server and return it with its address."""
         server = Backend()
         port = reactor.listenTCP(0, server, interface=LOOPBACK)
         self.addCleanup(port.stopListening)
         return server, f"{LOOPBACK}:{port.getHost().port}"
 
     def nobody(self) -> str:
-        """Return an address where nobody listens."""
+        """Return an address that refuses connections."""
         sock = socket.socket()
         sock.bind((LOOPBACK, 0))
         self.addCleanup(sock.close)
         return f"{LOOPBACK}:{sock.getsockname()[1]}"
 
     async def answered(self, server: Backend, client: Wire) -> bytes:
-        """Answer the server's next request, on whatever connection; return its head."""
+        """Answer the server's next request, on any connection, and return the request head."""
         await self.eventually(lambda: any(b"\r\n\r\n" in one.data for one in server.every))
         wire = next(one for one in server.every if b"\r\n\r\n" in one.data)
         head = await wire.until(b"\r\n\r\n")
@@ -110,7 +110,7 @@ class RemoteTestCase(ProxyTestCase):
 
     @property
     def external(self) -> LoadBalancer:
-        """The app's servers."""
+        """The load balancer over the app's servers."""
         return self.external_apps.apps["site"]
 
     def states(self) -> dict[str, str]:

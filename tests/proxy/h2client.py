@@ -1,4 +1,4 @@
-"""An HTTP/2 client by hyper-h2, and a proxy that it talks to."""
+"""An HTTP/2 client built on hyper-h2, and a test case with a proxy for it."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ OK = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nKeep-Alive: timeout=5\r\nX-A: 1\r
 
 
 class Answer:
-    """What a client heard on a stream.
+    """The response received on one stream.
 
-    :ivar status: of the final response; 0 before it.
-    :ivar error: the code it was reset with.
+    :ivar status: status of the final response; 0 until it arrives.
+    :ivar error: error code of RST_STREAM, if any.
     """
 
     def __init__(self) -> None:
@@ -59,11 +59,11 @@ class Answer:
 
 
 class Client(Wire):
-    """A client by hyper-h2.
+    """An HTTP/2 client built on hyper-h2.
 
-    :ivar answers: what was heard, by stream.
-    :ivar gone: the code of GOAWAY.
-    :ivar reads: it gives the window back for what it reads.
+    :ivar answers: responses by stream ID.
+    :ivar gone: error code of GOAWAY, if any.
+    :ivar reads: whether to replenish the flow-control window for received data.
     """
 
     def __init__(self) -> None:
@@ -79,11 +79,11 @@ class Client(Wire):
         self.flush()
 
     def flush(self) -> None:
-        """Send what the library wants to be sent."""
+        """Send hyper-h2's pending output."""
         self.send(self.h2.data_to_send())
 
     def request(self, fields: Sequence[Field], body: bytes | None = b"") -> int:
-        """Send a request; its body comes later if it is None."""
+        """Send a request and return its stream ID. A ``body`` of None leaves the stream open."""
         number = self.h2.get_next_available_stream_id()
         self.answers[number] = Answer()
         self.h2.send_headers(number, fields, end_stream=body == b"")
@@ -99,7 +99,7 @@ class Client(Wire):
         self._check()
 
     def hear(self, event: Any) -> None:
-        """Note an event."""
+        """Record an event."""
         if isinstance(event, ConnectionTerminated):
             self.gone = int(event.error_code)
             return
@@ -123,7 +123,7 @@ class Client(Wire):
             answer.error = int(event.error_code)
 
     async def answer(self, number: int) -> Answer:
-        """Wait for a stream's end."""
+        """Wait for a stream to end and return its response."""
         answer = self.answers[number]
         await self._until(lambda: answer.ended or answer.error is not None or self.over)
         return answer
@@ -133,7 +133,7 @@ class Http2TestCase(ProxyTestCase):
     """A proxy whose clients speak HTTP/2 without TLS."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
+        """Return the session implementation under test."""
         return FastSession()
 
     async def h2(self, client: Any = None) -> Any:
@@ -153,7 +153,7 @@ class Http2TestCase(ProxyTestCase):
         return client
 
     async def asked(self) -> Wire:
-        """Return the backend's next connection, once the request's head has come."""
+        """Return the backend's next connection once the request head has arrived."""
         wire = await self.backend.next()
         await wire.until(b"\r\n\r\n")
         return wire
@@ -168,7 +168,7 @@ def reactor_transport(sock: socket.socket, protocol: Wire) -> None:
 
 
 class OneProtocol:
-    """A factory that gives the one protocol it was made for."""
+    """A factory that always returns the same protocol instance."""
 
     def __init__(self, protocol: Wire) -> None:
         self._protocol = protocol

@@ -1,7 +1,7 @@
-"""What one hand-off costs: ``python -m tests.proxy.hand_off_cost``.
+"""Measure the cost of one hand-off: ``python -m tests.proxy.hand_off_cost``.
 
-Two workers in memory; the other ends of their pipes are emptied between rounds, so
-that this is the cost in ood alone.  The cheapest round counts: others were disturbed.
+Uses two in-memory workers and drains their pipes between rounds, so only ood's own cost is
+measured. Reports the fastest round, as slower ones were disturbed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ROUNDS = 400
 
 
 def empty(theirs: socket.socket) -> int:
-    """Take what was sent; return how many connections that were."""
+    """Drain the socket and return the number of connections received."""
     count = 0
     while True:
         try:
@@ -40,11 +40,11 @@ def microseconds(began: int) -> float:
 
 
 def refused(app: str, sock: socket.socket) -> None:
-    """Nobody refuses here."""
+    """Never called: these workers refuse nothing."""
 
 
 def metric() -> tuple[float, float, float]:
-    """Return microseconds of a hand-off, of settling one, and of the bare system call."""
+    """Return the microseconds per hand-off, per acknowledgement and per bare system call."""
     machine: Any = Machine()
     pools = WorkerPools(machine, Clock(), lambda _: None, dict)
     pools.keep({"app"})
@@ -75,7 +75,7 @@ def metric() -> tuple[float, float, float]:
 
 
 def bare() -> float:
-    """Return microseconds of the system call alone."""
+    """Return the microseconds per bare ``sendmsg`` call."""
     left, right = socket.socketpair()
     right.setblocking(False)
     found = []

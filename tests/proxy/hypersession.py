@@ -1,4 +1,4 @@
-"""HTTP/2 sessions by hyper-h2: slower, without compiled code, a second opinion for tests."""
+"""HTTP/2 sessions on hyper-h2: a slower, pure-Python implementation to cross-check against."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ _GONE = (exceptions.ProtocolError, KeyError)
 
 
 class _Queue:
-    """What waits to be sent on a stream.
+    """Data queued for sending on a stream.
 
-    :ivar ended: the stream ends after it, with ``trailers``.
+    :ivar ended: whether the stream ends after the data, with ``trailers``.
     """
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class HyperSession:
         self._failed = False
 
     def receive(self, data: bytes) -> list[SessionEvent]:
-        """Take bytes from the client; return what they mean."""
+        """Process bytes from the client and return the resulting events."""
         try:
             received = self._connection.receive_data(data)
         except exceptions.ProtocolError as error:
@@ -64,7 +64,7 @@ class HyperSession:
         return [*translated, *self._ended_in_both_ways()]
 
     def take(self) -> tuple[bytes, list[SessionEvent]]:
-        """Return the bytes that are to be sent now, and what came of making them."""
+        """Return the bytes to send now, and the events caused by producing them."""
         if not self._failed:
             for stream in list(self._queues):
                 self._push(stream)
@@ -101,7 +101,7 @@ class HyperSession:
             yield Ended(int(event.error_code))
 
     def _forget(self, stream: int) -> None:
-        """Give the connection's window back what nobody will read any more."""
+        """Drop a stream's state and credit its unread bytes to the connection window."""
         self._queues.pop(stream, None)
         self._ended_by_peer.discard(stream)
         self._ended_by_us.discard(stream)
@@ -110,7 +110,7 @@ class HyperSession:
             self._connection.increment_flow_control_window(unread)
 
     def _push(self, stream: int) -> None:
-        """Send of a stream's body what the client's windows take."""
+        """Send as much of a stream's body as the client's windows allow."""
         queue = self._queues[stream]
         try:
             while queue.data:
@@ -165,7 +165,6 @@ class HyperSession:
             queue.ended, queue.trailers = True, trailers
 
     def reset(self, stream: int, code: int) -> None:
-        """Break a stream off."""
         if stream not in self._unread:
             return
         self._forget(stream)
@@ -186,20 +185,20 @@ class HyperSession:
             return
 
     def unsent(self, stream: int) -> int:
-        """Return how many bytes of the stream's body wait for the client's window."""
+        """Return the number of body bytes blocked by the client's window."""
         queue = self._queues.get(stream)
         return 0 if queue is None else len(queue.data)
 
     def room(self, stream: int) -> int:
-        """Return how many bytes the stream's own window takes, whatever the connection's does."""
+        """Return the size of the stream's send window, ignoring the connection window."""
         found = self._connection.streams.get(stream)
         return 0 if found is None else int(found.outbound_flow_control_window)
 
     def announce_end(self) -> None:
-        """Do nothing: hyper-h2 can only say so for good, and then streams under way are lost."""
+        """Do nothing: hyper-h2 can only send a final GOAWAY, which would lose open streams."""
 
     def finish(self, code: int) -> None:
-        """Tell the client that nothing which it begins from now on is served."""
+        """Send GOAWAY to tell the client that no new streams will be served."""
         if not self._failed:
             self._connection.close_connection(
                 ErrorCodes(code), last_stream_id=self._connection.highest_inbound_stream_id

@@ -1,6 +1,6 @@
 """A proxy on the real reactor between raw clients and raw backends.
 
-Time is a Clock's: deadlines come when a test says so.
+Time comes from a ``Clock``, so deadlines only expire when a test advances it.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ from tests.support.turns import settled
 
 LOOPBACK = "127.0.0.1"
 PRESENT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc)
-"""What time it is in answers."""
+"""The fixed wall-clock time used in responses."""
 
 
 class Wire(Protocol):
-    """One end of a connection that a test speaks byte by byte.
+    """One end of a connection, on which a test reads and writes raw bytes.
 
-    :ivar data: what came and was not taken yet.
-    :ivar over: the connection's end: None while it stands.
-    :ivar reset: it ended with an error.
+    :ivar data: bytes received and not yet consumed.
+    :ivar over: whether the connection has ended.
+    :ivar reset: whether it ended with an error.
     """
 
     def __init__(self) -> None:
@@ -88,7 +88,7 @@ class Wire(Protocol):
         self.transport.abortConnection()  # type: ignore[union-attr]
 
     async def until(self, end: bytes) -> bytes:
-        """Wait for ``end``; take and return everything up to and with it."""
+        """Wait for ``end``, then consume and return everything up to and including it."""
         await self._until(lambda: end in self.data or self.over)
         at = self.data.find(end)
         if at < 0:
@@ -97,14 +97,14 @@ class Wire(Protocol):
         return self._cut(at)
 
     async def take(self, size: int) -> bytes:
-        """Wait for ``size`` bytes and take them."""
+        """Wait for ``size`` bytes, then consume and return them."""
         await self._until(lambda: len(self.data) >= size or self.over)
         if len(self.data) < size:
             raise AssertionError(f"the connection ended too early: {self.data!r}")
         return self._cut(size)
 
     async def response(self) -> bytes:
-        """Wait for a response whose length is told; take and return it."""
+        """Wait for a response with a Content-Length, then consume and return it."""
         head = await self.until(b"\r\n\r\n")
         length = re.search(rb"\r\n(?i:content-length): (\d+)\r", head)
         assert length is not None, head
@@ -116,13 +116,13 @@ class Wire(Protocol):
         return found
 
     async def end(self) -> bytes:
-        """Wait for the connection's end; return what was left."""
+        """Wait for the connection to end and return the unconsumed bytes."""
         await self._until(lambda: self.over)
         return bytes(self.data)
 
 
 class Server(Factory):
-    """A server whose connections a test takes one by one."""
+    """A server that hands its connections to the test one at a time."""
 
     protocol = Wire
     noisy = False
@@ -153,8 +153,8 @@ class Server(Factory):
 class ProxyTestCase(TestCase):
     """A running proxy for one app, ``site``, and a backend for it.
 
-    :cvar pipe: the backend is a unix socket, as a pipe into a worker is.
-    :cvar address: where clients connect to; empty: to IPv4 and IPv6 in turns.
+    :cvar pipe: whether the backend is a Unix socket, like a pipe into a worker.
+    :cvar address: address that clients connect to; if empty, IPv4 and IPv6 alternate.
     """
 
     timeout = 300  # some compare hundreds of exchanges, which takes 60 s on a busy machine
@@ -175,7 +175,7 @@ class ProxyTestCase(TestCase):
         self.addCleanup(self.stop)
 
     def make_backend(self) -> Server:
-        """Return what answers for the app."""
+        """Return the server that plays the app."""
         return Server()
 
     def make_proxy(self) -> ProxyAlone:
@@ -211,7 +211,7 @@ class ProxyTestCase(TestCase):
         return (LOOPBACK, port.getHost().port)
 
     async def stop(self) -> None:
-        """Stop the proxy, whose sockets must all be gone then."""
+        """Stop the proxy and check that it left no sockets open."""
         if not self.proxy.running:
             return
         stopped = self.proxy.stopService()
@@ -219,7 +219,7 @@ class ProxyTestCase(TestCase):
         await stopped
         self.assertEqual(0, len(self.proxy.context.live))
         all_closed()
-        await self.settle()  # backends learn of it
+        await self.settle()  # let the backends notice
 
     def listener(self) -> Listener:
         """Return the IPv4 listener of the HTTP port."""
@@ -236,30 +236,30 @@ class ProxyTestCase(TestCase):
         return wire
 
     async def settle(self) -> None:
-        """Let the reactor deliver what is under way, all of it."""
+        """Run the reactor until all data in flight is delivered."""
         await settled()
 
     async def eventually(self, true: Callable[[], bool]) -> None:
-        """Let the reactor run until something is true, or the test's time is over."""
+        """Run the reactor until the predicate holds or the test times out."""
         while not true():
             await deferLater(reactor, 0.001, lambda: None)
 
     def advance(self, seconds: float) -> None:
-        """Let time pass, tick by tick."""
+        """Advance the clock in quarter-second ticks."""
         self.clock.pump([0.25] * int(seconds / 0.25))
 
     async def pass_until(self, true: Callable[[], object]) -> None:
-        """Let time pass until something is true.
+        """Advance the clock until the predicate holds.
 
-        What a client has not read goes on trickling into the kernel's buffers in real time,
-        and each byte of it is a reason to wait longer.
+        Data that a client hasn't read keeps trickling into the kernel's buffers in real time, and
+        each byte extends the deadline.
         """
         while not true():
             await self.settle()
             self.advance(5)
 
     async def exchange(self, client: Wire, request: bytes, answer: bytes) -> tuple[Wire, bytes]:
-        """Send a request and answer it; return the backend's connection and its head."""
+        """Send a request and answer it; return the backend's connection and the request head."""
         client.send(request)
         wire = await self.backend.next()
         head = await wire.until(b"\r\n\r\n")

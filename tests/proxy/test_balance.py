@@ -32,19 +32,19 @@ def servers(*weights: int) -> list[Server]:
 class BalanceTests(SynchronousTestCase):
     @given(weights)
     def test_round_robin(self, weights: list[int]) -> None:
-        """Over one round each server has exactly its share."""
+        """In one round each server is chosen exactly as often as its weight."""
         there = servers(*weights)
         counts = Counter(round_robin(there).name for _ in range(sum(weights)))
         self.assertEqual({one.name: one.weight for one in there}, dict(counts))
 
     def test_round_robin_spreads(self) -> None:
-        """A heavy server's turns do not all come in a row."""
+        """A heavy server's turns are interleaved with those of the others."""
         there = servers(5, 1, 1)
         self.assertEqual("aabacaa", "".join(round_robin(there).name for _ in range(7)))
 
     @given(weights)
     def test_least_busy(self, weights: list[int]) -> None:
-        """Requests that all stay spread by weight, to within one."""
+        """Long-running requests are distributed by weight, to within one request."""
         there = servers(*weights)
         for _ in range(10 * sum(weights)):
             least_busy(there).busy += 1
@@ -52,37 +52,37 @@ class BalanceTests(SynchronousTestCase):
             self.assertLessEqual(abs(one.busy - 10 * one.weight), 1)
 
     def test_least_busy_when_idle(self) -> None:
-        """Requests that end at once are shared out, too: not all go to the first."""
+        """Requests that finish at once are spread out too, not all sent to the first server."""
         there = servers(1, 1, 1)
         self.assertEqual(3, len({least_busy(there).name for _ in range(3)}))
 
     @given(weights)
     def test_least_busy_one_by_one(self, weights: list[int]) -> None:
-        """Requests that come one after the other are shared out by weight, as round robin."""
+        """Sequential requests are distributed by weight, as in round robin."""
         there = servers(*weights)
         counts = Counter(least_busy(there).name for _ in range(sum(weights)))
         self.assertEqual({one.name: one.weight for one in there}, dict(counts))
 
     def test_at_random(self) -> None:
-        """A server has its share of the numbers from 0 to 1."""
+        """Each server gets a share of the range from 0 to 1 proportional to its weight."""
         there = servers(1, 3)
         counts = Counter(at_random(there, number / 1000).name for number in range(1000))
         self.assertEqual({"a": 250, "b": 750}, dict(counts))
         self.assertEqual("b", at_random(there, 1.0).name)
 
     def test_of_two(self) -> None:
-        """The busier one of two is passed over; idle ones have their share by weight."""
+        """The less busy of two servers is chosen; idle servers are chosen by weight."""
         there = servers(1, 3)
         counts = Counter(of_two(there, number / 1000, 0.5).name for number in range(1000))
         self.assertEqual({"a": 250, "b": 750}, dict(counts))
         there[1].busy = 3
         self.assertEqual("a", of_two(there, 0.9, 0.5).name)
-        there[0].busy = 1  # as much for its weight
+        there[0].busy = 1  # equally busy relative to its weight
         self.assertEqual("b", of_two(there, 0.9, 0.5).name)
 
     @given(st.lists(st.floats(0, 1), min_size=200, max_size=200))
     def test_of_two_spreads(self, chances: list[float]) -> None:
-        """The busiest of three that all hold their requests is never chosen but by a tie."""
+        """With long-running requests, the busiest of three servers is only chosen in a tie."""
         there = servers(1, 1, 1)
         for chance, second in zip(chances[::2], chances[1::2], strict=True):
             most = max(one.busy for one in there)
@@ -92,7 +92,7 @@ class BalanceTests(SynchronousTestCase):
             chosen.busy += 1
 
     def test_by_key(self) -> None:
-        """Keys are spread by weight; when a server goes, only its own keys move."""
+        """Keys are distributed by weight, and removing a server moves only its own keys."""
         there = servers(1, 1, 2)
         before = {number: by_key(there, b"%d" % number) for number in range(2000)}
         counts = Counter(one.name for one in before.values())
@@ -103,7 +103,7 @@ class BalanceTests(SynchronousTestCase):
                 self.assertIs(one, by_key(left, b"%d" % number))
 
     def test_addresses(self) -> None:
-        """An IPv6 client is its network, a mapped IPv4 address what it maps."""
+        """IPv6 clients are keyed by network, and IPv4-mapped addresses by their IPv4 address."""
         same = client_key("2001:db8:1:2::3")
         self.assertEqual(same, client_key("2001:db8:1:2:ffff::4"))
         self.assertNotEqual(same, client_key("2001:db8:1:3::3"))
@@ -114,7 +114,7 @@ class BalanceTests(SynchronousTestCase):
 
 class BackendHealthTests(SynchronousTestCase):
     def test_checks(self) -> None:
-        """It takes some failures to take a server out, and two good checks to bring it back."""
+        """Several failed checks mark a server down, and two good checks bring it back."""
         one = BackendHealth().after_check(None, 3)
         one = one.after_check("no", 3).after_check("no", 3)
         self.assertTrue(one.usable(0))
@@ -128,19 +128,19 @@ class BackendHealthTests(SynchronousTestCase):
         self.assertEqual("", one.reason)
 
     def test_the_first_check(self) -> None:
-        """Before the first check a server is used; the first one decides at once."""
+        """An unchecked server is usable, and its first check decides at once."""
         self.assertTrue(BackendHealth().usable(0))
         self.assertFalse(BackendHealth().after_check("no", 3).usable(0))
 
     def test_a_streak(self) -> None:
-        """Only failures in a row count."""
+        """Only consecutive failures count."""
         one = BackendHealth().after_check(None, 2)
         for _ in range(5):
             one = one.after_check("no", 2).after_check(None, 2)
         self.assertTrue(one.usable(0))
 
     def test_requests(self) -> None:
-        """Lost requests in a row take it out for a time; then the next loss does again."""
+        """Consecutive failed requests disable a server for a while; one more disables it again."""
         one = BackendHealth(checked=True)
         for _ in range(2):
             one = one.after_failure("lost", 100, 3, 10)
@@ -153,7 +153,7 @@ class BackendHealthTests(SynchronousTestCase):
         self.assertEqual("", one.after_answer().reason)
 
     def test_a_good_check_is_no_answer(self) -> None:
-        """A server that accepts connections and loses requests stays out for its time."""
+        """A passed check doesn't shorten the time a server is disabled for failed requests."""
         one = BackendHealth(checked=True).after_failure("lost", 100, 1, 10).after_check(None, 3)
         self.assertFalse(one.usable(105))
         self.assertEqual("lost", one.reason)

@@ -17,12 +17,12 @@ GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 
 class ClientBoundTests(ProxyTestCase):
     def served(self) -> ClientConnection:
-        """Return the one client that is being served."""
+        """Return the only live client connection."""
         found = [one for one in self.proxy.context.live if isinstance(one, ClientConnection)]
         return found[0]
 
     async def flood(self, client: Wire, request: bytes) -> None:
-        """Send requests without end and read no answer, until nothing moves any more."""
+        """Send requests without reading responses until the connection stalls."""
         transport = client.transport
         assert transport is not None
         transport.pauseProducing()  # type: ignore[attr-defined]
@@ -30,7 +30,7 @@ class ClientBoundTests(ProxyTestCase):
         await self.settle()
 
     async def test_pipelined_requests(self) -> None:
-        """Requests that wait for the one before them stay in the kernel beyond some."""
+        """Pipelined requests beyond the limit stay in the kernel's buffer."""
         client = await self.client()
         await self.flood(client, GET)
         await self.backend.next()
@@ -41,7 +41,7 @@ class ClientBoundTests(ProxyTestCase):
         self.assertLess(held, PIPELINE_BYTES_MAX + 2 * READ_BYTES_MAX)
 
     async def test_answers_that_nobody_reads(self) -> None:
-        """A client that reads no answers gets no more of them made."""
+        """The proxy stops generating responses for a client that doesn't read them."""
         self.converge("site", "other")
         client = await self.client()
         await self.flood(client, GET.replace(b"site.", b"nobody."))
@@ -52,7 +52,7 @@ class ClientBoundTests(ProxyTestCase):
 
 class UpstreamBoundTests(ProxyTestCase):
     async def test_interim_answers_without_end(self) -> None:
-        """An app that only ever says "continue" to a client that does not read is cut off."""
+        """An app that sends endless 1xx responses to a client that doesn't read is cut off."""
         client = await self.client()
         client.transport.pauseProducing()  # type: ignore[union-attr]
         client.send(GET)
@@ -62,7 +62,7 @@ class UpstreamBoundTests(ProxyTestCase):
         await wire.end()
 
     async def test_the_most_connections(self) -> None:
-        """Beyond the cap of connections to an app there is a 503, not one more connection."""
+        """At an app's connection limit, the proxy responds with 503 instead of connecting."""
         self.patch(limits, "UPSTREAMS_PER_APP_MAX", 2)
         wires = []
         for _ in range(2):
@@ -75,7 +75,7 @@ class UpstreamBoundTests(ProxyTestCase):
         self.assertEqual(2, self.pool.connects)
 
     async def test_a_new_worker_gets_its_share(self) -> None:
-        """A worker that joins under steady load gets requests though idle connections exist."""
+        """A worker that joins under steady load gets requests despite idle connections."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK)
         await client.until(b"ok")
@@ -92,7 +92,7 @@ class UpstreamBoundTests(ProxyTestCase):
 
 class PoolTroubleTests(ProxyTestCase):
     async def test_a_pool_that_fails(self) -> None:
-        """A bug on the other side costs that connection; the listener goes on."""
+        """An exception in the pool closes only that connection; the listener keeps working."""
 
         def broken(sock: socket.socket, refused: Refused) -> bool:
             raise RuntimeError("on purpose")
@@ -108,7 +108,7 @@ class PoolTroubleTests(ProxyTestCase):
         await again.until(b"ok")
 
     async def test_a_request_that_fails(self) -> None:
-        """A bug while a request is begun costs its connection, and nothing is left of it."""
+        """An exception while starting a request closes its connection and leaks no count."""
 
         def broken(app: str, worker: Backend | None = None) -> BackendConnection | None:
             raise RuntimeError("on purpose")
@@ -132,7 +132,7 @@ class PoolTroubleTests(ProxyTestCase):
         self.assertEqual(0, self.proxy.context.counters.in_flight)
 
     async def test_a_worker_that_never_takes(self) -> None:
-        """A pool that promises and does not deliver is asked a bounded number of times."""
+        """The client gets 503 if the pool lists a worker but never returns a connection."""
 
         def nothing(app: str, worker: Backend | None = None) -> BackendConnection | None:
             return None
@@ -145,7 +145,7 @@ class PoolTroubleTests(ProxyTestCase):
 
 class ManyTests(ProxyTestCase):
     async def test_deadlines_at_the_same_moment(self) -> None:
-        """Members that end others in the same sweep are not called after their end."""
+        """A connection that another closed during a deadline sweep is not called afterwards."""
         app = App(cwd="/", port=free_port(), response_timeout=60_000)
         self.proxy.converge(Document(apps={"site": app}))
         clients = [await self.client() for _ in range(5)]

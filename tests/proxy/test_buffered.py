@@ -1,4 +1,4 @@
-"""Bodies that arrive before their app gets the request, with their length."""
+"""Request buffering: the app gets the complete body, with a Content-Length."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DEMANDING = b"HTTP/1.1 411 Length Required\r\nContent-Length: 2\r\n\r\nno"
 
 class BufferedTests(RemoteTestCase):
     async def test_servers_without_chunks(self) -> None:
-        """A server gets chunks until it has shown that it doesn't know them."""
+        """A server that turns out not to support chunked requests gets buffered ones instead."""
         for asked, answer in ((GET, OLD), (CHUNKED + BODY, DEMANDING)):
             server, address = self.server()
             self.upstreams(address)
@@ -28,7 +28,7 @@ class BufferedTests(RemoteTestCase):
             await client.response()
             client.send(CHUNKED + BODY)
             await self.gets_length(await server.next(), client)
-            self.assertTrue(self.shared[-1].needs_length)  # so that other edges know it, too
+            self.assertTrue(self.shared[-1].needs_length)  # shared with the other edges
 
     async def gets_length(self, wire: Wire, client: Wire) -> None:
         head = await wire.until(b"\r\n\r\n")
@@ -39,7 +39,7 @@ class BufferedTests(RemoteTestCase):
         await client.until(b"ok")
 
     async def test_by_setting(self) -> None:
-        """The app gets nothing before the body is complete, whether its length was known or not."""
+        """With request buffering, the app gets nothing until the whole body has arrived."""
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
         for whole in (CHUNKED + BODY, POST):
@@ -61,7 +61,7 @@ class BufferedTests(RemoteTestCase):
         self.assertIn(b"\r\nContent-Length: 0\r\n", await self.answered(server, client))
 
     async def test_too_long(self) -> None:
-        """A long body of unknown length is refused; one of known length goes on as it comes."""
+        """Over the limit, a chunked body is refused and a body of known length is streamed."""
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
         self.patch(limits, "BUFFERED_BODY_BYTES_MAX", 2)
@@ -74,7 +74,7 @@ class BufferedTests(RemoteTestCase):
         self.assertIn(b"Content-Length: 3", await wire.until(b"hi"))
 
     async def test_all_together(self) -> None:
-        """When all bodies together are too long, the longest one is refused."""
+        """When the total buffer budget is exceeded, the largest body is refused."""
         _, address = self.server()
         self.upstreams(address, request_buffering=True)
         self.proxy.context.buffers = BufferBudget(self.clock, limit=4)

@@ -1,4 +1,4 @@
-"""Requests to an app whose responses are kept."""
+"""Requests to an app with a response cache."""
 
 from __future__ import annotations
 
@@ -36,18 +36,18 @@ class CacheTestCase(ProxyTestCase):
         self.wire: Wire | None = None
 
     def cached(self, **more: object) -> None:
-        """Give the app a cache."""
+        """Enable the app's cache, with any further settings."""
         app = App(cwd="/", port=self.ports["site"], running=True, **{"cache": True, **more})
         self.proxy.converge(Document(apps={"site": app}))
 
     async def ask(self, request: bytes) -> Wire:
-        """Send a request on a connection of its own."""
+        """Send a request on a new connection."""
         client = await self.client()
         client.send(request)
         return client
 
     async def answered(self, response: bytes) -> bytes:
-        """Answer the app's next request; return its head."""
+        """Answer the app's next request and return the request head."""
         known = self.wire
         await self.eventually(lambda: bool(self.backend.wires or (known and known.data)))
         if known is None or not known.data:
@@ -57,13 +57,13 @@ class CacheTestCase(ProxyTestCase):
         return head
 
     async def fetched(self, request: bytes, response: bytes) -> bytes:
-        """Send a request that the app has to answer; return what the client gets."""
+        """Send a request that must reach the app and return the client's response."""
         client = await self.ask(request)
         await self.answered(response)
         return await client.response()
 
     async def shown(self, request: bytes) -> bytes:
-        """Send a request that the cache has to answer; return what the client gets."""
+        """Send a request that must not reach the app and return the client's response."""
         client = await self.ask(request)
         found = await client.response()
         if self.wire is not None:
@@ -73,7 +73,7 @@ class CacheTestCase(ProxyTestCase):
 
 class StoringTests(CacheTestCase):
     async def test_hit(self) -> None:
-        """The second visitor gets the first one's page, and is told its age."""
+        """The second client gets the cached page, with an Age header."""
         found = await self.fetched(get(), answer("one", MINUTE))
         self.assertIn(b"Cache-Status: ood; fwd=uri-miss; stored\r\n", found)
         self.advance(2)
@@ -86,7 +86,7 @@ class StoringTests(CacheTestCase):
         self.assertIn(b"two", await self.fetched(get(), answer("two", MINUTE)))
 
     async def test_what_pages_are_made_for(self) -> None:
-        """A page is for its address only, however it was asked for, and for no one's cookie."""
+        """A request with another URL, credentials, X-Original-URL or Upgrade bypasses the entry."""
         await self.fetched(get(), answer("one", MINUTE))
         for number, other in enumerate(
             (
@@ -103,7 +103,7 @@ class StoringTests(CacheTestCase):
         self.assertTrue((await self.shown(get())).endswith(b"one"))
 
     async def test_nothing_of_one_visitor(self) -> None:
-        """What came with a cookie, or for one, is nobody else's."""
+        """Responses that set a cookie, or answer a request with one, aren't served to others."""
         for fields, asked in ((("Set-Cookie: a=1",), ()), ((), ("Cookie: a=1",))):
             await self.fetched(get("/", *asked), answer("mine", MINUTE, *fields))
             self.assertIn(
@@ -111,13 +111,13 @@ class StoringTests(CacheTestCase):
             )
 
     async def test_rules_first(self) -> None:
-        """Who may not see the site may not see what is stored of it."""
+        """Access rules apply to cached pages too."""
         await self.fetched(get(), answer("one", MINUTE))
         self.cached(deny=("127.0.0.0/8",))
         self.assertIn(b" 403 ", await self.shown(get()))
 
     async def test_settings(self) -> None:
-        """Changed headers are not those of stored pages; without a cache nothing is kept."""
+        """Changing ``headers`` invalidates cached pages, and disabling the cache empties it."""
         self.cached(headers={"X-A": "1"})
         self.assertIn(b"X-A: 1", await self.fetched(get(), answer("one", MINUTE)))
         self.assertIn(b"X-A: 1", await self.shown(get()))
@@ -127,7 +127,7 @@ class StoringTests(CacheTestCase):
         self.assertEqual(0, self.proxy.context.cache.size)
 
     async def test_a_time(self) -> None:
-        """With a time also those pages are kept of which the app says nothing."""
+        """With a default TTL, responses without caching headers are cached too."""
         self.cached(cache=10_000)
         await self.fetched(get(), answer("one"))
         self.assertIn(b"ttl=10", await self.shown(get()))
@@ -135,7 +135,7 @@ class StoringTests(CacheTestCase):
         await self.fetched(get("/2"), answer("two"))
 
     async def test_invalidation(self) -> None:
-        """A change that succeeds makes the page wrong, and the one that it leads to."""
+        """A successful POST invalidates its own URL and the URL in Location."""
         targets = "/", "/list"
         for target in targets:
             await self.fetched(get(target), answer(target, MINUTE))
@@ -148,7 +148,7 @@ class StoringTests(CacheTestCase):
             await self.fetched(get(target), answer("new"))
 
     async def test_a_large_body(self) -> None:
-        """It is sent as fast as a client reads, and a part of it as well."""
+        """A body of several pieces is served from the cache, in full or as a range."""
         body = "0123456789" * (PIECE_BYTES // 4)
         await self.fetched(get(), answer(body, MINUTE))
         found = await self.shown(get())
@@ -157,7 +157,7 @@ class StoringTests(CacheTestCase):
         self.assertTrue(found.endswith(b"\r\n\r\n" + body[5:].encode()))
 
     async def test_cut_off(self) -> None:
-        """What is not complete is not kept."""
+        """A truncated response is not cached."""
         client = await self.ask(get())
         await self.answered(answer("one", MINUTE)[:-1])
         await client.until(b"on")
@@ -169,7 +169,7 @@ class StoringTests(CacheTestCase):
 
 class WaitingTests(CacheTestCase):
     async def test_one_answer_for_all(self) -> None:
-        """Visitors who want the same page at once wait for one answer."""
+        """Concurrent requests for the same page share one upstream request."""
         clients = [await self.ask(get()) for _ in range(5)]
         await self.answered(answer("one", MINUTE))
         for client in clients:
@@ -177,12 +177,12 @@ class WaitingTests(CacheTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_an_answer_for_one(self) -> None:
-        """If the answer is only one visitor's, the others ask at once, and so do later ones."""
+        """If the shared response is private, the waiting requests go to the app at once."""
         first = await self.ask(get())
         others = [await self.ask(get()) for _ in range(3)]
         await self.answered(answer("0", "Cache-Control: private"))
         self.assertIn(b"0", await first.response())
-        wires = [await self.backend.next() for _ in others[1:]]  # the third has the old connection
+        wires = [await self.backend.next() for _ in others[1:]]  # the third reuses a connection
         for wire in (*wires, self.wire):
             assert wire is not None
             await wire.until(b"\r\n\r\n")
@@ -191,7 +191,7 @@ class WaitingTests(CacheTestCase):
             self.assertIn(b"own", await client.response())
 
     async def test_a_visitor_who_leaves(self) -> None:
-        """The others still get the answer to a request whose visitor has gone."""
+        """Waiting clients still get the response after the first client disconnects."""
         first = await self.ask(get())
         wire = await self.backend.next()
         await wire.until(b"\r\n\r\n")
@@ -204,7 +204,7 @@ class WaitingTests(CacheTestCase):
         self.assertIn(b"one", await second.response())
 
     async def test_not_for_ever(self) -> None:
-        """After a while another visitor asks himself."""
+        """After the cache lock times out, a waiting request goes to the app itself."""
         await self.ask(get())
         slow = await self.backend.next()
         await slow.until(b"\r\n\r\n")
@@ -217,7 +217,7 @@ class WaitingTests(CacheTestCase):
 
 class StaleTests(CacheTestCase):
     async def test_confirmed(self) -> None:
-        """An app that says 304 need not send a page again."""
+        """A 304 from the app revalidates a stale page and updates its headers."""
         await self.fetched(get(), answer("one", MINUTE, 'ETag: "1"'))
         self.advance(61)
         client = await self.ask(get())
@@ -230,7 +230,7 @@ class StaleTests(CacheTestCase):
         self.assertIn(b"X-New: 1", await self.shown(get()))
 
     async def test_renewed_meanwhile(self) -> None:
-        """With stale-while-revalidate nobody waits for the new page."""
+        """With stale-while-revalidate, the stale page is served while the new one is fetched."""
         await self.fetched(get(), answer("one", f"{MINUTE}, stale-while-revalidate=60"))
         self.advance(61)
         client = await self.ask(get())
@@ -240,7 +240,7 @@ class StaleTests(CacheTestCase):
         self.assertIn(b"two", await self.shown(get()))
 
     async def test_app_down(self) -> None:
-        """Visitors see the pages of an app that is down, unless it forbids that."""
+        """While an app is down, stale pages without must-revalidate are served for a while."""
         await self.fetched(get(), answer("one"))
         await self.fetched(get("/strict"), answer("two", f"{MINUTE}, must-revalidate"))
         self.advance(61)
@@ -255,7 +255,7 @@ class StaleTests(CacheTestCase):
         self.assertIn(b" 503 ", await client.response())
 
     async def test_app_dies_of_it(self) -> None:
-        """Also the visitor sees an old page whose request the app did not survive."""
+        """A client whose request crashed the app gets the stale page too."""
         await self.fetched(get(), answer("one"))
         client = await self.ask(get())
         assert self.wire is not None
@@ -267,14 +267,14 @@ class StaleTests(CacheTestCase):
         self.assertIn(b"one", await client.response())
 
     async def test_errors(self) -> None:
-        """With stale-if-error an old page is better than the app's error."""
+        """With stale-if-error, the stale page is served instead of the app's error."""
         await self.fetched(get(), answer("one", f"{MINUTE}, stale-if-error=60"))
         for seconds, body in ((61, b"one"), (61, b"broken")):
             self.advance(seconds)
             self.assertIn(body, await self.fetched(get(), answer("broken", status=500)))
 
     async def test_app_hangs(self) -> None:
-        """An old page comes before a visitor has lost patience; the new one is kept."""
+        """If the app is slow, the stale page is served and the late response is cached."""
         await self.fetched(get(), answer("one"))
         client = await self.ask(get())
         assert self.wire is not None
@@ -287,10 +287,10 @@ class StaleTests(CacheTestCase):
 
 
 class RepeatedTests(CacheTestCase):
-    """Answers that are given again without asking rules and cache."""
+    """Responses that are replayed without consulting the rules or the cache."""
 
     async def repeated(self, request: bytes) -> bytes:
-        """Have an answer repeated, and return it."""
+        """Send a request twice, check that the second response is a replay, and return it."""
         first = await self.shown(request)
         before = self.hits()
         self.assertEqual(first, await self.shown(request))
@@ -301,7 +301,7 @@ class RepeatedTests(CacheTestCase):
         return self.proxy.context.cache.use("site").hits
 
     async def test_repeated(self) -> None:
-        """It is counted later, and is not repeated for other visitors or when it is old."""
+        """Replays are counted later, and not used once outdated or for a request with a cookie."""
         await self.fetched(get(), answer("one", MINUTE))
         await self.repeated(get())
         last = await self.repeated(get("/", "Connection: close"))
@@ -316,7 +316,7 @@ class RepeatedTests(CacheTestCase):
         self.assertIn(b"two", await self.fetched(get("/", "Cookie: a=1"), answer("two")))
 
     async def test_alike(self) -> None:
-        """Requests may differ in what changes no answer, and in nothing else."""
+        """A replay is only used if the request differs in nothing that affects the response."""
         await self.fetched(get(), answer("one", MINUTE, "Vary: Accept-Language"))
         await self.repeated(get())
         hits = self.hits()
@@ -334,7 +334,7 @@ class RepeatedTests(CacheTestCase):
         self.assertIn(b"other", await self.fetched(get("/?a"), answer("other")))
 
     async def test_changes(self) -> None:
-        """It ends with the page, and with a rule that asks who the visitor is."""
+        """Replays stop when the page is invalidated or an access rule is added."""
         await self.fetched(get(), answer("one", MINUTE))
         await self.repeated(get())
         await self.fetched(get(method="POST"), answer(""))
@@ -347,7 +347,7 @@ class RepeatedTests(CacheTestCase):
 
 class Http2Tests(CacheTestCase, Http2TestCase):
     async def test_repeated(self) -> None:
-        """Answers are the same over HTTP/2, also when many are asked for at once."""
+        """Cached responses are served over HTTP/2 too, including to many concurrent streams."""
         client = await self.h2()
         number = client.request(GET)
         body = "x" * 10_000
@@ -362,7 +362,7 @@ class Http2Tests(CacheTestCase, Http2TestCase):
         self.assertEqual(100, self.proxy.context.cache.use("site").hits)
 
     async def test_closed_window(self) -> None:
-        """What a client does not read is watched over, and does not pile up."""
+        """Unread cached responses don't pile up, and their client is eventually cut off."""
         client = await self.h2()
         number = client.request(GET)
         await self.answered(answer("x" * 10_000, MINUTE))

@@ -1,4 +1,4 @@
-"""Compressed answers: only where they are right, and never late."""
+"""Response compression: applied only where it is valid, and never delaying data."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ HTML = "Content-Type: text/html; charset=utf-8"
 
 
 class DecisionTests(SynchronousTestCase):
-    """What is compressed, and what the fields say then."""
+    """Which responses are compressed, and how their headers change."""
 
     def coded(self, given: Response, asked: Request | None = None) -> bool:
         changed, body_filter = Compression(asked or request()).change(given)
@@ -50,7 +50,7 @@ class DecisionTests(SynchronousTestCase):
         return coded
 
     def test_coded(self) -> None:
-        """The length goes, a strong tag becomes weak, caches are told what it depends on."""
+        """Compression drops Content-Length, weakens a strong ETag and adds Vary."""
         given = response(HTML, 'ETag: "a"', "Accept-Ranges: bytes", "X: y")
         changed, body_filter = Compression(request()).change(given)
         self.assertEqual(
@@ -63,7 +63,7 @@ class DecisionTests(SynchronousTestCase):
         self.assertEqual(gzip.decompress(body_filter.feed(TEXT) + body_filter.end()), TEXT)
 
     def test_which(self) -> None:
-        """Only texts of some length that are whole, plain and free to be changed."""
+        """Only complete, unencoded text of a minimum size without no-transform is compressed."""
         self.assertTrue(self.coded(response(HTML)))
         self.assertTrue(self.coded(response("Content-Type: application/json", length=None)))
         self.assertTrue(self.coded(response(HTML, status=404)))
@@ -82,14 +82,14 @@ class DecisionTests(SynchronousTestCase):
             self.assertFalse(self.coded(other), other)
 
     def test_who(self) -> None:
-        """Only clients that take it; HEAD has no body to be compressed."""
+        """A response is only compressed if the client accepts the coding, and never for HEAD."""
         self.assertTrue(self.coded(response(HTML), request("deflate, gzip;q=0.3")))
         for accept in ("", "identity", "gzip;q=0", "identity, gzip;q=0.9", "deflate"):
             self.assertFalse(self.coded(response(HTML), request(accept)), accept)
         self.assertFalse(self.coded(response(HTML), request(method="HEAD")))
 
     def test_vary(self) -> None:
-        """What might have been compressed tells caches so, once."""
+        """A compressible response varies on Accept-Encoding, which is listed only once."""
         for one, expected in (
             (response(HTML), 1),
             (response(HTML, "Vary: Cookie, accept-encoding"), 1),
@@ -103,7 +103,7 @@ class DecisionTests(SynchronousTestCase):
 
     @given(st.binary(max_size=200))
     def test_anything(self, value: bytes) -> None:
-        """Strange fields do no harm."""
+        """Arbitrary header values never produce a bare line feed."""
         line = bytes(byte for byte in value if byte >= 32 and byte != 127)
         given = response(HTML)
         fields = b"ETag:%b\r\nVary: %b\r\nCache-Control: %b\r\n" % (line, line, line)
@@ -113,25 +113,23 @@ class DecisionTests(SynchronousTestCase):
 
 
 class BodyTests(SynchronousTestCase):
-    """What is compressed comes out again."""
-
     @given(st.lists(st.binary(min_size=1, max_size=3000), max_size=6), st.booleans())
     def test_whole(self, parts: list[bytes], at_once: bool) -> None:
-        """All parts, with every coding that is there."""
+        """A body in several parts round-trips through every available coding."""
         for coding, coder in coders().items():
             body = CompressedBody(coder(), at_once=at_once)
             out = b"".join(map(body.feed, parts)) + body.end()
             self.assertEqual(decoded(coding, out), b"".join(parts))
 
     def test_at_once(self) -> None:
-        """Where parts come one by one each can be read as soon as it is there."""
+        """In streaming mode, each part can be decompressed as soon as it arrives."""
         body = CompressedBody(coders()["gzip"](), at_once=True)
         reader = zlib.decompressobj(31)
         for part in (b"data: one\n\n", b"data: two\n\n"):
             self.assertEqual(reader.decompress(body.feed(part)), part)
 
     def test_brotli_and_zstd(self) -> None:
-        """They are liked better than gzip, where their packages are installed."""
+        """Brotli and zstd are preferred to gzip when their packages are installed."""
         if len(coders()) < 3:
             raise SkipTest("brotli or zstandard is not installed")
         self.assertEqual(list(coders()), ["br", "zstd", "gzip"])
@@ -150,7 +148,7 @@ def decoded(coding: str, data: bytes) -> bytes:
 
 
 class CompressedSiteTests(ProxyTestCase):
-    """Through the proxy, to a client on the wire."""
+    """Compression end to end, through the proxy."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -158,7 +156,7 @@ class CompressedSiteTests(ProxyTestCase):
         self.proxy.converge(Document(apps={"site": app}))
 
     async def test_whole(self) -> None:
-        """An answer of known length comes compressed, in chunks."""
+        """A response of known length is sent compressed and chunked."""
         client = await self.client()
         answer = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n"
         await self.exchange(
@@ -174,7 +172,7 @@ class CompressedSiteTests(ProxyTestCase):
         self.assertEqual(gzip.decompress(chunks.partition(b"\r\n")[2][:-7]), TEXT)
 
     async def test_tags(self) -> None:
-        """The app is asked by its own tag, and its 304 names the one that the client has."""
+        """The app gets its original ETag in conditions, and a 304 carries the client's ETag."""
         client = await self.client()
         asking = b"GET / HTTP/1.1\r\nHost: site\r\nAccept-Encoding: gzip\r\n%b\r\n"
         answer = b"Content-Type: text/plain\r\nContent-Length: %d\r\n\r\n" % len(TEXT) + TEXT
@@ -196,7 +194,7 @@ class CompressedSiteTests(ProxyTestCase):
                     await wire.until(b"\r\n\r\n")
 
     async def test_events(self) -> None:
-        """Each event of a stream is readable when it comes."""
+        """Each server-sent event can be decompressed as soon as it arrives."""
         client = await self.client()
         backend, _ = await self.exchange(
             client,
@@ -213,7 +211,7 @@ class CompressedSiteTests(ProxyTestCase):
             await client.take(2)
 
     async def test_old_clients(self) -> None:
-        """To HTTP/1.0 the compressed body ends with the connection."""
+        """For an HTTP/1.0 client, closing the connection ends the compressed body."""
         client = await self.client()
         answer = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n"
         await self.exchange(

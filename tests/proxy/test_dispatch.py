@@ -17,7 +17,7 @@ GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 
 
 class Workers:
-    """Takes client sockets as a pool's workers would."""
+    """Accepts client sockets in place of a pool's workers."""
 
     def __init__(self) -> None:
         self.taken: list[tuple[socket.socket, Refused]] = []
@@ -37,7 +37,7 @@ def with_fields(*fields: bytes) -> bytes:
 
 
 class HandOffTestCase(ProxyTestCase):
-    """A proxy whose app's workers take client sockets."""
+    """A proxy whose app's workers accept hand-offs."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -65,7 +65,7 @@ class HandOffTests(HandOffTestCase):
         self.assertEqual(0, len(self.proxy.context.live))
 
     async def test_in_single_bytes(self) -> None:
-        """A head that comes byte by byte is still unread when it is complete."""
+        """A head that arrives byte by byte is still unread when it is handed off."""
         client = await self.client()
         for byte in GET:
             client.send(bytes([byte]))
@@ -102,21 +102,21 @@ class HandOffTests(HandOffTestCase):
         self.assertNotIn(b"1.1.1.1", head)
 
     async def test_what_is_odd_is_refused(self) -> None:
-        """Two Hosts never reach a worker."""
+        """A request with two Host headers never reaches a worker."""
         client = await self.client()
         client.send(GET.replace(b"\r\n\r\n", b"\r\nHost: other\r\n\r\n"))
         self.assertIn(b"400 Bad Request", await client.end())
         self.assertEqual([], self.workers.taken)
 
     async def test_an_own_port(self) -> None:
-        """On an app's own port its Host does not matter."""
+        """On an app's own port, the Host header is ignored."""
         self.converge("site", "other")
         client = await self.client(self.ports["site"])
         client.send(GET.replace(b"site.localhost", b"whatever"))
         await self.taken()
 
     async def test_tls_on_an_own_port(self) -> None:
-        """An app that speaks TLS itself is reached raw on its own port, and only there."""
+        """A TLS connection is handed off on the app's own port, but closed on the HTTP port."""
         client = await self.client(self.ports["site"])
         client.send(b"\x16\x03\x01")
         await self.taken()
@@ -125,7 +125,7 @@ class HandOffTests(HandOffTestCase):
         self.assertEqual(b"", await stranger.end())
 
     async def test_refused_once(self) -> None:
-        """A socket that no worker took after all is offered again."""
+        """A socket that a worker refuses is offered again."""
         client = await self.client()
         client.send(GET)
         sock = await self.taken()
@@ -134,7 +134,7 @@ class HandOffTests(HandOffTestCase):
         self.assertIs(sock, await self.taken())
 
     async def test_always_refused(self) -> None:
-        """Offers end after some; the client then learns what is wrong."""
+        """After a limited number of refusals, the client gets a 503 with the reason."""
         self.workers.willing = False
         client = await self.client()
         client.send(GET)
@@ -143,7 +143,7 @@ class HandOffTests(HandOffTestCase):
         self.assertIn(b"site accepts no connections", answer)
 
     async def test_waiting_for_a_worker(self) -> None:
-        """While an app starts, connections wait; then they are handed off."""
+        """Connections wait while an app starts and are then handed off."""
         self.workers.willing = False
         self.app.why_none = None
         worker = self.app.backends[0].worker
@@ -156,7 +156,7 @@ class HandOffTests(HandOffTestCase):
         await self.taken()
 
     async def test_adopted(self) -> None:
-        """A connection that comes back waits, unread, and its next request is routed afresh."""
+        """A connection that a worker returns has its next request routed afresh."""
         self.converge("site", "other")
         client = await self.client()
         client.send(GET)
@@ -181,7 +181,7 @@ class HandOffTests(HandOffTestCase):
         self.assertEqual(GET, again.recv(1000, socket.MSG_DONTWAIT))
 
     async def test_adopted_for_long(self) -> None:
-        """An adopted connection is closed when it was idle for 75 s."""
+        """An adopted connection is closed after 75 s of idleness."""
         client = await self.client()
         client.send(GET)
         sock = await self.taken()
@@ -196,12 +196,12 @@ class HandOffTests(HandOffTestCase):
 
 
 class HandedBackTests(HandOffTestCase):
-    """What workers send back, on streams that their sites' processes can write to."""
+    """Misrouted requests that workers return, on streams that the site's code can write to."""
 
     address = LOOPBACK
 
     def stream(self, app: str) -> socket.socket:
-        """Return a worker's end of a new one."""
+        """Open a stream for misrouted requests and return the worker's end."""
         ours, theirs = socket.socketpair()
         self.addCleanup(theirs.close)
         theirs.setblocking(False)
@@ -209,7 +209,7 @@ class HandedBackTests(HandOffTestCase):
         return theirs
 
     async def asked(self, stream: socket.socket, request: bytes) -> tuple[bytes, bytes]:
-        """Return the head that the app gets, and what comes back once it has answered."""
+        """Send a request; return the head that the app gets and the response on the stream."""
         stream.send(request)
         wire = await self.backend.next()
         head = await wire.until(b"\r\n\r\n")
@@ -224,13 +224,13 @@ class HandedBackTests(HandOffTestCase):
                 return stream.recv(10_000)
 
     async def held(self) -> tuple[Wire, socket.socket]:
-        """Return a visitor, and the connection as a worker holds it."""
+        """Return a client and the worker's end of its connection."""
         client = await self.client()
         client.send(GET)
         return client, await self.taken()
 
     async def test_the_socket_tells_who_asks(self) -> None:
-        """Whatever the visitor or the site writes, before a refused upgrade or after it."""
+        """The client address comes from the socket, not headers, even after a refused upgrade."""
         client, held = await self.held()
         assert client.transport is not None
         port = client.transport.getHost().port  # type: ignore[attr-defined]
@@ -244,7 +244,7 @@ class HandedBackTests(HandOffTestCase):
             self.assertEqual(OK, answer)
 
     async def test_no_visitor(self) -> None:
-        """Nothing is read if what came is no visitor's socket."""
+        """The stream is closed unread if the attached descriptor is not a client's socket."""
         stream = self.stream("other")
         socket.send_fds(stream, [b"\0"], [stream.fileno()])
         stream.send(GET)
@@ -253,7 +253,7 @@ class HandedBackTests(HandOffTestCase):
         self.assertRaises(ConnectionResetError, stream.recv, 1)
 
     async def test_another_site_does_not_speak_for_its_visitors(self) -> None:
-        """Where addresses matter they have to come by themselves."""
+        """A site with address rules responds with 421 to a request relayed by another site."""
         document = Document(apps={"site": App(cwd="/", port=free_port(), deny=("192.0.2.0/24",))})
         _, held = await self.held()
         self.proxy.converge(document)
@@ -267,7 +267,7 @@ class HandedBackTests(HandOffTestCase):
         self.assertIn(b"HTTP/1.1 421 ", await self.received(stream))
 
     async def test_an_app_s_own_port(self) -> None:
-        """What came in there is for the app, whatever its Host."""
+        """A request that arrived on an app's own port goes to that app, whatever its Host."""
         client = await self.client(self.ports["site"])
         client.send(GET)
         held = await self.taken()
@@ -278,8 +278,9 @@ class HandedBackTests(HandOffTestCase):
         self.assertEqual(OK, answer)
 
     async def test_guards_of_the_last_release(self) -> None:
-        """They only tell in words who asks, which counts for their own site, and hold no longer
-        than to an upgrade: a guard relays what follows it byte by byte.
+        """An older guard's X-Ood-Peer header is only trusted for its own site.
+
+        The stream ends after an upgrade request, because the guard relays later bytes verbatim.
         """
         told = with_fields(b"X-Ood-Peer: 192.0.2.1 99 80")
         for app, seen in (("site", b"192.0.2.1 99 80"), ("other", b"0.0.0.0 0 80")):
@@ -298,7 +299,7 @@ class HandedBackTests(HandOffTestCase):
             self.assertEqual(b"", stream.recv(1000))
 
     async def test_not_too_many(self) -> None:
-        """An app that opens more and more of them takes no descriptors away from others."""
+        """Streams are limited per app, so one app can't use up the others' descriptors."""
         self.patch(limits, "MISROUTED_PER_APP_MAX", 2)
         kept = []
         for app in ("other", "other", "other", "site"):
@@ -322,9 +323,9 @@ class HandedBackTests(HandOffTestCase):
 
 class RouteTests(ProxyTestCase):
     async def test_pages(self) -> None:
-        """404 for a Host of nobody's, 503 for an app that is stopped.
+        """An unknown Host gets 404, and a stopped app 503.
 
-        Who asks from this machine, without a proxy, reads why; visitors don't, but the log does.
+        Only direct local clients see the reason; for other clients it is only logged.
         """
         self.converge("site", "stopped")
         self.pool.add("stopped")
@@ -353,7 +354,7 @@ class RouteTests(ProxyTestCase):
             self.assertNotEqual(0, sock.connect_ex((LOOPBACK, first)))
 
     async def test_an_occupied_port(self) -> None:
-        """A port that is taken is reported with what to do; the app still answers by name."""
+        """An occupied port is reported, and the app is still reachable by name."""
         with socket.socket() as sock:
             sock.bind((LOOPBACK, 0))
             sock.listen()
@@ -366,7 +367,7 @@ class RouteTests(ProxyTestCase):
         await client.until(b"ok")
 
     async def test_an_occupied_port_becomes_free(self) -> None:
-        """A port that was taken answers soon after it is free; until then there is one report."""
+        """An occupied port is reported once, and bound soon after it becomes free."""
         with socket.socket() as sock:
             sock.bind((LOOPBACK, free_port()))
             sock.listen()

@@ -1,4 +1,4 @@
-"""Servers that ood does not run: requests go to them, and stay with them."""
+"""Proxying to external servers: forwarding, balancing and sticky sessions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.proxy.external import GET, HOST, OK, POST, Backend, RemoteTestCase
 
 class RemoteTests(RemoteTestCase):
     async def test_a_request(self) -> None:
-        """The request goes to the server, which is told who asks; the connection is kept."""
+        """The server gets the request with X-Forwarded-For, and its connection is reused."""
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -33,7 +33,7 @@ class RemoteTests(RemoteTestCase):
         self.assertEqual((2, 0, 0), (status.requests, status.failures, status.busy))
 
     async def test_webdav(self) -> None:
-        """The server hears of its own scheme, whatever the client speaks."""
+        """The Destination header is rewritten to the server's own scheme."""
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -42,7 +42,7 @@ class RemoteTests(RemoteTestCase):
         self.assertIn(target % b"http", await self.answered(server, client))
 
     async def test_max_forwards(self) -> None:
-        """Each server on the way takes one away; the last one answers."""
+        """Max-Forwards of OPTIONS is decremented; at 0 the proxy answers OPTIONS and TRACE."""
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -54,7 +54,7 @@ class RemoteTests(RemoteTestCase):
             self.assertIn(b"\r\nMax-Forwards: %b\r\n" % left, await self.answered(server, client))
 
     async def test_a_host_of_its_own(self) -> None:
-        """A server that only answers to its own name gets it, and leads clients back to theirs."""
+        """With ``host=``, the server gets its own name, and its redirects are mapped back."""
         server, address = self.server()
         self.upstreams(f"{address} host=b.example")
         client = await self.client()
@@ -88,7 +88,7 @@ class RemoteTests(RemoteTestCase):
         self.assertIn(b"X-Forwarded-For: 127.0.0.1\r\n", head)
 
     async def test_no_unix_socket(self) -> None:
-        """One that refuses at once is passed over like any other."""
+        """A missing Unix socket, which fails at once, is skipped like any unreachable server."""
         server, address = self.server()
         self.upstreams("unix:/nonexistent/socket weight=1000", address)
         for _ in range(2):
@@ -97,7 +97,7 @@ class RemoteTests(RemoteTestCase):
             await self.answered(server, client)
 
     async def test_turns(self) -> None:
-        """With roundRobin each server gets every second request, also on kept connections."""
+        """With roundRobin the servers alternate, even on keep-alive connections."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second, balance="roundRobin")
         client = await self.client()
@@ -114,7 +114,7 @@ class RemoteTests(RemoteTestCase):
         return self.external.status().upstreams
 
     async def test_least_busy(self) -> None:
-        """A server that is slow gets no more while the other one has nothing to do."""
+        """A busy server gets no more requests while the other is idle."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second)
         slow = await self.client()
@@ -127,7 +127,7 @@ class RemoteTests(RemoteTestCase):
             await self.answered(idle, client)
 
     async def test_a_websocket(self) -> None:
-        """A WebSocket is a tunnel to one server, which counts as busy meanwhile."""
+        """A WebSocket is tunnelled to one server, which counts as busy while it is open."""
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -147,7 +147,7 @@ class RemoteTests(RemoteTestCase):
         await self.eventually(lambda: not self.external.status().upstreams[0].busy)
 
     async def test_stopped(self) -> None:
-        """A stopped app says so; a started one is asked again."""
+        """A stopped app responds with 503, and serves requests again once started."""
         server, address = self.server()
         self.upstreams(address, running=False)
         self.assertEqual("stopped", self.external.status().state)
@@ -159,7 +159,7 @@ class RemoteTests(RemoteTestCase):
         await self.answered(server, client)
 
     async def test_a_server_that_is_taken_away(self) -> None:
-        """After a change of the document only the present servers get requests."""
+        """A server that is removed from the document gets no more requests."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first)
         client = await self.client()
@@ -173,7 +173,7 @@ class RemoteTests(RemoteTestCase):
 
 class StayingTests(RemoteTestCase):
     async def where(self, one: Backend, two: Backend, request: bytes) -> tuple[Backend, bytes]:
-        """Return which server got a request, and the answer's head."""
+        """Return the server that got the request, and the response."""
         client = await self.client()
         client.send(request)
         every = one.every, two.every
@@ -185,7 +185,7 @@ class StayingTests(RemoteTestCase):
         return server, await client.until(b"\r\n\r\nok")
 
     async def test_by_cookie(self) -> None:
-        """A cookie leads to its server; when that is lost, to another one with a new cookie."""
+        """A cookie pins a client to a server; if that is removed, the client gets a new cookie."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second, balance="cookie")
         server, answer = await self.where(one, two, GET)
@@ -204,7 +204,7 @@ class StayingTests(RemoteTestCase):
         self.assertIs(server, (await self.where(one, two, again))[0])
 
     async def test_by_address(self) -> None:
-        """A client's address leads to one server as long as that is well."""
+        """A client address maps to the same server as long as that server is available."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second, balance="ipHash")
         server, answer = await self.where(one, two, GET)

@@ -1,4 +1,4 @@
-"""Servers that ood does not run: what fails, and what checks find out."""
+"""Proxying to external servers: failures and health checks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.ports import free_port
 
 class FailureTests(RemoteTestCase):
     async def test_a_connection_that_is_refused(self) -> None:
-        """Whatever the method, a request that reached nobody goes to another server."""
+        """After a refused connection, a request goes to another server, whatever its method."""
         server, address = self.server()
         self.upstreams(self.nobody() + " weight=1000", address)
         for request in (GET, POST):
@@ -24,7 +24,7 @@ class FailureTests(RemoteTestCase):
             await self.answered(server, client)
 
     async def test_nobody_there(self) -> None:
-        """When all refuse, the client is told, once each was tried."""
+        """If all servers refuse, each is tried once and the client gets 502."""
         self.upstreams(self.nobody(), self.nobody(), max_fails=10)
         client = await self.client()
         client.send(GET)
@@ -32,7 +32,7 @@ class FailureTests(RemoteTestCase):
         self.assertEqual([1, 1], [one.failures for one in self.external.status().upstreams])
 
     async def test_a_loop(self) -> None:
-        """A server that is ood itself gets each request once, and the reason is told."""
+        """An upstream that is ood itself causes 508 after one pass, and the loop is reported."""
         where = f"{LOOPBACK}:{self.port}"
         self.upstreams(where)
         client = await self.client()
@@ -47,7 +47,7 @@ class FailureTests(RemoteTestCase):
         self.assertEqual((), self.external.status().trouble)
 
     async def test_a_reused_connection(self) -> None:
-        """What can't be repeated gets a new one after a pause, and the log tells what is lost."""
+        """A POST doesn't reuse a connection that has been idle, and a lost request is logged."""
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -68,7 +68,7 @@ class FailureTests(RemoteTestCase):
         self.assertEqual(("online", 1), (status.state, status.failures))
 
     async def test_a_chain(self) -> None:
-        """Who forwards to others that do the same is no loop; each adds its own mark."""
+        """A chain of different ood instances is not a loop; each adds its own CDN-Loop entry."""
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -83,7 +83,7 @@ class FailureTests(RemoteTestCase):
         self.assertEqual(2, head.count(b"CDN-Loop"))
 
     async def test_no_tunnels(self) -> None:
-        """CONNECT, in any form, is refused here: a server would end the connection over it."""
+        """The proxy refuses every form of CONNECT, because a server would close the connection."""
         server, address = self.server()
         self.upstreams(address, max_fails=1)
         for target in (b"/", b"site.localhost:443", b"http://site.localhost/"):
@@ -93,9 +93,9 @@ class FailureTests(RemoteTestCase):
         self.assertEqual((0, {address: "online"}), (server.count, self.states()))
 
     async def first_of_two(self, request: bytes, last: bytes) -> tuple[Wire, Wire, Server]:
-        """Send a request; return its client, the first server's connection, and the second one.
+        """Send a request; return the client, the first server's connection and the second server.
 
-        :param last: where the request ends.
+        :param last: the final bytes of the request.
         """
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(f"{first} weight=1000", second)
@@ -106,20 +106,20 @@ class FailureTests(RemoteTestCase):
         return client, wire, two
 
     async def test_a_lost_request(self) -> None:
-        """A request that may be repeated is, on the other server, if no answer had begun."""
+        """An idempotent request is retried on the other server if no response had begun."""
         client, wire, two = await self.first_of_two(GET, b"\r\n\r\n")
         wire.close()
         await self.answered(two, client)
 
     async def test_a_lost_post(self) -> None:
-        """What may not be repeated is not."""
+        """A lost POST is not retried."""
         client, wire, two = await self.first_of_two(POST, b"hi")
         wire.close()
         self.assertIn(b"502 Bad Gateway", await client.end())
         self.assertEqual(0, two.count)
 
     async def test_a_begun_answer(self) -> None:
-        """After a byte of an answer nothing is repeated."""
+        """A request is not retried once part of a response has arrived."""
         client, wire, two = await self.first_of_two(GET, b"\r\n\r\n")
         wire.send(b"HTTP/1.1 2")
         await self.settle()
@@ -128,7 +128,7 @@ class FailureTests(RemoteTestCase):
         self.assertEqual(0, two.count)
 
     async def test_the_log_says_why(self) -> None:
-        """Where clients are sent to the log it tells why, of many failures now and then."""
+        """The reason for a 502 is logged, with a rate limit on repeated failures."""
         server, address = self.server()
         self.upstreams(address)
         why = f"site: upstream {address} lost a request: the status line is not HTTP/1.1"
@@ -141,11 +141,11 @@ class FailureTests(RemoteTestCase):
             wire.send(b"SSH-2.0-x\r\n")
             self.assertIn(b"502 Bad Gateway", await client.response())
             self.assertEqual([f"{why} STATUS REASON"] * told, self.lost)
-            self.external.workers()[0].answered()  # others are well
+            self.external.workers()[0].answered()  # other requests succeed
         self.assertEqual([], self.remarks)
 
     async def test_out_for_a_time(self) -> None:
-        """Failures in a row take a server out for failTimeout, and the log says why."""
+        """Consecutive failures disable a server for failTimeout, and the reason is logged."""
         server, address = self.server()
         bad = self.nobody()
         self.upstreams(f"{bad} weight=1000", address, max_fails=2, fail_timeout=10_000)
@@ -164,7 +164,7 @@ class FailureTests(RemoteTestCase):
         self.assertEqual("online", self.states()[bad])
 
     async def test_backups(self) -> None:
-        """A backup gets requests only while nobody else can take any."""
+        """A backup server only gets requests while no primary server is available."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, f"{second} backup")
         for _ in range(3):
@@ -191,7 +191,7 @@ class FailureTests(RemoteTestCase):
 
 class CheckTests(RemoteTestCase):
     async def checked(self, server: Backend, answer: bytes) -> bytes:
-        """Answer the next check; return its head."""
+        """Answer the next health check and return its request head."""
         wire = await server.next()
         head = await wire.until(b"\r\n\r\n")
         wire.send(answer)
@@ -200,7 +200,7 @@ class CheckTests(RemoteTestCase):
         return head
 
     async def test_by_path(self) -> None:
-        """A server is asked for healthPath each interval; statuses decide."""
+        """healthPath is requested at each interval, and its status decides a server's health."""
         server, address = self.server()
         self.upstreams(address, health_path="/well", health_interval=1000, max_fails=2)
         settled = self.external.when_settled()
@@ -227,7 +227,7 @@ class CheckTests(RemoteTestCase):
         self.assertEqual([f"upstream {address} gets requests again"], self.remarks[1:])
 
     async def test_by_connecting(self) -> None:
-        """Without healthPath a connection is enough; a start fails where nobody listens."""
+        """Without healthPath a check only connects; a start fails if no server is listening."""
         address = f"{LOOPBACK}:{free_port()}"
         self.upstreams(address, health_interval=1000)
         error = await self.assertFailure(self.external.when_settled(), WorkerError)
@@ -252,7 +252,7 @@ class CheckTests(RemoteTestCase):
         self.assertEqual("errored", self.external.status().state)
 
     async def test_turned_off(self) -> None:
-        """A server that has failed its checks gets requests again when there are no more."""
+        """Turning health checks off brings back a server that had failed them."""
         address = self.nobody()
         self.upstreams(address, health_interval=1000)
         await self.assertFailure(self.external.when_settled(), WorkerError)
@@ -261,7 +261,7 @@ class CheckTests(RemoteTestCase):
         self.assertEqual("online", self.external.status().state)
 
     async def test_no_answer(self) -> None:
-        """A check ends after healthTimeout."""
+        """A check fails after healthTimeout."""
         server, address = self.server()
         self.upstreams(address, health_path="/", health_interval=1000, health_timeout=2000)
         wire = await server.next()
@@ -271,7 +271,7 @@ class CheckTests(RemoteTestCase):
         self.assertIn("n't respond within 2 s", self.external.status().trouble[0])
 
     async def test_no_connection(self) -> None:
-        """A server that does not even take the connection is found out, too; checks go on."""
+        """A check also times out if the connection is never accepted, and checks continue."""
         full = socket.socket()
         self.addCleanup(full.close)
         full.bind((LOOPBACK, 0))
@@ -292,7 +292,7 @@ class CheckTests(RemoteTestCase):
         self.assertIsNot(before, self.external._servers[address].health)
 
     async def test_nonsense(self) -> None:
-        """A check takes only HTTP for an answer."""
+        """A check fails if the response is not HTTP."""
         server, address = self.server()
         self.upstreams(address, health_path="/", health_interval=1000)
         await self.checked(server, b"SSH-2.0-OpenSSH\r\n\r\n")

@@ -1,4 +1,4 @@
-"""Requests that are alone on their connections: nothing may differ from all other requests."""
+"""The fast path for single-request connections must behave exactly like the general path."""
 
 from __future__ import annotations
 
@@ -41,24 +41,24 @@ class BriefCase(ProxyTestCase):
     address = LOOPBACK
 
     async def warm(self) -> Wire:
-        """Leave an idle connection to the app; return the app's end."""
+        """Create an idle connection to the app and return the app's end."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK)
         await client.take(len(OK))
         return wire
 
     def briefs(self) -> int:
-        """Return how many requests are being served briefly."""
+        """Return the number of requests on the fast path."""
         return sum(isinstance(one, FastPath) for one in self.proxy.context.live)
 
     async def asked(self, wire: Wire, request: bytes = CLOSE) -> tuple[Wire, bytes]:
-        """Send a request on a new connection; return that, and what the app gets."""
+        """Send a request on a new connection; return the client and the head that the app gets."""
         client = await self.client()
         client.send(request)
         return client, await wire.until(b"\r\n\r\n")
 
     def check_books(self, proxied: int) -> None:
-        """So many requests have been served, and none is under way."""
+        """Assert that ``proxied`` requests were counted and none is in flight."""
         counters = self.proxy.context.counters
         self.assertEqual((proxied, 0), (counters.proxied, counters.in_flight))
         traffic = self.proxy.context.traffic.of("site")
@@ -70,7 +70,7 @@ class BriefCase(ProxyTestCase):
 
 class BriefTests(BriefCase):
     async def test_served(self) -> None:
-        """Such a request is sent and answered as any other, and its connection used again."""
+        """A fast-path request is proxied like any other, and its upstream connection is reused."""
         wire = await self.warm()
         for number in range(2, 5):
             client, head = await self.asked(wire)
@@ -90,7 +90,7 @@ class BriefTests(BriefCase):
         self.assertEqual({200: 4}, self.proxy.context.counters.statuses)
 
     async def test_no_body(self) -> None:
-        """HEAD, and answers without a body, are whole with their heads."""
+        """Responses to HEAD, and other bodiless responses, are complete after the head."""
         wire = await self.warm()
         client, _ = await self.asked(wire, CLOSE.replace(b"GET", b"HEAD"))
         wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n")
@@ -103,7 +103,7 @@ class BriefTests(BriefCase):
         self.check_books(3)
 
     async def test_the_apps_own_end(self) -> None:
-        """A connection that the app closes after its answer is not used again."""
+        """An upstream connection is not reused after the app sends ``Connection: close``."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         wire.send(OK.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
@@ -112,7 +112,7 @@ class BriefTests(BriefCase):
         self.check_books(2)
 
     async def test_answered(self) -> None:
-        """An answer shows that it was not this request that workers died of."""
+        """A response clears the suspicion that the request crashes workers."""
         wire = await self.warm()
         request = parse_request(CLOSE)
         assert request is not None
@@ -126,7 +126,7 @@ class BriefTests(BriefCase):
         self.assertTrue(retries.may_retry("site", request))
 
     async def test_others(self) -> None:
-        """What needs more than that is not served so, though its connection ends, too."""
+        """Keep-alive, bodies, upgrades, absolute targets and pipelining rule out the fast path."""
         upgrade = b"Connection: upgrade, close\r\nUpgrade: websocket\r\n"
         for request in (
             GET,
@@ -145,7 +145,7 @@ class BriefTests(BriefCase):
             await self.settle()
 
     async def test_rules(self) -> None:
-        """An app whose requests or answers are to be changed is none of these."""
+        """Apps with a body limit, compression or sticky sessions don't use the fast path."""
         wire = await self.warm()
         for app in (
             App(cwd="/", port=free_port(), body_limit=1 << 20),
@@ -164,10 +164,10 @@ class BriefTests(BriefCase):
 
 
 class GrownTests(BriefCase):
-    """It turns out that more is needed: everything goes on as if that had been known."""
+    """Requests that start on the fast path and then need the general path."""
 
     async def test_an_answer_in_parts(self) -> None:
-        """An answer may come in any number of reads."""
+        """A response may arrive in any number of reads."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         for byte in OK:
@@ -177,7 +177,7 @@ class GrownTests(BriefCase):
         self.check_books(2)
 
     async def test_chunks(self) -> None:
-        """An answer may be chunked."""
+        """A chunked response is relayed."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         wire.send(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n")
@@ -187,7 +187,7 @@ class GrownTests(BriefCase):
         self.check_books(2)
 
     async def test_interim_answers(self) -> None:
-        """What is said before the answer reaches the client."""
+        """An interim response reaches the client."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         wire.send(b"HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n")
@@ -199,7 +199,7 @@ class GrownTests(BriefCase):
         self.check_books(2)
 
     async def test_a_malformed_answer(self) -> None:
-        """It is not passed on."""
+        """A malformed response becomes a 502."""
         for answer in (b"HTTP/1.1 200 OK\r\nA : b\r\n\r\n", b"220 ready\r\n\r\n"):
             wire = await self.warm()
             client, _ = await self.asked(wire)
@@ -209,7 +209,7 @@ class GrownTests(BriefCase):
         self.check_books(4)
 
     async def test_more_than_the_answer(self) -> None:
-        """A connection that says more than it was asked is not used again."""
+        """An upstream connection that sends data after the response is not reused."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         wire.send(OK + OK)
@@ -218,7 +218,7 @@ class GrownTests(BriefCase):
         self.check_books(2)
 
     async def test_an_end_without_an_answer(self) -> None:
-        """The request is repeated on a new connection."""
+        """If the app closes without responding, the request is retried on a new connection."""
         for abort in (False, True):
             wire = await self.warm()
             client, _ = await self.asked(wire)
@@ -238,7 +238,7 @@ class GrownTests(BriefCase):
         self.check_books(4)
 
     async def test_a_connection_that_ended(self) -> None:
-        """An idle connection whose end nobody has seen yet is not taken."""
+        """An idle upstream connection is not used if it has closed unnoticed."""
         wire = await self.warm()
         client = await self.client()
         context = self.proxy.context
@@ -254,7 +254,7 @@ class GrownTests(BriefCase):
         self.check_books(2)
 
     async def test_a_long_wait(self) -> None:
-        """An answer may take long; the client is watched then, and its going away noticed."""
+        """During a long wait, the proxy starts watching the client and notices a disconnect."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         self.advance(limits.WATCH_SECONDS + 1)
@@ -270,7 +270,7 @@ class GrownTests(BriefCase):
         self.check_books(4)
 
     async def test_a_late_answer(self) -> None:
-        """Who waits for long gets the answer, too."""
+        """A response that takes an hour still reaches the client."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         for _ in range(60):
@@ -280,7 +280,7 @@ class GrownTests(BriefCase):
         self.check_books(2)
 
     async def test_a_client_that_is_gone(self) -> None:
-        """An answer for nobody harms nobody: the connection to the app is used again."""
+        """If the client has disconnected, the upstream connection is still reused."""
         wire = await self.warm()
         client, _ = await self.asked(wire)
         client.abort()
@@ -293,7 +293,7 @@ class GrownTests(BriefCase):
         self.check_books(3)
 
     async def test_access_log(self) -> None:
-        """Each request is written down, as is wanted when its answer comes."""
+        """Each request is logged with the settings in effect when its response arrives."""
         wire = await self.warm()
         log = Lines()
         traffic = self.proxy.context.traffic.of("site")
@@ -316,7 +316,7 @@ class GrownTests(BriefCase):
         self.check_books(4)
 
     async def test_stop(self) -> None:
-        """The service's end waits for the answer, and no longer than for others."""
+        """Shutdown waits for fast-path responses, up to the usual drain timeout."""
         wire = await self.warm()
         answered, _ = await self.asked(wire)
         silent = await self.client()
@@ -333,7 +333,7 @@ class GrownTests(BriefCase):
 
 
 class SlowClientTests(BriefCase):
-    """A client that does not read, behind small buffers."""
+    """A client with small socket buffers that doesn't read."""
 
     def make_proxy(self) -> ProxyAlone:
         http = bind(LOOPBACK, 0, what="test")
@@ -342,7 +342,7 @@ class SlowClientTests(BriefCase):
         return ProxyAlone(reactor, self.clock, self.pool, [http])
 
     async def test_a_slow_client(self) -> None:
-        """An answer that the kernel does not take at once reaches its client in full."""
+        """A response that doesn't fit the socket buffer still reaches the client in full."""
         wire = await self.warm()
         body = b"x" * 60_000
         with socket.create_connection((LOOPBACK, self.port)) as client:
@@ -369,12 +369,12 @@ class SlowClientTests(BriefCase):
 
 
 class PlainUpstreamTests(BriefCase):
-    """The same over TCP."""
+    """The fast path with a TCP upstream."""
 
     pipe = False
 
     async def test_served(self) -> None:
-        """The app learns of its client by the usual fields, and its worker is counted."""
+        """The app gets X-Forwarded-For, and the request is counted for its worker."""
         wire = await self.warm()
         client, head = await self.asked(wire)
         self.assertEqual(1, self.briefs())

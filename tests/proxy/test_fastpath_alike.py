@@ -1,4 +1,4 @@
-"""The short way and the long one: the same requests and answers, byte by byte."""
+"""The fast path and the general path produce byte-identical requests and responses."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ ANSWERS = (
 
 
 class Seen(NamedTuple):
-    """What both sides saw of a request, and what the books say of it."""
+    """What the app and the client saw of one exchange, and how it was counted."""
 
     asked: bytes
     answered: bytes
@@ -113,12 +113,12 @@ class Seen(NamedTuple):
 
 
 class AlikeTests(BriefCase):
-    """Without an idle connection to the app a request goes the long way."""
+    """A request takes the general path when there is no idle connection to the app."""
 
     short = 0
 
     async def seen(self, request: bytes, answer: list[bytes], *, short: bool) -> Seen:
-        """Return what comes of a request whose answer comes in these parts, and ends then."""
+        """Run one exchange in which the app sends ``answer`` in parts and then closes."""
         before = await self.warm()
         if not short:
             before.close()
@@ -155,13 +155,13 @@ class AlikeTests(BriefCase):
         self.assertEqual(found[1], found[0], (request, answer))
 
     async def test_requests(self) -> None:
-        """Whatever is asked."""
+        """Both paths treat every request alike."""
         for request in REQUESTS:
             await self.compare(request, [OK])
         self.assertEqual(22, self.short)
 
     async def test_answers(self) -> None:
-        """Whatever is answered, in one part or two."""
+        """Both paths treat every response alike, whether it arrives in one part or two."""
         for answer in ANSWERS:
             for request in (REQUESTS[0], REQUESTS[0].replace(b"GET", b"HEAD")):
                 await self.compare(request, [answer])
@@ -172,7 +172,7 @@ class AlikeTests(BriefCase):
 
 
 class TalkativeTests(BriefCase):
-    """Clients that go on after a request which they said to be the last."""
+    """Clients that keep sending after a request with ``Connection: close``."""
 
     async def answer_to_one_who_goes_on(self, more: bytes, *, short: bool) -> None:
         wire = await self.warm()
@@ -194,11 +194,11 @@ class TalkativeTests(BriefCase):
         await self.settle()
 
     async def test_the_short_way(self) -> None:
-        """They get their answer: bytes unread must not make the kernel throw it away."""
+        """The client gets its response: unread input must not make the kernel discard it."""
         for more in (b"\r\n", REQUESTS[0], b"x" * 100_000):
             await self.answer_to_one_who_goes_on(more, short=True)
 
     async def test_the_long_way(self) -> None:
-        """They get their answer there, too."""
+        """The client gets its response on the general path too."""
         for more in (b"\r\n", REQUESTS[0], b"x" * 100_000):
             await self.answer_to_one_who_goes_on(more, short=False)

@@ -41,14 +41,14 @@ CUTS = st.lists(st.integers(0, 150), max_size=6)
 class LengthTests(SynchronousTestCase):
     @given(st.binary(max_size=30), st.binary(max_size=10), CUTS)
     def test_any_cut(self, payload: bytes, after: bytes, cuts: list[int]) -> None:
-        """However it is cut, the body is the given number of bytes and nothing of the next."""
+        """However the input is split, the body is exactly the given number of bytes."""
         data = payload + after
         body = LengthBody(len(payload))
         self.assertEqual((payload, after), read(body, data, [min(c, len(data)) for c in cuts]))
         self.assertTrue(body.done)
 
     def test_until_close(self) -> None:
-        """Everything belongs to a body that ends with its connection."""
+        """A close-delimited body consumes all input."""
         body = CloseBody()
         self.assertEqual((b"abc", b""), body.feed(b"abc"))
         self.assertFalse(body.done)
@@ -59,7 +59,7 @@ class ChunkedTests(SynchronousTestCase):
     def test_any_cut(
         self, parts: list[bytes], trailers: bytes, after: bytes, cuts: list[int]
     ) -> None:
-        """However it is cut, payload and trailers come out, and the next message's bytes stay."""
+        """However the input is split, payload and trailers are decoded and later bytes are left."""
         data = b"".join(map(encode_chunk, parts)) + encode_end(trailers) + after
         body = ChunkedBody()
         found = read(body, data, [min(cut, len(data)) for cut in cuts])
@@ -71,7 +71,7 @@ class ChunkedTests(SynchronousTestCase):
         self.assertEqual((b"abc", b""), read(ChunkedBody(), b"3 ;a=b\r\nabc\r\n0;c\r\n\r\n"))
 
     def test_malformed(self) -> None:
-        """What is not exactly a chunk is refused, as soon as that is clear."""
+        """Malformed chunk syntax is rejected as soon as it can be detected."""
         for data in (
             b"+3\r\n",
             b"0x3\r\n",
@@ -94,7 +94,7 @@ class ChunkedTests(SynchronousTestCase):
             self.assertRaises(MalformedError, ChunkedBody().feed, data)
 
     def test_bounded(self) -> None:
-        """No part of the framing may grow without end."""
+        """Chunk lines, trailers and chunk extensions are all limited in size."""
         long_line = b"3;" + b"a" * CHUNK_LINE_BYTES_MAX
         self.assertRaises(MalformedError, ChunkedBody().feed, long_line)
         trailer = b"0\r\nA: " + b"b" * TRAILER_BYTES_MAX
@@ -107,7 +107,7 @@ class ChunkedTests(SynchronousTestCase):
         st.binary(max_size=40), st.sampled_from([b"3\r\nabc\r\n", b"", b"A;x\r\n0123456789\r\n"])
     )
     def test_as_h11(self, data: bytes, before: bytes) -> None:
-        """What we take as a whole body, h11 takes as the same one."""
+        """h11 decodes the same payload from any body that ood accepts as complete."""
         stream = before + data + b"0\r\n\r\n"
         body = ChunkedBody()
         try:

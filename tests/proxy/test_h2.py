@@ -1,4 +1,4 @@
-"""HTTP/2 in front of HTTP/1.1 backends: streams as requests and their ends, over each library."""
+"""HTTP/2 clients in front of HTTP/1.1 backends, with each HTTP/2 library."""
 
 from __future__ import annotations
 
@@ -13,10 +13,8 @@ from tests.proxy.support import Wire
 
 
 class RequestTests(Http2TestCase):
-    """Requests and their answers."""
-
     async def test_a_request(self) -> None:
-        """It arrives as HTTP/1.1 with the client's address, and its answer goes back whole."""
+        """A request reaches the app as HTTP/1.1 with the client's address, and is answered."""
         client = await self.h2()
         number = client.request([*GET, (b"cookie", b"a=1"), (b"cookie", b"b=2")])
         wire = await self.backend.next()
@@ -30,7 +28,7 @@ class RequestTests(Http2TestCase):
         self.assertEqual(answer.fields, {b"content-length": b"5", b"x-a": b"1"})
 
     async def test_many_at_a_time(self) -> None:
-        """Streams go to connections of their own and are answered in any order."""
+        """Concurrent streams use separate upstream connections and can be answered in any order."""
         client = await self.h2()
         numbers = [client.request([*GET[:3], (b":path", b"/%d" % index)]) for index in range(20)]
         wires = []
@@ -45,7 +43,7 @@ class RequestTests(Http2TestCase):
             self.assertEqual((await client.answer(number)).body, b"%d" % index)
 
     async def test_interim_answers_chunks_and_trailers(self) -> None:
-        """103, a body in chunks and the fields after it pass."""
+        """A 103 response, a chunked body and trailers are all relayed."""
         client = await self.h2()
         number = client.request(GET)
         wire = await self.asked()
@@ -57,7 +55,7 @@ class RequestTests(Http2TestCase):
         self.assertEqual((answer.body, answer.trailers), (b"ab", {b"x-sum": b"7"}))
 
     async def test_bodies_up(self) -> None:
-        """A body of a known length keeps it; another one goes in chunks, with its trailers."""
+        """A request body keeps its Content-Length; without one it is chunked, with its trailers."""
         client = await self.h2()
         client.request([*POST, (b"content-length", b"4")], b"body")
         wire = await self.backend.next()
@@ -73,7 +71,7 @@ class RequestTests(Http2TestCase):
         self.assertEqual(await second.until(b"\r\n\r\n"), b"4\r\npart\r\n0\r\nx-sum: 1\r\n\r\n")
 
     async def test_pages_of_our_own(self) -> None:
-        """An unknown host, a refused head and a dead backend are answered on their stream."""
+        """An unknown host, an oversized head and a broken backend each get an error page."""
         self.converge("site", "other")
         client = await self.h2()
         unknown = client.request([*GET[:2], (b":authority", b"nobody.example"), GET[3]])
@@ -89,7 +87,7 @@ class RequestTests(Http2TestCase):
         self.assertRegex(answer.fields[b"date"], rb"^[A-Z][a-z]{2}, [0-9]{2} .* GMT$")
 
     async def test_what_http2_forbids(self) -> None:
-        """Only the stream suffers."""
+        """A malformed request resets only its own stream."""
         client = await self.h2()
         client.h2.config.validate_outbound_headers = False
         client.h2.config.normalize_outbound_headers = False
@@ -106,7 +104,7 @@ class EndTests(Http2TestCase):
     """Requests and connections that end early."""
 
     async def test_the_client_gives_up(self) -> None:
-        """The backend's connection is closed; other streams go on."""
+        """Resetting a stream closes its backend connection."""
         client = await self.h2()
         number = client.request(GET)
         wire = await self.asked()
@@ -116,7 +114,7 @@ class EndTests(Http2TestCase):
         self.assertEqual(self.proxy.context.counters.in_flight, 0)
 
     async def test_the_backend_breaks_off(self) -> None:
-        """The client sees that the answer is not whole."""
+        """A truncated backend response resets the stream."""
         client = await self.h2()
         number = client.request(GET)
         wire = await self.asked()
@@ -126,7 +124,7 @@ class EndTests(Http2TestCase):
         self.assertEqual((answer.error, answer.ended), (ErrorCodes.INTERNAL_ERROR, False))
 
     async def test_the_connection_breaks(self) -> None:
-        """Every request of it is given up."""
+        """Losing the client connection aborts all of its requests."""
         client = await self.h2()
         client.request(GET)
         client.request(GET)
@@ -137,7 +135,7 @@ class EndTests(Http2TestCase):
         self.assertEqual(self.proxy.context.counters.in_flight, 0)
 
     async def test_an_answer_before_the_body(self) -> None:
-        """What nobody will read is broken off without an error, after the answer."""
+        """After an early response, the unfinished upload is reset with NO_ERROR."""
         client = await self.h2()
         number = client.request(POST, None)
         wire = await self.asked()
@@ -147,7 +145,7 @@ class EndTests(Http2TestCase):
         self.assertEqual((answer.status, answer.body, answer.error), (403, b"no", 0))
 
     async def test_an_idle_connection(self) -> None:
-        """It is told, and closed."""
+        """An idle connection gets GOAWAY."""
         client = await self.h2()
         await self.settle()
         self.advance(76)
@@ -155,7 +153,7 @@ class EndTests(Http2TestCase):
         self.assertEqual(client.gone, 0)
 
     async def test_rapid_reset(self) -> None:
-        """A client that asks and resets without end is cut off (CVE-2023-44487)."""
+        """A client that keeps opening and resetting streams is cut off (CVE-2023-44487)."""
         client = await self.h2()
         for _ in range(1_100):
             if client.gone is not None or client.over:
@@ -170,7 +168,7 @@ class EndTests(Http2TestCase):
         self.assertEqual(self.proxy.context.counters.in_flight, 0)
 
     async def test_made_you_reset(self) -> None:
-        """Resets that it makes us send count, too (CVE-2025-8671)."""
+        """Resets that a client provokes from the proxy count too (CVE-2025-8671)."""
         client = await self.h2()
         client.h2.config.validate_outbound_headers = False
         for _ in range(1_100):
@@ -182,7 +180,7 @@ class EndTests(Http2TestCase):
 
 
 class PoliteClient(Wire):
-    """A client by ngh2, which goes on with what it began before GOAWAY, as hyper-h2 does not."""
+    """An ngh2 client, which unlike hyper-h2 completes its open streams after GOAWAY."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -203,10 +201,10 @@ class PoliteClient(Wire):
 
 
 class DrainTests(Http2TestCase):
-    """The service's end."""
+    """Graceful shutdown."""
 
     async def test_what_is_under_way_is_answered(self) -> None:
-        """Then the connection ends with GOAWAY."""
+        """Open streams are answered, and the connection ends with GOAWAY."""
         client = await self.h2(PoliteClient())
         wire = await self.asked()
         stopped = self.proxy.stopService()
@@ -222,16 +220,14 @@ class DrainTests(Http2TestCase):
 
 
 class HyperRequestTests(RequestTests):
-    """The same by hyper-h2."""
+    """The same tests with hyper-h2."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
         return HyperSession()
 
 
 class HyperEndTests(EndTests):
-    """The same by hyper-h2."""
+    """The same tests with hyper-h2."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
         return HyperSession()

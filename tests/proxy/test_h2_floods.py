@@ -1,4 +1,4 @@
-"""HTTP/2 floods against a connection by each library, and what clients have us keep."""
+"""HTTP/2 floods against each library, and the limit on data buffered for clients."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SECONDS = 60
 
 class FramingTests(SynchronousTestCase):
     def test_what_is_asked_for_counts_for_it(self) -> None:
-        """Frames without end are none of a flood where requests or bodies come of them."""
+        """Frames don't count as a flood as long as they carry requests or bodies."""
         framing = FrameFlood(0)
         for _ in range(1000):
             framing.credit += 1000
@@ -39,14 +39,14 @@ class FramingTests(SynchronousTestCase):
         self.assertTrue(framing.flood(1, 0))
 
     def test_time(self) -> None:
-        """Pings now and then may go on for ever."""
+        """A low rate of frames, such as occasional pings, is allowed indefinitely."""
         framing = FrameFlood(0)
         for second in range(100_000):
             self.assertFalse(framing.flood(FRAMING_BYTES_PER_SECOND, second))
 
 
 class Holding:
-    """A connection that is cut off when it is told to be."""
+    """A fake connection that records being reset."""
 
     def __init__(self, buffers: BufferBudget) -> None:
         self.buffers = buffers
@@ -59,7 +59,7 @@ class Holding:
 
 class BufferBudgetTests(SynchronousTestCase):
     def test_the_one_with_most_goes(self) -> None:
-        """The others stay, also if it is the one that just asked for more; nothing is forgotten."""
+        """Over budget, only the largest holder is reset, whichever one grew."""
         buffers = BufferBudget(Clock(), 100)
         first, second, third = (Holding(buffers) for _ in range(3))
         buffers.set_size(first, 40)
@@ -76,7 +76,7 @@ class BufferBudgetTests(SynchronousTestCase):
 
 
 class FloodTests(PaceTestCase):
-    """Raw frames over a socket of our own."""
+    """Floods of raw frames over a plain socket."""
 
     def raw(self) -> socket.socket:
         """Return a connected client."""
@@ -92,7 +92,7 @@ class FloodTests(PaceTestCase):
         return client
 
     async def cut_off(self, flood: Callable[[str], Iterator[bytes]]) -> None:
-        """Send a flood, reading what comes; it must be ended before its end."""
+        """Send a flood and assert that the proxy closes the connection before the flood ends."""
         client = self.raw()
         ended = await deferToThread(is_cut_off, client, h2frames.preface(), flood(HOST))
         self.assertTrue(ended, flood.__name__)
@@ -102,13 +102,13 @@ class FloodTests(PaceTestCase):
         self.assertEqual(self.proxy.context.buffers.total, 0)
 
     async def test_floods(self) -> None:
-        """Each of them ends its connection, and nothing of it is left."""
+        """Each flood gets its connection closed and leaves no requests or buffers behind."""
         for flood in h2frames.FLOODS:
             await self.cut_off(flood)
 
 
 class HyperFloodTests(FloodTests):
-    """The same by the other library, which takes long: with a fifth of what is allowed."""
+    """The same tests with hyper-h2, which is slow, so the limits are cut to a fifth."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -120,7 +120,7 @@ class HyperFloodTests(FloodTests):
 
 
 def is_cut_off(client: socket.socket, preface: bytes, flood: Iterator[bytes]) -> bool:
-    """Send frames, and read; return whether the connection was ended before all were sent."""
+    """Send frames while reading; return whether the connection closed before all were sent."""
     waiting = bytearray(preface)
     try:
         for one in flood:
@@ -143,15 +143,15 @@ def is_cut_off(client: socket.socket, preface: bytes, flood: Iterator[bytes]) ->
 
 
 class KeptTests(PaceTestCase):
-    """What the clients' slowness or the apps' has us keep is bounded for all of them together."""
+    """Data buffered because of slow clients or apps is limited across all connections."""
 
     def limit(self, most: int) -> BufferBudget:
-        """Have all connections keep no more than that."""
+        """Set the buffer budget shared by all connections."""
         buffers = self.proxy.context.buffers = BufferBudget(self.clock, most)
         return buffers
 
     async def answer_and_close(self, size: int) -> None:
-        """Answer the next request with so much, on a connection that serves no other one."""
+        """Answer the next request with ``size`` bytes and ``Connection: close``."""
         wire = await self.backend.next()
         await wire.until(b"\r\n\r\n")
         head = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % size
@@ -159,7 +159,7 @@ class KeptTests(PaceTestCase):
         await self.settle()
 
     async def test_answers(self) -> None:
-        """Clients that take nothing are cut off, the one with most first; a small one stays."""
+        """Of the clients that don't read, the one with the most buffered data is cut off first."""
         buffers = self.limit(700_000)
         small = self.reader(window=0)
         small.ask()
@@ -180,7 +180,7 @@ class KeptTests(PaceTestCase):
         self.assertEqual(buffers.total, 0)
 
     async def test_bodies(self) -> None:
-        """So are those that send what no app takes."""
+        """A client is cut off when uploads that no app reads exceed the budget."""
         buffers = self.limit(50_000)
         self.app.backends.clear()
         self.app.why_none = None

@@ -1,4 +1,4 @@
-"""HTTP/2: flow control from end to end, and WebSockets, over each library."""
+"""End-to-end HTTP/2 flow control and WebSockets, with each HTTP/2 library."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class FlowTests(Http2TestCase):
     """Back-pressure."""
 
     async def test_down(self) -> None:
-        """What the client's window does not take is not read from the backend."""
+        """The proxy stops reading from the backend while the client's window is full."""
         client = await self.h2()
         client.reads = False
         number = client.request(GET)
@@ -39,7 +39,7 @@ class FlowTests(Http2TestCase):
         self.assertEqual(len((await client.answer(number)).body), size)
 
     async def test_up(self) -> None:
-        """What the backend does not read, the client may not send."""
+        """The client's upload is throttled while the backend doesn't read."""
         client = await self.h2()
         number = client.request(POST, None)
         wire = await self.asked()
@@ -61,7 +61,7 @@ class FlowTests(Http2TestCase):
         await wire.until(b"0\r\n\r\n")
 
     async def test_no_hurry(self) -> None:
-        """An app may take an hour to begin its answer, and as long again within it."""
+        """An app may take an hour to start its response, and pause as long in the middle."""
         client = await self.h2()
         number = client.request(GET)
         wire = await self.asked()
@@ -76,7 +76,7 @@ class FlowTests(Http2TestCase):
         self.assertEqual((await client.answer(number)).body, b"hello")
 
     async def test_a_small_window(self) -> None:
-        """A client with a window of one byte gets its answer, slowly."""
+        """A client with a one-byte window still gets its response."""
         client = await self.h2()
         client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1})
         client.flush()
@@ -93,7 +93,7 @@ SWITCH = (
 
 
 def accept_of(key: bytes) -> bytes:
-    """Return what a server says to ``key`` (RFC 6455 1.3)."""
+    """Return the Sec-WebSocket-Accept value for ``key`` (RFC 6455 1.3)."""
     return b64encode(sha1(key + b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11").digest())
 
 
@@ -101,7 +101,7 @@ class WebSocketTests(Http2TestCase):
     """WebSockets over HTTP/2 (RFC 8441)."""
 
     async def test_a_web_socket(self) -> None:
-        """The backend sees HTTP/1.1's handshake; then bytes go both ways until both ends."""
+        """The backend gets an HTTP/1.1 handshake, then data flows both ways until the close."""
         client = await self.h2()
         number = client.request(CONNECT, None)
         wire = await self.backend.next()
@@ -126,8 +126,7 @@ class WebSocketTests(Http2TestCase):
         await wire.end()
 
     async def test_a_wrong_key(self) -> None:
-        """An app that answers to a key it did not get speaks no WebSocket: 502, as HTTP/1.1's
-        clients would see for themselves."""
+        """A wrong Sec-WebSocket-Accept causes 502; an HTTP/1.1 client would check that itself."""
         for accept in (b"x", accept_of(b"another")):
             client = await self.h2()
             number = client.request(CONNECT, None)
@@ -137,7 +136,7 @@ class WebSocketTests(Http2TestCase):
             await wire.end()
 
     async def test_a_refused_one(self) -> None:
-        """An app that does not switch answers as to any request."""
+        """If the app refuses the upgrade, its response is relayed as usual."""
         client = await self.h2()
         number = client.request(CONNECT, None)
         wire = await self.asked()
@@ -146,16 +145,16 @@ class WebSocketTests(Http2TestCase):
 
 
 class RawTests(Http2TestCase):
-    """Frames that a library would not send, as a client far away does, or a broken one."""
+    """Frames that a library wouldn't send, but a high-latency or broken client does."""
 
     async def raw(self) -> Wire:
-        """Return a client that speaks frame by frame."""
+        """Return a client that sends raw frames."""
         client: Wire = await self.h2(Wire())
         client.send(h2frames.preface())
         return client
 
     async def test_refused_uploads(self) -> None:
-        """What was under way to refused uploads is no flood: a download beside them goes on."""
+        """DATA in flight for refused uploads is not a flood; a parallel download continues."""
         client = await self.raw()
         client.send(h2frames.asked("site.localhost", 1))
         wire = await self.asked()
@@ -173,7 +172,7 @@ class RawTests(Http2TestCase):
         await client.until(h2frames.frame(h2frames.DATA, h2frames.END_STREAM, 1, b"k"))
 
     async def test_data_without_end(self) -> None:
-        """More than that is one."""
+        """Endless DATA on a closed stream is a flood."""
         client = await self.raw()
         client.send(h2frames.asked("site.localhost", 1))
         wire = await self.asked()
@@ -185,7 +184,7 @@ class RawTests(Http2TestCase):
         self.assertEqual(client.data[-4:], struct.pack(">I", ENHANCE_YOUR_CALM))
 
     async def test_connection_errors(self) -> None:
-        """A stream with a lower number, and PRIORITY for the connection (RFC 9113 5.1.1, 6.3)."""
+        """A decreasing stream ID, or PRIORITY on stream 0, is fatal (RFC 9113 5.1.1, 6.3)."""
         for frames in (
             h2frames.asked("site.localhost", 5) + h2frames.asked("site.localhost", 3),
             h2frames.frame(h2frames.PRIORITY, 0, 0, b"\0\0\0\0\1"),
@@ -199,8 +198,7 @@ class RawTests(Http2TestCase):
 
 
 class HyperFlowTests(FlowTests):
-    """The same by hyper-h2."""
+    """The same tests with hyper-h2."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
         return HyperSession()

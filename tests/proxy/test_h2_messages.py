@@ -1,4 +1,4 @@
-"""Tests of :mod:`ood.proxy.core.h2`: HTTP/2 heads as HTTP/1.1 ones, and back."""
+"""Tests of :mod:`ood.proxy.core.h2`: translating heads between HTTP/2 and HTTP/1.1."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PEER = Peer("192.0.2.1", 1234, b"https", 443)
 
 
 def changed(name: bytes, value: bytes | None) -> list[Field]:
-    """Return the plain request with one field set, or left out."""
+    """Return the basic GET request with one field set or, for None, removed."""
     rest = [field for field in GET if field[0] != name]
     if value is None:
         return rest
@@ -40,7 +40,7 @@ class RequestTests(SynchronousTestCase):
     """Tests of :func:`read_request`."""
 
     def test_a_plain_request(self) -> None:
-        """Method, path, Host and fields arrive; crumbs of the cookie become one field."""
+        """Method, path, Host and fields are kept, and cookie crumbs are joined into one field."""
         fields = [*GET, (b"cookie", b"a=1"), (b"accept", b"*/*"), (b"cookie", b"b=2")]
         request = read_request(fields, ended=True)
         self.assertEqual((request.method, request.target), (b"GET", b"/a?b=1"))
@@ -50,7 +50,7 @@ class RequestTests(SynchronousTestCase):
         )
 
     def test_bodies(self) -> None:
-        """A body has the length that is told, or comes in chunks."""
+        """A body has its declared Content-Length, or else is chunked."""
         post = changed(b":method", b"POST")
         self.assertEqual(read_request(post, ended=False).length, CHUNKED)
         told = [*post, (b"content-length", b"5")]
@@ -61,7 +61,7 @@ class RequestTests(SynchronousTestCase):
             read_request([*post, (b"content-length", b"+5")], ended=False)
 
     def test_host_instead_of_authority(self) -> None:
-        """Host counts if there is no authority, and may not contradict one."""
+        """Host is used if there is no ``:authority``, and must not contradict it otherwise."""
         alone = [*changed(b":authority", None), (b"host", b"a.example")]
         self.assertEqual(read_request(alone, ended=True).host, b"a.example")
         same = [*GET, (b"host", b"EXAMPLE.com")]
@@ -71,7 +71,7 @@ class RequestTests(SynchronousTestCase):
                 read_request(bad, ended=True)
 
     def test_a_web_socket(self) -> None:
-        """RFC 8441's CONNECT becomes the handshake of HTTP/1.1; any other CONNECT is refused."""
+        """An RFC 8441 CONNECT becomes an HTTP/1.1 handshake; any other CONNECT is refused."""
         connect = [*changed(b":method", b"CONNECT"), (b"sec-websocket-version", b"13")]
         opening = [(b":protocol", b"websocket"), *connect]
         request = read_request(opening, ended=False, key=lambda: b"a2V5")
@@ -85,7 +85,7 @@ class RequestTests(SynchronousTestCase):
             self.assertEqual(caught.exception.status, 405)
 
     def test_what_would_mean_something_else(self) -> None:
-        """Whatever could smuggle a field or a request is an error of the stream."""
+        """Anything that could smuggle a field or a request is a stream error."""
         bad = {
             "line end in a value": changed(b"x", b"1\r\nhost: evil"),
             "bare line feed": changed(b"x", b"1\nhost: evil"),
@@ -117,7 +117,7 @@ class RequestTests(SynchronousTestCase):
                 read_request(fields, ended=True)
 
     def test_too_much(self) -> None:
-        """A head beyond the limits is answered, as in HTTP/1.1."""
+        """A head over the limits gets 431, as in HTTP/1.1."""
         for fields in (
             [*GET, (b"x", b"y" * HEAD_BYTES_CEILING)],
             [*GET, *((b"x%d" % number, b"") for number in range(101))],
@@ -142,7 +142,7 @@ class RequestTests(SynchronousTestCase):
     def test_what_is_passed_on_is_one_request(
         self, fields: list[Field], method: bytes, path: bytes, ended: bool
     ) -> None:
-        """An independent parser reads just that request, with just those names."""
+        """h11 parses the forwarded head as the same request, with no unexpected fields."""
         head = [(b":method", method), (b":path", path), *GET[1:3], *fields]
         try:
             request = read_request(head, ended=ended)
@@ -160,10 +160,10 @@ class RequestTests(SynchronousTestCase):
 
 
 class ResponseTests(SynchronousTestCase):
-    """Tests of the way back."""
+    """Translating responses and trailers."""
 
     def test_a_head(self) -> None:
-        """Names become lower case, values lose the spaces around them."""
+        """Field names are lowercased and values are stripped of whitespace."""
         fields = field_list(404, b"Content-Type: text/html\r\nSet-Cookie:a=1:2 \r\n")
         self.assertEqual(
             fields,
@@ -171,7 +171,7 @@ class ResponseTests(SynchronousTestCase):
         )
 
     def test_trailers(self) -> None:
-        """Trailers pass in both directions; what would be a line of its own does not."""
+        """Trailers are translated in both directions, and those that could inject a line fail."""
         self.assertEqual(trailer_list(b"X-Sum: 1\r\n"), [(b"x-sum", b"1")])
         self.assertEqual(trailer_lines([(b"x-sum", b"1")]), b"x-sum: 1\r\n")
         for bad in ([(b"x", b"1\r\ny: 2")], [(b"x:y", b"1")], [(b":status", b"1")]):

@@ -1,4 +1,4 @@
-"""Clients that take what they asked for over HTTP/2 slowly, or not at all."""
+"""HTTP/2 clients that read their responses slowly or not at all."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ WINDOW_MAX = 2**31 - 1
 
 class AppetiteTests(SynchronousTestCase):
     def test_a_drip(self) -> None:
-        """A byte now and then does not help."""
+        """An occasional byte barely extends the deadline."""
         read_rate = ReadDeadline(0)
         for second in range(int(WINDOW_SECONDS)):
             read_rate.took(1, second)
         self.assertLess(read_rate.until, WINDOW_SECONDS + 2)
 
     def test_a_steady_one(self) -> None:
-        """Who takes enough for the time that passes may go on for ever."""
+        """A client that sustains the minimum rate never reaches the deadline."""
         read_rate = ReadDeadline(0)
         for second in range(0, 100_000, 40):
             self.assertGreater(read_rate.until, second)
             read_rate.took(40 * 101, second)
 
     def test_much_at_once(self) -> None:
-        """It takes time to be read; but not for ever."""
+        """A large read extends the deadline by minutes, up to a maximum."""
         read_rate = ReadDeadline(0)
         read_rate.took(5_000_000, 0)
         self.assertGreater(read_rate.until, 240)
@@ -51,12 +51,12 @@ class AppetiteTests(SynchronousTestCase):
 
 
 class Reader:
-    """A client that reads when a test says so.
+    """A client that only reads when the test tells it to.
 
-    :ivar got: bytes of bodies by stream.
-    :ivar over: streams that ended well.
+    :ivar got: body bytes received, by stream.
+    :ivar over: streams that ended normally.
     :ivar cut: streams that were reset.
-    :ivar gone: the connection was ended, in order.
+    :ivar gone: whether GOAWAY was received.
     """
 
     def __init__(self, port: int, window: int, connection_window: int) -> None:
@@ -75,11 +75,11 @@ class Reader:
         self.flush()
 
     def flush(self) -> None:
-        """Send what the library wants to be sent."""
+        """Send hyper-h2's pending output."""
         self.sock.sendall(self.h2.data_to_send())
 
     def ask(self) -> int:
-        """Send a request."""
+        """Send a request and return its stream ID."""
         number = self.h2.get_next_available_stream_id()
         self.h2.send_headers(number, GET, end_stream=True)
         self.got[number] = 0
@@ -87,12 +87,12 @@ class Reader:
         return number
 
     def allow(self, stream: int, size: int) -> None:
-        """Open a stream's window."""
+        """Increase a stream's window by ``size``."""
         self.h2.increment_flow_control_window(size, stream)
         self.flush()
 
     def read(self, size: int) -> Deferred[int]:
-        """Read so many bytes of the connection; what there is if nothing comes any more."""
+        """Read ``size`` bytes from the connection, or fewer if no more arrive."""
         return deferToThread(self._read, size)
 
     def _read(self, size: int) -> int:
@@ -123,11 +123,11 @@ class Reader:
 
 class PaceTestCase(ProxyTestCase):
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
+        """Return the session implementation under test."""
         return FastSession()
 
     def reader(self, window: int = WINDOW_MAX, connection_window: int = WINDOW_MAX) -> Reader:
-        """Return a connected client with such windows."""
+        """Return a connected client with the given window sizes."""
         listening = socket.create_server((LOOPBACK, 0))
         client = Reader(listening.getsockname()[1], window, connection_window)
         self.addCleanup(client.sock.close)
@@ -140,7 +140,7 @@ class PaceTestCase(ProxyTestCase):
         return client
 
     async def answer(self, size: int = SIZE) -> Wire:
-        """Answer the next request with so much."""
+        """Answer the next request with a body of ``size`` bytes."""
         wire = await self.backend.next()
         await wire.until(b"\r\n\r\n")
         wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % size + b"x" * size)
@@ -152,7 +152,7 @@ class NetworkTests(PaceTestCase):
     """The windows are wide open, and the network is slow."""
 
     async def test_slow_but_steady(self) -> None:
-        """Nobody is cut who takes enough, on however many streams at once."""
+        """A client that sustains the minimum rate is not cut off, even with several streams."""
         client = self.reader()
         streams = [client.ask() for _ in range(3)]
         wires = [await self.answer() for _ in streams]
@@ -165,7 +165,7 @@ class NetworkTests(PaceTestCase):
         self.assertFalse(any(wire.over for wire in wires))
 
     async def test_a_drip(self) -> None:
-        """Who takes a little now and then is cut, and its workers stopped."""
+        """A client that reads too slowly is reset, and its backend connection is closed."""
         client = self.reader()
         client.ask()
         wire = await self.answer()
@@ -177,7 +177,7 @@ class NetworkTests(PaceTestCase):
         await wire.end()
 
     async def test_nothing_is_lost_at_the_end(self) -> None:
-        """The last answer arrives whole, even if the connection has been idle by our clock."""
+        """The last response arrives in full even if the proxy already considers the client idle."""
         client = self.reader()
         number = client.ask()
         await self.answer(900_000)
@@ -195,7 +195,7 @@ class NetworkTests(PaceTestCase):
         self.assertTrue(self.connection.closed)
 
     async def test_drained(self) -> None:
-        """The service's end waits for a client that still takes its answer."""
+        """A graceful shutdown waits for a client that is still reading its response."""
         client = self.reader()
         number = client.ask()
         await self.answer(300_000)
@@ -214,7 +214,7 @@ class WindowTests(PaceTestCase):
     """The network is fast, and the client opens its windows slowly."""
 
     async def test_slow_but_steady(self) -> None:
-        """Who opens it a little all the time gets its answer."""
+        """A stream whose window keeps opening in small steps is not reset."""
         client = self.reader(window=65_535)
         number = client.ask()
         wire = await self.answer()
@@ -227,7 +227,7 @@ class WindowTests(PaceTestCase):
         self.assertFalse(wire.over)
 
     async def test_at_the_end_of_a_body(self) -> None:
-        """What waits after the app has said everything has as much time."""
+        """Data still queued after the app has finished gets the same time to be read."""
         client = self.reader(window=1000)
         number = client.ask()
         await self.answer(60_000)
@@ -240,7 +240,7 @@ class WindowTests(PaceTestCase):
         self.assertEqual((client.got[number], client.over), (60_000, {number}))
 
     async def test_shut(self) -> None:
-        """Who never opens it is cut, and the worker's connection is free."""
+        """A stream whose window never opens is reset, and its backend connection is closed."""
         client = self.reader(window=0)
         number = client.ask()
         wire = await self.answer()
@@ -250,7 +250,7 @@ class WindowTests(PaceTestCase):
         await wire.end()
 
     async def test_a_drip(self) -> None:
-        """So is who opens it by a byte now and then, while others go on."""
+        """A stream whose window opens a byte at a time is reset, while other streams continue."""
         client = self.reader(window=1)
         slow, well = client.ask(), client.ask()
         wires = [await self.answer() for _ in range(2)]
@@ -265,7 +265,7 @@ class WindowTests(PaceTestCase):
         self.assertEqual([wire.over for wire in wires].count(True), 1)
 
     async def test_much_at_once(self) -> None:
-        """Who took megabytes at once has minutes before it opens its window again."""
+        """After reading megabytes at once, a client has minutes to open its window again."""
         client = self.reader(window=5_000_000)
         number = client.ask()
         wire = await self.answer()
@@ -287,7 +287,7 @@ class WindowTests(PaceTestCase):
         self.assertEqual(client.cut, {number})
 
     async def test_the_connections_window(self) -> None:
-        """One window for all: who waits for its turn is not cut."""
+        """Streams that wait their turn for the connection window are not reset."""
         client = self.reader(connection_window=65_535)
         streams = [client.ask() for _ in range(3)]
         wires = [await self.answer() for _ in streams]
@@ -302,7 +302,7 @@ class WindowTests(PaceTestCase):
 
 
 class HyperWindowTests(WindowTests):
-    """The same by the other library."""
+    """The same tests with hyper-h2."""
 
     def session(self) -> Http2Session:
         return HyperSession()

@@ -1,4 +1,4 @@
-"""Tests of HTTP/2 sessions: the same ones for each library, with hyper-h2 as the client."""
+"""The same HTTP/2 session tests for each library, with hyper-h2 as the client."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ CANCEL, CALM = 8, 11
 
 
 class SessionTests:
-    """What holds for every session."""
+    """The contract that every session implementation must meet."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
+        """Return the session implementation under test."""
         raise NotImplementedError
 
     def setUp(self) -> None:
@@ -55,7 +55,7 @@ class SessionTests:
         self.pump()
 
     def pump(self) -> list[Any]:
-        """Exchange what is to be sent; return what the client heard."""
+        """Exchange pending data in both directions and return the client's events."""
         told: list[Any] = []
         for _ in range(100):
             up = self.client.data_to_send()
@@ -70,13 +70,13 @@ class SessionTests:
         raise AssertionError("the two never fall silent")
 
     def request(self, fields: list[Field], *, ended: bool = True) -> int:
-        """Send a request; return its stream."""
+        """Send a request and return its stream ID."""
         stream = self.client.get_next_available_stream_id()
         self.client.send_headers(stream, fields, end_stream=ended)
         return stream
 
     def test_a_request_and_its_answer(self) -> None:
-        """Head, interim answer, answer, body and trailers arrive, and the stream ends."""
+        """Request, interim response, response, body and trailers arrive, and the stream ends."""
         stream = self.request(GET)
         self.pump()
         self.assertEqual([(one.stream, one.ended) for one in self.heard], [(stream, True)])
@@ -100,7 +100,7 @@ class SessionTests:
         self.assertIn(StreamEnded, [type(one) for one in self.pump()])
 
     def test_a_body_with_trailers(self) -> None:
-        """A request's body comes in pieces, and trailers end it."""
+        """A request body produces a Data event without the padding, then a Trailers event."""
         stream = self.request(POST, ended=False)
         self.client.send_data(stream, b"one", pad_length=10)
         self.client.send_headers(stream, [(b"x-sum", b"1")], end_stream=True)
@@ -109,7 +109,7 @@ class SessionTests:
         self.assertIsInstance(self.heard[2], Trailers)
 
     def test_nothing_is_read_ahead(self) -> None:
-        """The client may only send on what was consumed."""
+        """The stream's window only reopens when received data is consumed."""
         stream = self.request(POST, ended=False)
         self.pump()
         sent = 0
@@ -124,7 +124,7 @@ class SessionTests:
         self.assertEqual(self.client.local_flow_control_window(stream), sent)
 
     def test_a_reset_stream_gives_its_window_back(self) -> None:
-        """Bodies that nobody reads any more do not fill the connection's window."""
+        """Unread bodies of reset streams don't use up the connection window."""
         for _ in range(3 * limits.CONNECTION_WINDOW_BYTES // 65_536):
             stream = self.request(POST, ended=False)
             for _ in range(4):
@@ -137,7 +137,7 @@ class SessionTests:
         self.assertGreater(self.client.outbound_flow_control_window, 65_536)
 
     def test_a_body_waits_for_the_window(self) -> None:
-        """What the client's window does not take is kept, and sent when it opens."""
+        """Data that exceeds the client's window is queued and sent when the window opens."""
         self.client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1000})
         stream = self.request(GET)
         self.pump()
@@ -153,7 +153,7 @@ class SessionTests:
         self.assertIn(StreamEnded, [type(one) for one in told])
 
     def test_the_client_gives_up(self) -> None:
-        """A reset is told as one, and what is said of the stream later is ignored."""
+        """A client's reset is reported, and later calls for that stream are ignored."""
         stream = self.request(GET)
         self.pump()
         self.client.reset_stream(stream, CANCEL)
@@ -167,7 +167,7 @@ class SessionTests:
         self.assertEqual(self.pump(), [])
 
     def test_we_give_up(self) -> None:
-        """A reset of ours reaches the client."""
+        """The server's reset reaches the client."""
         stream = self.request(GET)
         self.pump()
         self.server.respond(stream, OK, ended=False)
@@ -177,7 +177,7 @@ class SessionTests:
         self.assertEqual(self.heard[-1], Closed(stream, CANCEL, by_peer=False))
 
     def test_too_many_streams(self) -> None:
-        """A client that opens more streams than it may does not get them."""
+        """Streams beyond the concurrency limit are not accepted."""
         self.client.remote_settings.update({SettingCodes.MAX_CONCURRENT_STREAMS: 10_000})
         self.client.remote_settings.acknowledge()
         try:
@@ -190,7 +190,7 @@ class SessionTests:
         self.assertLessEqual(len(heads), limits.STREAMS_MAX)
 
     def test_a_broken_frame_ends_the_connection(self) -> None:
-        """The client is told, and the connection is to be closed."""
+        """An invalid frame ends the connection with GOAWAY."""
         ended = False
         try:
             self.heard += self.server.receive(b"\x00\x00\x01\x00\x00\x00\x00\x00\x00x")
@@ -203,7 +203,7 @@ class SessionTests:
             self.assertIn(ConnectionTerminated, [type(one) for one in told])
 
     def test_an_endless_head_ends_the_connection(self) -> None:
-        """CONTINUATION frames without end are not collected (CVE-2024-27316)."""
+        """Endless CONTINUATION frames are not accumulated (CVE-2024-27316)."""
         frame = b"\x00\x00\x01\x01\x00\x00\x00\x00\x01\x82"  # HEADERS without END_HEADERS
         more = b"\x00\x00\x02\x09\x00\x00\x00\x00\x01\x40\x00"[:9] + b"\x82\x82"
         with self.assertRaises(Http2Error):
@@ -215,7 +215,7 @@ class SessionTests:
                     raise Http2Error
 
     def test_a_compressed_bomb_ends_the_connection(self) -> None:
-        """A small head that unpacks to a large one is not unpacked."""
+        """A small header block that decompresses to a huge one ends the connection."""
         bomb = [*GET, (b"x", b"y" * 4000)]
         with self.assertRaises(Http2Error):
             for _ in range(3):
@@ -225,7 +225,7 @@ class SessionTests:
                     raise Http2Error
 
     def test_the_end(self) -> None:
-        """The last word reaches the client, with what was asked before it answered."""
+        """``finish`` sends GOAWAY to the client."""
         stream = self.request(GET)
         self.pump()
         self.server.respond(stream, OK, ended=True)
@@ -236,14 +236,13 @@ class SessionTests:
 
 
 class FastSessionTests(SessionTests, SynchronousTestCase):
-    """ngh2."""
+    """Sessions on ngh2."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
         return FastSession()
 
     def test_rapid_reset_ends_the_connection(self) -> None:
-        """A client that asks and resets without end is not served (CVE-2023-44487)."""
+        """A client that keeps opening and resetting streams is cut off (CVE-2023-44487)."""
         with self.assertRaises(Http2Error):
             for _ in range(2 * limits.RESET_BURST):
                 self.client.reset_stream(self.request(GET), CANCEL)
@@ -252,7 +251,7 @@ class FastSessionTests(SessionTests, SynchronousTestCase):
                     raise Http2Error
 
     def test_what_began_before_the_end_is_served(self) -> None:
-        """After the announcement the client opens nothing new, and gets its answer."""
+        """After ``announce_end`` the client can't open streams, but still gets its response."""
         client = ngh2.Connection(ngh2.Role.CLIENT)
         client.initiate_connection()
         server = FastSession()
@@ -267,8 +266,7 @@ class FastSessionTests(SessionTests, SynchronousTestCase):
 
 
 class HyperSessionTests(SessionTests, SynchronousTestCase):
-    """hyper-h2."""
+    """Sessions on hyper-h2."""
 
     def session(self) -> Http2Session:
-        """Return the session to be tested."""
         return HyperSession()

@@ -1,4 +1,4 @@
-"""HTTP/2 to apps: gRPC's calls from end to end, and plain requests."""
+"""HTTP/2 to apps: end-to-end gRPC calls and ordinary requests."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ GRPC = b"POST /a HTTP/1.1\r\nHost: site.localhost\r\nContent-Type: application/g
 
 
 class App2(Wire):
-    """An app that speaks HTTP/2, answering as a test says.
+    """An HTTP/2 app whose responses the test controls.
 
-    :ivar session: its side.
-    :ivar heads: of the requests that came, by stream.
-    :ivar bodies: what came of their bodies.
-    :ivar ended: the streams on which no more comes, with their trailers.
-    :ivar lost: the streams that were reset.
+    :ivar session: the app's side of the connection.
+    :ivar heads: request heads by stream.
+    :ivar bodies: request body received so far, by stream.
+    :ivar ended: trailers of the requests that are complete, by stream.
+    :ivar lost: streams that were reset.
     """
 
     def __init__(self) -> None:
@@ -59,11 +59,11 @@ class App2(Wire):
         self.flush()
 
     def flush(self) -> None:
-        """Send what was said."""
+        """Send the session's pending output."""
         self.send(self.session.take()[0])
 
     def say(self, stream: int, fields: Sequence[Field] = (), data: bytes = b"") -> None:
-        """Say a part of an answer."""
+        """Send a response head, body data, or both."""
         if fields:
             self.session.respond(stream, fields, ended=False)
         if data:
@@ -71,13 +71,13 @@ class App2(Wire):
         self.flush()
 
     def finish(self, stream: int, trailers: Sequence[Field] = ()) -> None:
-        """Say its end."""
+        """End a response."""
         self.session.end(stream, trailers)
         self.flush()
 
 
 class Server2(Server):
-    """A server of such apps."""
+    """A server that creates an ``App2`` for each connection."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -90,7 +90,7 @@ class Server2(Server):
 
 
 class GrpcTests(Http2TestCase):
-    """Over TCP a call needs no setting; a Node server says that it speaks nothing else."""
+    """gRPC over TCP needs no setting, and a Node server reports if it only speaks HTTP/2."""
 
     pipe = False
 
@@ -99,14 +99,14 @@ class GrpcTests(Http2TestCase):
         return self.server
 
     async def call(self, fields: Sequence[Field] = CALL, count: int = 1) -> tuple[Any, int, App2]:
-        """Begin a call; return its client, its stream there, and the app."""
+        """Start a call; return the client, the client's stream ID and the app."""
         client = await self.h2()
         number = client.request(fields, None if fields[0] == POST[0] else b"")
         await self.eventually(lambda: any(app.heads for app in self.server.apps[count - 1 :]))
         return client, number, self.server.apps[-1]
 
     async def test_both_ways(self) -> None:
-        """Messages go both ways as they come, with hours between them, and trailers at the end."""
+        """Messages stream in both directions, even hours apart, and trailers end the call."""
         client, number, app = await self.call()
         self.assertEqual(b"trailers", app.heads[1][b"te"])
         self.assertEqual((b"/page", b"http"), (app.heads[1][b":path"], app.heads[1][b":scheme"]))
@@ -129,7 +129,7 @@ class GrpcTests(Http2TestCase):
         self.assertNotIn(b"transfer-encoding", answer.fields)
 
     async def test_nothing_but_trailers(self) -> None:
-        """An error of gRPC is a head that ends the answer; the connection is used again."""
+        """A trailers-only gRPC error is relayed, and the upstream connection is reused."""
         client, number, app = await self.call()
         for stream in (1, 3):
             client.h2.end_stream(number)
@@ -145,14 +145,14 @@ class GrpcTests(Http2TestCase):
         self.assertEqual(1, self.server.count)
 
     async def test_a_client_that_gives_up(self) -> None:
-        """The app learns of it."""
+        """When the client resets its stream, the app's connection is closed."""
         client, number, app = await self.call()
         client.h2.reset_stream(number)
         client.flush()
         await app.end()
 
     async def test_an_app_that_gives_up(self) -> None:
-        """So does the client, before an answer by 502, within one by a reset."""
+        """The app's reset becomes a 502 before the response has begun, and a reset after that."""
         for said in ((), OK):
             client, number, app = await self.call(count=self.server.count + 1)
             app.say(1, said)
@@ -164,7 +164,7 @@ class GrpcTests(Http2TestCase):
             self.assertEqual((502, None) if not said else (200, 2), (answer.status, answer.error))
 
     async def test_much(self) -> None:
-        """Bodies are larger than any window, both ways, and nothing piles up."""
+        """Bodies larger than any window are relayed in both directions."""
         client, number, app = await self.call()
         size = 3_000_000
         sent = 0
@@ -183,7 +183,7 @@ class GrpcTests(Http2TestCase):
         self.assertEqual(size, len((await client.answer(number)).body))
 
     async def test_without_tls(self) -> None:
-        """Clients may speak HTTP/2 on the port for HTTP, too, if they do so at once."""
+        """Clients can use HTTP/2 with prior knowledge on the plain HTTP port."""
         endpoint = TCP4ClientEndpoint(reactor, LOOPBACK, self.port)
         client = await connectProtocol(endpoint, Client())
         self.addCleanup(client.abort)
@@ -196,7 +196,7 @@ class GrpcTests(Http2TestCase):
         self.assertEqual(b"say", (await client.answer(number)).body)
 
     async def test_a_server_of_http1(self) -> None:
-        """An app of Node's that speaks HTTP/1.1 says itself what it thinks of a call."""
+        """A call to a Node app that only speaks HTTP/1.1 is forwarded as HTTP/1.1."""
         self.app.backends[0].worker.http2 = False
         client = await self.h2()
         self.server.protocol, self.server.buildProtocol = (
@@ -210,7 +210,7 @@ class GrpcTests(Http2TestCase):
         self.assertEqual(415, (await client.answer(number)).status)
 
     async def test_plain_requests(self) -> None:
-        """An app of Node's that speaks nothing else gets all requests so, HTTP/1.1's among them."""
+        """An HTTP/2-only Node app gets all requests over HTTP/2, even from HTTP/1.1 clients."""
         self.app.backends[0].worker.http2 = True
         client, number, app = await self.call(GET)
         app.say(1, [(b":status", b"200"), (b"content-length", b"5")], b"hello")
@@ -233,13 +233,13 @@ class GrpcTests(Http2TestCase):
 
 class ExternalTests(RemoteTestCase):
     async def call(self) -> bytes:
-        """Send a call of gRPC by HTTP/1.1, as no client does; return its answer's first line."""
+        """Send a gRPC call over HTTP/1.1, unlike any real client, and return the status line."""
         client = await self.client()
         client.send(GRPC)
         return await client.until(b"\r\n")
 
     async def test_calls_to_a_server_without(self) -> None:
-        """They are told so, and do not take the server from everybody else."""
+        """Calls to a server without HTTP/2 get 502, but the server stays in service."""
         server, address = self.server()
         self.upstreams(address, max_fails=1)
         for turn in range(3):
@@ -255,7 +255,7 @@ class ExternalTests(RemoteTestCase):
         self.assertIn("HTTP/2", self.lost[0])
 
     async def test_an_address_with_h2c(self) -> None:
-        """Such a server gets every request by HTTP/2."""
+        """An ``h2c://`` server gets every request over HTTP/2."""
         server = Server2()
         port = reactor.listenTCP(0, server, interface="127.0.0.1")
         self.addCleanup(port.stopListening)
@@ -272,7 +272,7 @@ class ExternalTests(RemoteTestCase):
 
 class SecureTests(OutgoingTestCase):
     async def test_a_call(self) -> None:
-        """Over TLS both sides agree on HTTP/2 for it, and on HTTP/1.1 for other requests."""
+        """For a gRPC call over TLS, the proxy offers only h2 in ALPN."""
         server = Server2()
         settings = Settings(GOOD)
         port = reactor.listenSSL(0, server, settings, interface=LOOPBACK)
@@ -289,7 +289,7 @@ class SecureTests(OutgoingTestCase):
         await client.until(b"say")
 
     async def test_a_server_without(self) -> None:
-        """One that does not agree stays in service."""
+        """A server that doesn't negotiate h2 causes a 502 but stays in service."""
         _, address = self.secure(Settings(GOOD, only=b"http/1.1"))
         self.upstreams(f"{address} caFile={self.ca}", max_fails=1)
         client = await self.client()

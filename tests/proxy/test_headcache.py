@@ -1,4 +1,4 @@
-"""Heads that were read a moment ago: nobody can tell the difference."""
+"""The cache of recently parsed heads never changes a result."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ STREAMS = [
 
 
 def stream_request_of(heads: HeadCache | None, fields: Sequence[Field], *, ended: bool) -> object:
-    """Return what is made of a stream's head."""
+    """Return the parsed head of an HTTP/2 request, or the error."""
     read = heads.stream_request if heads else read_request
     try:
         return read(fields, ended=ended, key=lambda: b"a2V5")
@@ -76,7 +76,7 @@ def stream_request_of(heads: HeadCache | None, fields: Sequence[Field], *, ended
 
 
 def request_of(heads: HeadCache | None, data: bytes) -> object:
-    """Return all that is made of a request's head."""
+    """Return the parsed request and its forwarded fields, or the error."""
     try:
         found = heads.request(data) if heads else parse_request(data)
     except MalformedError as error:
@@ -87,7 +87,7 @@ def request_of(heads: HeadCache | None, data: bytes) -> object:
 
 
 def response_of(heads: HeadCache | None, data: bytes, *, to_head: bool) -> object:
-    """Return all that is made of a response's head."""
+    """Return the parsed response and its forwarded fields, or the error."""
     try:
         if heads is None:
             found = parse_response(data, to_head=to_head)
@@ -101,25 +101,25 @@ def response_of(heads: HeadCache | None, data: bytes, *, to_head: bool) -> objec
 
 
 def size(known: object) -> int:
-    """Return how many bytes there are in a key."""
+    """Return the size of a cache key in bytes."""
     if isinstance(known, tuple):
         return sum(map(size, known))
     return len(known) if isinstance(known, bytes) else 0
 
 
 class HeadsTests(SynchronousTestCase):
-    """What is known already is what would be found anew."""
+    """Cached results equal those of parsing afresh."""
 
     @given(st.lists(st.sampled_from(REQUESTS), max_size=30))
     def test_requests(self, sent: list[bytes]) -> None:
-        """Whatever came before, a request's head means the same."""
+        """A request head parses the same whatever was parsed before."""
         heads = HeadCache()
         for data in sent:
             self.assertEqual(request_of(None, data), request_of(heads, data))
 
     @given(st.lists(st.tuples(st.sampled_from(RESPONSES), st.booleans()), max_size=30))
     def test_responses(self, sent: list[tuple[bytes, bool]]) -> None:
-        """So does a response's, to GET and to HEAD."""
+        """A response head parses the same whatever was parsed before, for both GET and HEAD."""
         heads = HeadCache()
         for data, to_head in sent:
             expected = response_of(None, data, to_head=to_head)
@@ -127,7 +127,7 @@ class HeadsTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(st.sampled_from(STREAMS), st.booleans()), max_size=30))
     def test_streams(self, sent: list[tuple[Sequence[Field], bool]]) -> None:
-        """So does that of a request in HTTP/2, whether a body follows or not."""
+        """An HTTP/2 head parses the same whatever was parsed before, with or without a body."""
         heads = HeadCache()
         for fields, ended in sent:
             expected = stream_request_of(None, fields, ended=ended)
@@ -143,7 +143,7 @@ class HeadsTests(SynchronousTestCase):
 
     @given(st.lists(st.sampled_from(RESPONSES[:8]), max_size=30))
     def test_listed(self, sent: list[bytes]) -> None:
-        """And what the answer to one is made of."""
+        """The cached HTTP/2 field list of a response equals a freshly built one."""
         heads = HeadCache()
         for data in sent:
             found = parse_response(data, to_head=False)
@@ -152,7 +152,7 @@ class HeadsTests(SynchronousTestCase):
             self.assertEqual(expected, heads.field_list(found))
 
     def test_known(self) -> None:
-        """The same bytes are read once, until all is forgotten."""
+        """Identical bytes are parsed only once until the cache is cleared."""
         heads = HeadCache()
         first = heads.request(REQUESTS[0])
         self.assertIs(first, heads.request(bytes(bytearray(REQUESTS[0]))))
@@ -166,7 +166,7 @@ class HeadsTests(SynchronousTestCase):
         self.assertIsNot(reply, heads.response(RESPONSES[0], to_head=False))
 
     def test_bounds(self) -> None:
-        """Clients and apps that never say the same twice don't fill the memory."""
+        """The cache stays bounded when heads are all different or very long."""
         heads = HeadCache()
         for number in range(3 * CACHED_MAX):
             request = heads.request(
@@ -192,7 +192,7 @@ class HeadsTests(SynchronousTestCase):
             self.assertLessEqual(max(map(size, one)), CACHED_BYTES_MAX)
 
     def test_a_moment(self) -> None:
-        """At each tick all is forgotten, at the last one, too: nothing stays while nobody comes."""
+        """Every tick clears the cache, including the last one before the proxy goes idle."""
         clock, heads = Clock(), HeadCache()
         live = ConnectionRegistry(clock, heads.forget)
         member = _Member()
@@ -204,7 +204,7 @@ class HeadsTests(SynchronousTestCase):
         self.assertIsNot(first, heads.request(REQUESTS[0]))
 
     def test_without_members(self) -> None:
-        """Nor does what came on a connection that was given away at once."""
+        """The cache is also cleared after a connection that was handed off at once."""
         clock, heads = Clock(), HeadCache()
         live = ConnectionRegistry(clock, heads.forget)
         first = heads.request(REQUESTS[0])
@@ -216,7 +216,7 @@ class HeadsTests(SynchronousTestCase):
 
 
 class _Member:
-    """Something with a socket."""
+    """A stub member of the connection registry."""
 
     deadline = float("inf")
 

@@ -50,7 +50,7 @@ class RequestHeadTests(SynchronousTestCase):
         return dict(pairs)
 
     def test_pretended_proxies_are_not_believed(self) -> None:
-        """Whatever a client says of other proxies is replaced by what is seen here."""
+        """Forwarding headers from the client are replaced with what the proxy observes."""
         found = self.forwarded(
             request(
                 "X-Forwarded-For: 1.1.1.1",
@@ -90,7 +90,7 @@ class RequestHeadTests(SynchronousTestCase):
         )
 
     def test_the_port_that_the_client_asked_for(self) -> None:
-        """It is in the host, also where a router forwards it to another one of ood's."""
+        """X-Forwarded-Port comes from Host, even if a router forwards to another port."""
         for host, scheme, port in (
             ("a.org", b"http", "80"),
             ("a.org", b"https", "443"),
@@ -102,7 +102,7 @@ class RequestHeadTests(SynchronousTestCase):
             self.assertEqual(port, told["x-forwarded-port"], host)
 
     def test_hop_by_hop(self) -> None:
-        """Fields named in Connection go, then the known ones; no name removes framing or Host."""
+        """Hop-by-hop fields and those named in Connection are removed, except framing and Host."""
         found = self.forwarded(
             request(
                 "Connection: close, X-Mine, content-length, host, X-Forwarded-For",
@@ -130,7 +130,7 @@ class RequestHeadTests(SynchronousTestCase):
         self.assertEqual("192.0.2.7", found["x-forwarded-for"])
 
     def test_many_names_in_connection(self) -> None:
-        """A head full of names costs no step for each: clients choose them."""
+        """The number of Python calls doesn't grow with the names a client puts in Connection."""
         names = ",".join(f"n{number}" for number in range(2_000))
         wanted = request(f"Connection: {names}", "N7: x", "X-Kept: 1")
         steps = 0
@@ -158,12 +158,12 @@ class RequestHeadTests(SynchronousTestCase):
         self.assertEqual("chunked", found["transfer-encoding"])
 
     def test_pipes_tell_the_peer(self) -> None:
-        """Only a pipe's guard gets X-Ood-Peer, and only ours."""
+        """On a pipe, the guard gets the proxy's X-Ood-Peer, never the client's."""
         found = self.forwarded(request("X-Ood-Peer: 1.1.1.1 1"), pipe=True)
         self.assertEqual("192.0.2.7 4711 8080", found["x-ood-peer"])
 
     def test_a_web_server_in_front(self) -> None:
-        """What it tells at the app's own port stays, and where it tells nothing, we do."""
+        """On an app's own port, forwarding headers are kept, and only added if there are none."""
         local = Peer("127.0.0.1", 4711, b"http", 3000, local=True)
         told = ("X-Real-IP: 192.0.2.9", "X-Forwarded-Proto: https", "X-Ood-Peer: 1.1.1.1 1")
         for pipe in (False, True):
@@ -176,7 +176,7 @@ class RequestHeadTests(SynchronousTestCase):
         self.assertEqual("127.0.0.1", dict(fields_of(head))["x-forwarded-for"])
 
     def test_destination(self) -> None:
-        """WebDAV's second resource gets the scheme and path that the upstream knows."""
+        """WebDAV's Destination is rewritten to the upstream's scheme and path."""
         peer = Peer("192.0.2.7", 4711, b"https", 443, prefix=b"/dav")
         for sent, known in (
             ("https://A.example/dav/b%20c", "http://A.example/b%20c"),
@@ -194,13 +194,13 @@ class RequestHeadTests(SynchronousTestCase):
         self.assertIn(b'Forwarded: for="[::1]";proto=https;', head)
 
     def test_the_absolute_form(self) -> None:
-        """The target's host replaces Host, the path remains."""
+        """The host of an absolute-form target replaces Host, and the path is kept."""
         head = forward.request_head(request(line="GET http://b:1/x HTTP/1.1"), PEER, pipe=False)
         self.assertTrue(head.startswith(b"GET /x HTTP/1.1\r\nHost: b:1\r\n"))
         self.assertEqual(1, head.count(b"\r\nHost:"))
 
     def test_a_told_peer(self) -> None:
-        """A guard's word is read; a malformed one is not."""
+        """A guard's X-Ood-Peer is parsed, and a malformed one is ignored."""
         told = forward.legacy_peer(request("X-Ood-Peer: ::1 12 443 https"))
         self.assertEqual(Peer("::1", 12, b"https", 443), told)
         told = forward.legacy_peer(request("X-Ood-Peer: ::1 12 3000 local"))
@@ -212,7 +212,7 @@ class RequestHeadTests(SynchronousTestCase):
 
 class ResponseTests(SynchronousTestCase):
     def test_framing(self) -> None:
-        """How the body ends follows RFC 9112 6.3."""
+        """The body length is determined as in RFC 9112 6.3."""
         self.assertEqual(5, response("Content-Length: 5").length)
         self.assertEqual(CHUNKED, response("transfer-encoding: chunked").length)
         self.assertEqual(UNTIL_CLOSE, response().length)
@@ -221,7 +221,7 @@ class ResponseTests(SynchronousTestCase):
         self.assertEqual(0, response("Content-Length: 5", to_head=True).length)
 
     def test_framing_said_twice(self) -> None:
-        """Apps copy other servers' fields: the client is told once, and what was read here."""
+        """Redundant framing fields, which apps copy from other servers, are normalised."""
         for fields, length, told in (
             (("Content-Length: 5", "A: b", "content-length: 5"), 5, "A: b|Content-Length: 5"),
             (("Content-Length: 5, 5",), 5, "Content-Length: 5"),
@@ -242,7 +242,7 @@ class ResponseTests(SynchronousTestCase):
         self.assertEqual(5, response("Keep-Alive: timeout=5, max=3").idle_timeout)
 
     def test_malformed(self) -> None:
-        """A response that two parsers could read in two ways is none."""
+        """A response that parsers could interpret differently is rejected."""
         for data in (
             b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
             b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: gzip\r\n\r\n",
@@ -268,13 +268,13 @@ class ResponseTests(SynchronousTestCase):
             self.assertRaises(MalformedError, parse_response, data, to_head=False)
 
     def test_incomplete(self) -> None:
-        """Each beginning of a head is waited for."""
+        """Every prefix of a head counts as incomplete."""
         head = b"HTTP/1.1 200 OK\r\nA: b\r\n\r\n"
         for end in range(len(head)):
             self.assertIsNone(parse_response(head[:end], to_head=False), head[:end])
 
     def test_forwarded(self) -> None:
-        """Hop-by-hop fields go, our own framing and connection are set, others stay in order."""
+        """Hop-by-hop fields are replaced by the proxy's own, and the others keep their order."""
         found = response(
             "Set-Cookie: a",
             "Connection: close, X-Hop",
@@ -296,7 +296,7 @@ class ResponseTests(SynchronousTestCase):
         self.assertEqual(b"HTTP/1.1 204 No Content\r\n\r\n", head)
 
     def test_trailers(self) -> None:
-        """Trailers pass, but none that frames, routes or authenticates."""
+        """Trailers are forwarded, except those used for framing, routing or authentication."""
         trailers = b"X-Sum: 1\r\nContent-Length: 3\r\nhost: b\r\nX_Ood_Y: 1\r\nX-Ood-Peer: 1\r\n"
         trailers += b"Set_Cookie: a=b\r\nX_Real_IP: 1.1.1.1\r\nX_Y: 1\r\n"
         self.assertEqual(b"X-Sum: 1\r\nX_Y: 1\r\n", forward.trailer_fields(trailers))
@@ -304,7 +304,7 @@ class ResponseTests(SynchronousTestCase):
 
 class PageTests(SynchronousTestCase):
     def test_kinds(self) -> None:
-        """Accept decides between HTML, JSON and text; each is one whole valid response."""
+        """Accept selects HTML, JSON or text, and each is a complete, valid response."""
         page = localreply.unknown_host(b"<script>.example")
         for accept, kind in (
             (b"text/html,*/*", "text/html"),
@@ -343,7 +343,7 @@ class PageTests(SynchronousTestCase):
         self.assertIn(b"Retry-After: 5", head)
 
     def test_for_whom_reasons_are(self) -> None:
-        """Why something is wrong is for who asks from this machine, and not through a proxy."""
+        """An error's reason is only shown to local clients that don't come through a proxy."""
         page = localreply.unavailable("a is stopped", "ood start a")
         for address, fields, shown in (
             ("127.0.0.1", b"Accept: */*\r\n", True),

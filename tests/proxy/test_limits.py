@@ -21,7 +21,7 @@ POST = b"POST / HTTP/1.1\r\nHost: site.localhost\r\nContent-Length: 9\r\n\r\n"
 
 class DeadlineTests(ProxyTestCase):
     async def test_a_dripping_head(self) -> None:
-        """A head is cut after 10 s however busily it comes."""
+        """A head times out after 10 s even if bytes keep arriving."""
         client = await self.client()
         for byte in GET[:20]:
             client.send(bytes([byte]))
@@ -31,7 +31,7 @@ class DeadlineTests(ProxyTestCase):
         self.assertIn(b"408 Request Timeout", await client.end())
 
     async def test_after_a_quiet_time(self) -> None:
-        """The first connection after a while has as much time as any other."""
+        """The first connection after an idle period gets the full head timeout."""
         self.advance(100)
         client = await self.client()
         client.send(GET[:20])
@@ -42,7 +42,7 @@ class DeadlineTests(ProxyTestCase):
         await wire.until(b"\r\n\r\n")
 
     async def test_a_dripping_second_head(self) -> None:
-        """The same for a later request of a connection on the proxied path."""
+        """The head timeout also applies to later requests on a proxied connection."""
         client = await self.client()
         await self.exchange(client, GET, OK)
         await client.until(b"ok")
@@ -55,7 +55,7 @@ class DeadlineTests(ProxyTestCase):
         self.assertIn(b"408 Request Timeout", await client.end())
 
     async def test_an_idle_connection(self) -> None:
-        """Between requests a client has 75 s."""
+        """A keep-alive connection is closed after 75 s without a request."""
         client = await self.client()
         await self.exchange(client, GET, OK)
         await client.until(b"ok")
@@ -66,7 +66,7 @@ class DeadlineTests(ProxyTestCase):
         self.assertEqual(b"", await client.end())
 
     async def test_no_hurry(self) -> None:
-        """An app may take an hour to begin its answer, and as long again within it."""
+        """An app may take an hour to start its response, and pause as long in the middle."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -80,7 +80,7 @@ class DeadlineTests(ProxyTestCase):
         self.assertFalse(wire.over)
 
     async def test_the_client_leaves_meanwhile(self) -> None:
-        """An app whose client has gone is told, however long it takes."""
+        """The app's connection is closed when the client disconnects during a long wait."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -90,7 +90,7 @@ class DeadlineTests(ProxyTestCase):
         await wire.end()
 
     async def test_a_limit_for_answers(self) -> None:
-        """With ``responseTimeout`` an app that takes longer to begin costs its client a 504."""
+        """The client gets 504 if the app doesn't start its response within ``responseTimeout``."""
         for timeout in (600, 90_000):
             app = App(cwd="/", port=free_port(), response_timeout=timeout)
             self.proxy.converge(Document(apps={"site": app}))
@@ -114,7 +114,7 @@ class DeadlineTests(ProxyTestCase):
             await wire.end()
 
     async def test_an_app_that_does_not_read(self) -> None:
-        """An upload waits for an app that is busy, and is not called slow for it."""
+        """An upload that is stalled by a busy app doesn't count as a slow client."""
         client = await self.client()
         size = 40_000_000
         client.send(POST.replace(b" 9", b" %d" % size) + bytes(size))
@@ -131,7 +131,7 @@ class DeadlineTests(ProxyTestCase):
         await client.until(b"ok")
 
     async def test_a_body_that_stops(self) -> None:
-        """A body may pause 60 s, then the client gets 408 and the upstream is freed."""
+        """After a 60 s pause in the body, the client gets 408 and the upstream is closed."""
         client = await self.client()
         client.send(POST.replace(b" 9", b" 99999") + b"a")
         wire = await self.backend.next()
@@ -169,7 +169,7 @@ class HalfOpenTests(ProxyTestCase):
         return wires
 
     async def test_too_many_of_one_client(self) -> None:
-        """Beyond the cap a client's connections without a request are closed; requests are not."""
+        """Over the per-client limit, half-open connections are closed but requests are served."""
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 3)
         wires = await self.opened(3)
         extra = await self.client()
@@ -181,14 +181,14 @@ class HalfOpenTests(ProxyTestCase):
         await client.until(b"ok")
 
     async def test_too_many_of_all(self) -> None:
-        """Beyond the cap for all the oldest makes room."""
+        """Over the global limit, the oldest half-open connection is closed."""
         self.patch(limits, "PENDING_MAX", 3)
         wires = await self.opened(4)
         await wires[0].end()
         self.assertFalse(any(wire.over for wire in wires[1:]))
 
     async def test_only_half_open_ones_count(self) -> None:
-        """A client may have any number of connections that are in use."""
+        """Connections with a complete request don't count towards the half-open limit."""
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
         for _ in range(6):
             client = await self.client()
@@ -211,7 +211,7 @@ class ExhaustionTests(ProxyTestCase):
     address = LOOPBACK
 
     async def test_no_descriptors_left(self) -> None:
-        """Without descriptors accepting pauses; it goes on when there are some again."""
+        """Accepting pauses when descriptors run out, and resumes when some are available."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         client = await self.client()
         await self.settle()
@@ -232,7 +232,7 @@ class ExhaustionTests(ProxyTestCase):
         client.close()
 
     async def test_some_descriptors_are_kept_back(self) -> None:
-        """Clients stop short of the limit of open files, and go on when there is room again."""
+        """The listener stops accepting short of the descriptor limit, and resumes later."""
         first = await self.client()
         await self.exchange(first, GET, OK)
         with socket.socket() as probe:
@@ -251,7 +251,7 @@ class ExhaustionTests(ProxyTestCase):
         await self.eventually(lambda: self.proxy.context.counters.connections == 3)
 
     async def test_a_long_shortage_is_told_now_and_then(self) -> None:
-        """A listener that pauses again and again warns once a minute."""
+        """A listener that pauses repeatedly warns only once a minute."""
         listener = self.listener()
         with capturedLogs() as events:
             for number, seconds in enumerate((1, 1, limits.ACCEPT_WARNING_SECONDS, 1), 1):
@@ -270,7 +270,7 @@ class FlowTests(ProxyTestCase):
         return max(member.backlog for member in self.proxy.context.live)
 
     async def test_a_slow_reader(self) -> None:
-        """A client that does not read stops the upstream; nothing piles up here."""
+        """A client that doesn't read pauses the upstream, so the proxy's buffer stays small."""
         client = await self.client()
         client.transport.pauseProducing()  # type: ignore[union-attr]
         client.send(GET)
@@ -286,7 +286,7 @@ class FlowTests(ProxyTestCase):
         self.assertEqual(size, len(await client.take(size)))
 
     async def test_a_slow_app(self) -> None:
-        """An app that does not read stops its client; nothing piles up here."""
+        """An app that doesn't read pauses the client, so the proxy's buffer stays small."""
         client = await self.client()
         size = 40_000_000
         client.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % size)
@@ -321,7 +321,7 @@ class TunnelTests(ProxyTestCase):
         return client, wire
 
     async def test_both_ways(self) -> None:
-        """Bytes pass both ways, also those that came with the handshake."""
+        """Data flows both ways, including bytes sent together with the handshake."""
         client, wire = await self.tunnel(b"early")
         self.assertEqual(b"early", await wire.take(5))
         client.send(b"ping")
@@ -330,14 +330,14 @@ class TunnelTests(ProxyTestCase):
         self.assertEqual(b"pong", await client.take(4))
 
     async def test_idle(self) -> None:
-        """An idle WebSocket stays."""
+        """An idle WebSocket stays open."""
         client, wire = await self.tunnel()
         self.advance(7200)
         client.send(b"ping")
         self.assertEqual(b"ping", await wire.take(4))
 
     async def test_half_close(self) -> None:
-        """One side may end first; the other way still works, then all is closed."""
+        """When the app half-closes, the client gets the last data and both connections end."""
         client, wire = await self.tunnel()
         assert wire.transport is not None
         wire.send(b"last")
@@ -347,7 +347,7 @@ class TunnelTests(ProxyTestCase):
         await wire.end()
 
     async def test_the_client_ends_first(self) -> None:
-        """The app learns of its client's end, also when the client waits for the app's."""
+        """A client's half-close is passed on to the app."""
         client, wire = await self.tunnel()
         assert client.transport is not None
         client.transport.loseWriteConnection()  # type: ignore[attr-defined]
@@ -360,13 +360,13 @@ class TunnelTests(ProxyTestCase):
         await wire.end()
 
     async def test_refused(self) -> None:
-        """An app that does not want to switch answers as to any request."""
+        """If the app declines the upgrade, its response is relayed as usual."""
         client = await self.client()
         await self.exchange(client, UPGRADE, OK)
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_another_protocol(self) -> None:
-        """What the client asks for and the app answers with 101 may be any protocol."""
+        """Upgrades to protocols other than WebSocket are tunnelled too."""
         client = await self.client()
         switch = SWITCH.replace(b"websocket", b"SPDY/3.1")
         request = UPGRADE.replace(b"websocket", b"SPDY/3.1, x")
@@ -386,7 +386,7 @@ class TunnelTests(ProxyTestCase):
 
 class DrainTests(ProxyTestCase):
     async def stopped(self, stopped: Deferred[None]) -> None:
-        """Wait until the proxy has ended, one turn after its last connection."""
+        """Wait for the proxy to stop, which happens one turn after its last connection ends."""
 
         def over() -> bool:
             self.clock.advance(0)
@@ -395,7 +395,7 @@ class DrainTests(ProxyTestCase):
         await self.eventually(over)
 
     async def test_exchanges_end_in_peace(self) -> None:
-        """What is under way is finished; idle connections and new ones are not served."""
+        """Shutdown finishes requests in flight, closes idle connections and refuses new ones."""
         idle = await self.client()
         first, _ = await self.exchange(idle, GET, OK)
         await idle.until(b"ok")
@@ -414,7 +414,7 @@ class DrainTests(ProxyTestCase):
         self.assertEqual([], self.clock.getDelayedCalls())
 
     async def test_who_has_just_come(self) -> None:
-        """Before all that, whoever connected already gets to send a request; nobody else does."""
+        """Before shutdown, connected clients can still send a request, but new ones are refused."""
         client = await self.client()
         client.send(GET[:-4])
         await self.eventually(lambda: self.proxy.pending_count == 1)
@@ -437,7 +437,7 @@ class DrainTests(ProxyTestCase):
         await self.stopped(stopped)
 
     async def test_who_says_nothing(self) -> None:
-        """Connections on which nothing comes are waited for no longer than 2 s."""
+        """Shutdown waits at most 2 s for a silent connection."""
         client = await self.client()
         await self.eventually(lambda: self.proxy.pending_count == 1)
         settled = Deferred.fromCoroutine(self.proxy.settle())
@@ -449,7 +449,7 @@ class DrainTests(ProxyTestCase):
         self.assertEqual(b"", await client.end())
 
     async def test_the_limit(self) -> None:
-        """After 30 s what is left is ended."""
+        """Shutdown closes the remaining connections after 30 s."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -492,7 +492,7 @@ class Connection:
 
 class PendingLimiterTests(SynchronousTestCase):
     def test_ipv6_network(self) -> None:
-        """A visitor can't get around the limit by using more addresses of its /64."""
+        """A client can't evade the limit by using more addresses from its /64."""
 
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
         limiter, first = PendingLimiter(), Connection("2001:db8::1")
@@ -503,7 +503,7 @@ class PendingLimiterTests(SynchronousTestCase):
         self.assertTrue(limiter.add(Connection("2001:db8::3")))
 
     def test_added_twice(self) -> None:
-        """A connection that is silent at first is added again with its first bytes."""
+        """A connection that is added again when its first bytes arrive counts only once."""
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
         limiter = PendingLimiter()
         for _ in range(3):

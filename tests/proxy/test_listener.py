@@ -1,4 +1,4 @@
-"""Listening for visitors: whatever happens to one connection, the next one is taken."""
+"""The listener keeps accepting whatever happens to a single connection."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from tests.support.ipv6 import has_ipv6
 
 
 class Receiver:
-    """Takes connections; fails at each for which there is an error.
+    """Accepts connections, but first raises any queued errors, one per connection.
 
-    :ivar addresses: of the clients whose connections were taken.
+    :ivar addresses: client addresses of the accepted connections.
     """
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ class ListenerTests(SynchronousTestCase):
         return address[0], address[1]
 
     def test_ipv6(self) -> None:
-        """The address of an IPv6 client has more parts, of which two are told."""
+        """An IPv6 client's address is reduced to host and port."""
         if not has_ipv6():
             raise SkipTest("this machine has no IPv6")
         self.listen("::1")
@@ -70,7 +70,7 @@ class ListenerTests(SynchronousTestCase):
         self.assertEqual(self.receiver.addresses, clients)
 
     def test_a_connection_that_fails(self) -> None:
-        """An error in dealing with one costs that one."""
+        """An error in the handler affects only that connection."""
         self.listen()
         self.receiver.errors.append(ValueError("on purpose"))
         self.visit()
@@ -78,7 +78,7 @@ class ListenerTests(SynchronousTestCase):
         self.assertEqual(self.receiver.addresses, [self.visit()])
 
     def test_the_listening_socket_fails(self) -> None:
-        """After an error that nobody expected it goes on in a moment."""
+        """After an unexpected error the listener pauses briefly and then resumes."""
         listener = self.listen()
         listener.connectionLost(Failure(ValueError("on purpose")))
         waiting = self.visit()

@@ -1,4 +1,4 @@
-"""Log-ins that hold for a connection (NTLM, Negotiate): nobody else gets that connection."""
+"""Connection-based authentication (NTLM, Negotiate) pins an upstream connection to one client."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ OFFER = OK.replace(
 
 class LoginTests(Http2TestCase):
     async def asks(self, client: Wire, wire: Wire, request: bytes, answer: bytes = OK) -> None:
-        """Have a client's request answered on a certain connection."""
+        """Send a request and answer it on the given upstream connection."""
         client.send(request)
         await wire.until(b"\r\n\r\n")
         wire.send(answer)
         await client.until(b"ok")
 
     async def test_a_client_keeps_its_connection(self) -> None:
-        """All of its requests go there, nobody else's, and it ends with the client."""
+        """A pinned connection carries only its client's requests and closes with that client."""
         for scheme in (b"NTLM", b"negotiate"):
             before = self.backend.count
             client, other = await self.client(), await self.client()
@@ -46,7 +46,7 @@ class LoginTests(Http2TestCase):
             await self.settle()
 
     async def test_a_connection_that_was_shared_before(self) -> None:
-        """Who logs in on one that others have used has it alone from then on."""
+        """A previously shared connection becomes exclusive once a client authenticates on it."""
         client, other = await self.client(), await self.client()
         other.send(GET)
         wire = await self.backend.next()
@@ -56,7 +56,7 @@ class LoginTests(Http2TestCase):
         await self.asks(other, await self.backend.next(), b"")
 
     async def test_an_upstream_that_closes(self) -> None:
-        """The next request goes elsewhere, to be asked for a log-in again."""
+        """If the pinned connection closes, the next request uses a new, unauthenticated one."""
         client = await self.client()
         client.send(LOGIN % b"NTLM")
         wire = await self.backend.next()
@@ -67,7 +67,7 @@ class LoginTests(Http2TestCase):
         await self.asks(client, await self.backend.next(), b"")
 
     async def test_who_asks_once(self) -> None:
-        """With the client's connection, or over HTTP/2, the one to the app ends, too."""
+        """After a ``Connection: close`` or HTTP/2 request, the pinned connection is closed."""
         client = await self.client()
         client.send((LOGIN % b"NTLM").replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
         wire = await self.backend.next()
@@ -81,7 +81,7 @@ class LoginTests(Http2TestCase):
         await wire.end()
 
     def test_credentials(self) -> None:
-        """They are recognised however they are written, and beside others."""
+        """NTLM and Negotiate are recognised in any spelling and next to other credentials."""
         for value, binds in (
             (b"NTLM\tTlRM", True),
             (b"Basic eDp5\r\nAuthorization: NTLM TlRM", True),
@@ -96,7 +96,7 @@ class LoginTests(Http2TestCase):
             self.assertIs(binds, request.binds, value)
 
     async def test_an_upstream_that_offers(self) -> None:
-        """Its connection is the client's from then on, whatever the client's answer looks like."""
+        """An upstream's challenge pins the connection, whatever the client sends next."""
         client, other = await self.client(), await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -106,7 +106,7 @@ class LoginTests(Http2TestCase):
         await self.asks(client, wire, GET)
 
     async def test_an_offer_that_is_not_taken(self) -> None:
-        """The connection does not wait for ever: there is a limit for each app."""
+        """A challenged connection expires when idle, since an app's connections are limited."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -117,7 +117,7 @@ class LoginTests(Http2TestCase):
         await self.asks(client, await self.backend.next(), b"")
 
     async def test_an_upstream_that_offers_to_who_asks_once(self) -> None:
-        """The connection ends with the client's."""
+        """After a challenge to a ``Connection: close`` request, the upstream connection closes."""
         client, other = await self.client(), await self.client()
         other.send(GET)
         wire = await self.backend.next()
@@ -127,7 +127,7 @@ class LoginTests(Http2TestCase):
         await wire.end()
 
     async def test_other_schemes(self) -> None:
-        """Basic and Bearer hold for a request: the connection is shared."""
+        """Basic and Bearer apply to a single request, so the connection stays shared."""
         client, other = await self.client(), await self.client()
         client.send(LOGIN % b"Bearer")
         wire = await self.backend.next()

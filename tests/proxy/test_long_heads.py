@@ -1,4 +1,4 @@
-"""Heads that are longer than most apps take, for those that take them."""
+"""Request heads over the default limit, for apps that accept them."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ LONG = HEAD_BYTES_MAX * 2
 
 
 def asking(size: int, host: bytes = b"site") -> bytes:
-    """Return a request whose head has so many bytes."""
+    """Return a request with a head of ``size`` bytes."""
     head = b"GET / HTTP/1.1\r\nHost: %b.localhost\r\nCookie: " % host
     return head.ljust(size - 4, b"c") + b"\r\n\r\n"
 
 
 class LongHeadTests(Http2TestCase):
     async def asked_for(self, client: Wire, request: bytes, *, slowly: bool = False) -> int:
-        """Send a request that reaches the app; return how long its head is there."""
+        """Send a request and return the length of the head that the app gets."""
         for at in range(0, len(request), 5_000 if slowly else len(request)):
             client.send(request[at : at + (5_000 if slowly else len(request))])
             await self.settle()
@@ -28,7 +28,7 @@ class LongHeadTests(Http2TestCase):
         return len(head)
 
     async def test_an_app_that_takes_them(self) -> None:
-        """As a connection's first request or a later one, at once or in parts."""
+        """A long head is accepted as the first or a later request, whole or in parts."""
         self.app.backends[0].worker.head_bytes = LONG
         for slowly in (False, True):
             client = await self.client()
@@ -40,7 +40,7 @@ class LongHeadTests(Http2TestCase):
             self.assertIn(b"431 Request Header Fields Too Large", await client.end())
 
     async def test_another_app(self) -> None:
-        """What one app takes is no more than before for the others, nor without a limit."""
+        """One app's higher limit doesn't apply to other apps, and is capped by the ceiling."""
         self.converge("site", "other")
         self.pool.add("other", self.app.backends[0].address)
         self.app.backends[0].worker.head_bytes = HEAD_BYTES_CEILING * 9
@@ -51,7 +51,7 @@ class LongHeadTests(Http2TestCase):
         self.assertEqual(0, self.backend.count)
 
     async def test_http2(self) -> None:
-        """Over HTTP/2 the request is refused, and the connection goes on."""
+        """Over HTTP/2 an oversized head gets 431 and the connection stays usable."""
         client = await self.h2()
         long = [*GET, *((b"x-%d" % number, b"#" * 5_000) for number in range(6))]
         self.assertEqual((await client.answer(client.request(long))).status, 431)
@@ -62,7 +62,7 @@ class LongHeadTests(Http2TestCase):
         self.assertEqual((await client.answer(number)).status, 200)
 
     async def test_http2_with_many_cookies(self) -> None:
-        """Browsers send each cookie as a field of its own: they count as one."""
+        """Cookies, which browsers send as separate fields, count as one field."""
         client = await self.h2()
         number = client.request([*GET, *([(b"cookie", b"a=b")] * 400)])
         wire = await self.asked()

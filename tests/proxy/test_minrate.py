@@ -20,7 +20,7 @@ SMALL_BUFFER_BYTES = 2048
 class PaceTests(SynchronousTestCase):
     @given(st.lists(st.floats(0.1, 59), max_size=50), st.floats(1, 50))
     def test_fast_enough(self, pauses: list[float], factor: float) -> None:
-        """What brings its bytes for each pause is never slow, however they are spread."""
+        """A sender that meets the minimum rate is never slow, however long its pauses."""
         now, pace = 0.0, MinRate(0)
         for pause in pauses:
             now += pause
@@ -28,7 +28,7 @@ class PaceTests(SynchronousTestCase):
 
     @given(st.floats(0.1, 59))
     def test_too_slow(self, pause: float) -> None:
-        """A drip is seen at the first byte after the window."""
+        """A trickle is detected by the first byte after the window."""
         now, pace, slow = 0.0, MinRate(0), False
         while now < WINDOW_SECONDS + pause:
             now += pause
@@ -38,7 +38,7 @@ class PaceTests(SynchronousTestCase):
 
 class BodyTests(ProxyTestCase):
     async def test_a_dripping_body(self) -> None:
-        """A body that comes byte by byte is cut, and the worker's connection is free again."""
+        """A body that trickles in gets 408, and the backend connection is closed."""
         client = await self.client()
         client.send(POST)
         wire = await self.backend.next()
@@ -55,7 +55,7 @@ class BodyTests(ProxyTestCase):
         await wire.end()
 
     async def test_while_the_app_answers(self) -> None:
-        """Both may talk slowly to one another: then the body is no drip."""
+        """A slow request body is allowed while the app is streaming its response."""
         client = await self.client()
         client.send(POST)
         wire = await self.backend.next()
@@ -70,7 +70,7 @@ class BodyTests(ProxyTestCase):
             await client.until(b"y\r\n")
 
     async def test_an_app_that_takes_its_time(self) -> None:
-        """What the app does not take is not the client's fault."""
+        """Time in which the app doesn't read the body doesn't count against the client."""
         client = await self.client()
         size = 20_000_000
         client.send(POST.replace(b"99999", b"%d" % size) + b"x" * size)
@@ -89,7 +89,7 @@ class BodyTests(ProxyTestCase):
 
 class ReaderTests(ProxyTestCase):
     def reader(self) -> socket.socket:
-        """Return a client with a small buffer, which reads when a test says so."""
+        """Return a client with a small buffer that only reads when the test tells it to."""
         client = socket.socket()
         self.addCleanup(client.close)
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SMALL_BUFFER_BYTES)
@@ -120,7 +120,7 @@ class ReaderTests(ProxyTestCase):
         return deferToThread(work)
 
     async def test_too_slow(self) -> None:
-        """A client that takes a little now and then is cut, and its worker stopped."""
+        """A client that reads too slowly is reset, and its backend connection is closed."""
         client = self.reader()
         wire = await self.answer()
         with self.assertRaises(ConnectionResetError):
@@ -131,7 +131,7 @@ class ReaderTests(ProxyTestCase):
         await wire.end()
 
     async def test_fast_enough(self) -> None:
-        """One that takes enough may take as long as it likes."""
+        """A client that sustains the minimum rate may take as long as it needs."""
         client = self.reader()
         wire = await self.answer()
         for _ in range(20):
@@ -141,7 +141,7 @@ class ReaderTests(ProxyTestCase):
         self.assertFalse(wire.over)
 
     async def test_much_at_once(self) -> None:
-        """Who took megabytes may be silent for minutes: a program reads them slowly."""
+        """After receiving megabytes, a client may pause for minutes to process them."""
         client = self.reader()
         wire = await self.answer()
         self.assertEqual(3_000_000, await self.read(client, 3_000_000))
@@ -153,7 +153,7 @@ class ReaderTests(ProxyTestCase):
         await self.pass_until(lambda: wire.over)
 
     async def test_events_that_nobody_reads(self) -> None:
-        """An event stream has no deadline, but one whose client reads nothing has."""
+        """An event stream has no deadline until its client stops reading."""
         client = self.reader()
         wire = await self.backend.next()
         await wire.until(b"\r\n\r\n")

@@ -1,4 +1,4 @@
-"""The reactor inside the reactor: each event reaches whom it is for, and nobody else."""
+"""The poller nested in the reactor delivers each event to the right descriptor only."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from ood.proxy.connections import (
 
 
 class Watched:
-    """A descriptor that notes what it is told."""
+    """A descriptor that records its callbacks."""
 
     def __init__(self, sock: socket.socket) -> None:
         self.sock = sock
@@ -49,14 +49,14 @@ class Watched:
 
 
 class Broken(Watched):
-    """One that can't write."""
+    """A descriptor whose ``doWrite`` fails."""
 
     def doWrite(self) -> None:
         raise ValueError("broken")
 
 
 class Asking(Watched):
-    """One that has others write soon when it reads."""
+    """A descriptor that calls ``soon`` for other descriptors when it reads."""
 
     def __init__(self, sock: socket.socket, poller: NestedPoller, *writers: Watched) -> None:
         super().__init__(sock)
@@ -69,7 +69,7 @@ class Asking(Watched):
 
 
 class Echo(Watched):
-    """One whose peer sends it another byte for each that it reads."""
+    """A descriptor that stays readable: its peer sends a byte for each one read."""
 
     def __init__(self, sock: socket.socket, peer: socket.socket) -> None:
         super().__init__(sock)
@@ -93,17 +93,17 @@ class PollerTests(SynchronousTestCase):
         self.watched = Watched(self.ours)
 
     def turn(self) -> list[str]:
-        """Let one turn happen; return what was told."""
+        """Run one turn and return the watched descriptor's callbacks."""
         self.poller.doRead()
         told, self.watched.told = self.watched.told, []
         return told
 
     def test_interface(self) -> None:
-        """It can stand in for the reactor."""
+        """The poller provides ``IReactorFDSet``."""
         verifyObject(IReactorFDSet, self.poller)
 
     def test_reading(self) -> None:
-        """Level-triggered: told as long as bytes wait, and not after removal."""
+        """Polling is level-triggered: ``doRead`` repeats while data is waiting, until removal."""
         self.poller.addReader(self.watched)
         self.assertEqual(self.turn(), [])
         self.theirs.send(b"x")
@@ -112,7 +112,7 @@ class PollerTests(SynchronousTestCase):
         self.assertEqual(self.turn(), [])
 
     def test_both(self) -> None:
-        """Reading and writing are asked for independently."""
+        """Readers and writers are registered independently."""
         self.poller.addWriter(self.watched)
         self.poller.addReader(self.watched)
         self.poller.addReader(self.watched)
@@ -126,13 +126,13 @@ class PollerTests(SynchronousTestCase):
         self.assertEqual(self.turn(), [])
 
     def test_peer_gone(self) -> None:
-        """The end of a peer is found by whoever is registered."""
+        """A hang-up is delivered to a descriptor that is only registered for writing."""
         self.poller.addWriter(self.watched)
         self.theirs.close()
         self.assertIn("write", self.turn())
 
     def test_error(self) -> None:
-        """An error in one descriptor is logged, and costs only that one."""
+        """An error in one descriptor is logged and disconnects only that descriptor."""
         other_ours, other_theirs = socket.socketpair()
         self.addCleanup(other_ours.close)
         self.addCleanup(other_theirs.close)
@@ -146,7 +146,7 @@ class PollerTests(SynchronousTestCase):
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
 
     def test_number_used_again(self) -> None:
-        """What happened to a descriptor that was closed is not told to its number's next owner."""
+        """A closed descriptor's pending event is not delivered to a new one with its number."""
         other_ours, other_theirs = socket.socketpair()
         self.addCleanup(other_theirs.close)
         fresh_ours, fresh_theirs = socket.socketpair()
@@ -175,7 +175,7 @@ class PollerTests(SynchronousTestCase):
         self.assertEqual(fresh.told, [])
 
     def test_soon(self) -> None:
-        """What is to be written soon is written once the events at hand are delivered."""
+        """A write scheduled with ``soon`` runs after the current batch of events."""
         self.assertFalse(self.poller.soon(self.watched))
         other = Asking(self.theirs, self.poller, self.watched)
         for one in (other, self.watched):
@@ -190,7 +190,7 @@ class PollerTests(SynchronousTestCase):
         self.assertEqual([], self.turn())
 
     def test_soon_fails(self) -> None:
-        """An error then is its own connection's end, and nobody else's."""
+        """An error in a scheduled write disconnects only that descriptor."""
         broken = Broken(self.theirs)
         self.poller.addReader(Asking(self.theirs, self.poller, broken, self.watched))
         self.ours.send(b"x")
@@ -199,7 +199,7 @@ class PollerTests(SynchronousTestCase):
         self.assertEqual(1, len(self.flushLoggedErrors(ValueError)))
 
     def crowd(self, size: int) -> list[Echo]:
-        """Register so many descriptors, each with a byte to read."""
+        """Register ``size`` readable descriptors."""
         crowd = []
         for _ in range(size):
             ours, theirs = socket.socketpair()
@@ -211,34 +211,34 @@ class PollerTests(SynchronousTestCase):
         return crowd
 
     def test_busy(self) -> None:
-        """With much to do, what happens meanwhile is delivered in the same turn, up to a limit."""
+        """Under load, the poller polls again in the same turn, up to a limit."""
         crowd = self.crowd(BUSY_EVENTS)
         self.poller.doRead()
         for one in crowd:
             self.assertEqual(["read"] * ROUNDS_PER_TURN, one.told)
 
     def test_very_busy(self) -> None:
-        """However much there is to do, the reactor's other descriptors get their turn."""
+        """Events per turn are limited, so the reactor's other descriptors aren't starved."""
         crowd = self.crowd(EVENTS_PER_TURN // 2 - 1)
         self.poller.doRead()
         self.assertEqual(EVENTS_PER_TURN, sum(len(one.told) for one in crowd))
 
     def test_not_busy(self) -> None:
-        """With little to do, the reactor is asked for it."""
+        """Under light load, the poller returns to the reactor after one round."""
         crowd = self.crowd(BUSY_EVENTS - 1)
         self.poller.doRead()
         for one in crowd:
             self.assertEqual(["read"], one.told)
 
     def test_stop_when_busy(self) -> None:
-        """It may be stopped by what it delivers."""
+        """A callback can stop the poller."""
         crowd = self.crowd(BUSY_EVENTS)
         crowd[0].doRead = self.poller.stop  # type: ignore[method-assign]
         self.poller.doRead()
         self.assertEqual([], self.poller.getReaders())
 
     def test_stop(self) -> None:
-        """It leaves the reactor, and forgets everyone."""
+        """Stopping removes the poller from the reactor and drops all descriptors."""
         self.poller.addReader(self.watched)
         self.poller.stop()
         self.poller.stop()

@@ -1,4 +1,4 @@
-"""Who gets a connection, and what becomes of it when that worker dies, refuses, or doesn't read."""
+"""Choosing a worker for a connection, and handling workers that die, refuse or don't read."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.procmon.machine import Machine
 
 
 class Process:
-    """A process with the guard: its end of an edge's socket."""
+    """A fake guarded process: the worker's end of the socket to an edge."""
 
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)
@@ -34,7 +34,7 @@ class Process:
         self.got: list[int] = []
 
     def hear(self) -> int:
-        """Return how many connections it has got since the last time."""
+        """Return the number of connections received since the last call."""
         before = self.given
         while True:
             try:
@@ -77,11 +77,10 @@ class PoolTestCase(SynchronousTestCase):
         self.pools.update(Update(removed={"workers": (number,)}))
 
     def set(self, number: int, accepting: bool = True, **more: Any) -> None:
-        """Have the service say how a worker is."""
+        """Publish a worker's state, as the service would."""
         self.update(workers={number: WorkerState("site", number, accepting, server=0, **more)})
 
     def start(self, *numbers: int) -> list[Process]:
-        """Start workers."""
         processes = []
         for number in numbers:
             here, there = socket.socketpair()
@@ -97,7 +96,7 @@ class PoolTestCase(SynchronousTestCase):
         return found
 
     def connection(self) -> socket.socket:
-        """Return our end of a client's connection with a request under way."""
+        """Return the server's end of a client connection with an unread request."""
         client = socket.create_connection(self.listener.getsockname())
         client.sendall(b"GET / HTTP/1.1\r\n\r\n")
         self.addCleanup(client.close)
@@ -115,10 +114,10 @@ class PoolTestCase(SynchronousTestCase):
 
 
 class HandOffTests(PoolTestCase):
-    """Connections of dead, refusing and blocked workers."""
+    """Hand-offs to workers that are dead, refusing or blocked."""
 
     def test_fewest_unacknowledged(self) -> None:
-        """Who does not acknowledge gets no more than others, nor who has many open."""
+        """The worker with the fewest unacknowledged and open connections is preferred."""
         busy, other = self.start(1, 2)
         self.hand_off()
         for number in range(1, 6):
@@ -134,7 +133,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual((busy.hear(), other.hear()), (1, 0))
 
     def test_closed_when_acknowledged(self) -> None:
-        """Our copy is kept until the worker has the connection."""
+        """The edge keeps its copy of a socket until the worker acknowledges it."""
         (process,) = self.start(1)
         ours = self.hand_off()
         self.assertGreaterEqual(ours.fileno(), 0)
@@ -143,7 +142,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual(ours.fileno(), -1)
 
     def test_death(self) -> None:
-        """What a dead worker had not acknowledged goes to the others, and then to nobody."""
+        """A dead worker's unacknowledged connections go to other workers, or back to the caller."""
         one, other = self.start(1, 2)
         for _ in range(6):
             self.hand_off()
@@ -155,7 +154,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual(len(self.returned), 6)
 
     def test_death_unnoticed(self) -> None:
-        """Who can't be given anything counts as gone before its end is seen: others wait."""
+        """A worker whose socket fails counts as gone before its exit is seen, and clients wait."""
         for process in self.start(1, 2):
             process.close()
         with self.connection() as ours:
@@ -168,7 +167,7 @@ class HandOffTests(PoolTestCase):
         waiting.cancel()
 
     def test_begun_request(self) -> None:
-        """A connection from which the dead worker had read is closed: its rest is no request."""
+        """A connection that a dead worker had partly read is closed, not handed off again."""
         owner, other = self.start(1, 2)
         self.hand_off()
         self.assertEqual(owner.hear(), 1)
@@ -179,7 +178,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual((other.hear(), self.returned), (0, []))
 
     def test_refusal(self) -> None:
-        """A connection that a worker refuses goes to another; if all do, back to the caller."""
+        """A refused connection goes to another worker, or back to the caller if all refuse."""
         processes = self.start(1, 2)
         self.hand_off()
         self.assertEqual([one.hear() for one in processes], [1, 0])
@@ -195,9 +194,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual(len(self.returned), 1)
 
     def test_no_descriptors(self) -> None:
-        """Who has no descriptor for a connection gets nothing for a while, and the service hears
-        it.
-        """
+        """A worker that is out of descriptors is reported and skipped for a while."""
         full, other = self.start(1, 2)
         self.hand_off()
         full.say("nack", 1, full=True)
@@ -210,7 +207,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual((full.hear(), other.hear()), (1, 0))
 
     def test_misbehaviour(self) -> None:
-        """Who breaks the protocol is given nothing more, and the service hears it."""
+        """A worker that violates the protocol gets no more connections and is reported."""
         (process,) = self.start(1)
         process.say("ack", 7)
         self.machine.pump()
@@ -218,7 +215,7 @@ class HandOffTests(PoolTestCase):
         self.assertIsNone(self.pool.connect())
 
     def test_blocked(self) -> None:
-        """When a worker doesn't read others get the connections, and nothing is lost."""
+        """When one worker stops reading, new connections go to the others."""
         self.start(1)
         sock = self.connection()
         self.addCleanup(sock.close)
@@ -230,7 +227,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual(other.hear(), 20)
 
     def test_heir(self) -> None:
-        """What a busy worker gives back goes to its heir, however many that one has."""
+        """A returned connection goes to its preferred worker, however busy, if that one accepts."""
         busy, heir = self.start(1, 2)
         self.update(loads={2: 100})
         for secure in (False, True):
@@ -245,7 +242,7 @@ class HandOffTests(PoolTestCase):
         self.assertEqual((busy.hear(), heir.hear()), (1, 0))
 
     def test_key(self) -> None:
-        """A key's connections go to one worker; when that goes only its own keys move."""
+        """A key always maps to one worker, and removing a worker moves only its own keys."""
         processes = self.start(1, 2, 3)
 
         def takers() -> list[int]:
@@ -265,10 +262,10 @@ class HandOffTests(PoolTestCase):
 
 
 class AvailabilityTests(PoolTestCase):
-    """Which ways there are to an app, and who waits for one."""
+    """How an app can be reached, and waiting for it to become available."""
 
     def test_coming(self) -> None:
-        """A connection that comes before there is a socket into a new process waits for that."""
+        """A connection waits while the channel to a new worker is still being opened."""
         self.assertFalse(self.pool.takes_sockets())
         self.set(3)
         self.assertTrue(self.pool.takes_sockets())
@@ -282,14 +279,14 @@ class AvailabilityTests(PoolTestCase):
         self.assertFalse(self.pool.takes_sockets())
 
     def test_http2_alone(self) -> None:
-        """What speaks nothing else gets no connections, of which most begin with HTTP/1.1."""
+        """An HTTP/2-only worker gets no hand-offs, since most connections start with HTTP/1.1."""
         self.start(1)
         self.set(1, http2=True)
         self.assertFalse(self.pool.takes_sockets())
         self.successResultOf(self.pool.when_available())
 
     def test_obstacle(self) -> None:
-        """Requests wait for an app until the service says that it is in vain."""
+        """Requests wait for an app until the service reports it as unavailable."""
         self.update(availability={"site": Availability("", 10.0)})
         late, waiting = self.pool.when_available(), self.pool.when_available()
         late.addErrback(lambda _: None)
@@ -300,14 +297,14 @@ class AvailabilityTests(PoolTestCase):
         self.failureResultOf(self.pool.when_available(), UnavailableError)
 
     def test_patience(self) -> None:
-        """They don't wait for ever."""
+        """Waiting for an app times out."""
         self.update(availability={"site": Availability("", 3.0)})
         waiting = self.pool.when_available()
         self.clock.advance(3)
         self.failureResultOf(waiting, UnavailableError)
 
     def test_port(self) -> None:
-        """A worker whose port takes no connections gets none until it does again."""
+        """A worker whose port refuses connections is skipped until it accepts again."""
         port = self.listener.getsockname()[1]
         self.set(1, port=port)
         upstream = self.pool.connect()
@@ -323,7 +320,7 @@ class AvailabilityTests(PoolTestCase):
         self.successResultOf(waiting)
 
     def test_fewest_pipes(self) -> None:
-        """Upstream connections go where this edge has the fewest, or to the worker asked for."""
+        """Upstream connections go to the requested worker, or the one with the fewest pipes."""
         self.start(1, 2)
         seen = []
         for _ in range(4):
@@ -337,7 +334,7 @@ class AvailabilityTests(PoolTestCase):
         self.assertIs(wanted.worker, self.worker(2))
 
     def test_drain(self) -> None:
-        """One that drains serves those that stay with it, and says when it has all it was given."""
+        """A draining worker keeps sticky clients, and is drained once all hand-offs are acked."""
         process, _ = self.start(1, 2)
         self.set(1, accepting=False, lingers=True)
         self.assertEqual([one.number for one in self.pool.workers()], [1, 2])
@@ -351,7 +348,7 @@ class AvailabilityTests(PoolTestCase):
         self.assertEqual(self.told[-1], m.Drained(1))
 
     def test_end(self) -> None:
-        """A connection that a process has taken goes to nobody else when the edge ends."""
+        """When the edge exits, a connection already sent to one worker is not sent to another."""
         processes = self.start(1, 2)
         self.hand_off()
         self.assertEqual([one.hear() for one in processes], [1, 0])
@@ -363,7 +360,7 @@ class AvailabilityTests(PoolTestCase):
         self.assertEqual([one.hear() for one in processes], [0, 0])
 
     def test_interface(self) -> None:
-        """An app that is unknown has nobody, and says so."""
+        """An unknown app has an ``IBackends`` too, which reports that it has no program."""
         for name in ("site", "gone"):
             self.assertTrue(IBackends.providedBy(self.pools.backends(name)))
         error = self.failureResultOf(self.pools.backends("gone").when_available()).value

@@ -15,7 +15,7 @@ class ExchangeTests(ProxyTestCase):
     address = LOOPBACK
 
     async def test_one_request_per_connection(self) -> None:
-        """A request that closes goes over a kept-alive pipe; its client gets its answer."""
+        """Requests with ``Connection: close`` share one keep-alive pipe to the app."""
         wire: Wire | None = None
         for _ in range(3):
             client = await self.client()
@@ -31,7 +31,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_pipelining(self) -> None:
-        """Requests sent at once are answered in order, over one upstream connection."""
+        """Pipelined requests are answered in order, over one upstream connection."""
         client = await self.client()
         client.send(b"".join(GET.replace(b"/ ", b"/%d " % n, 1) for n in range(5)))
         wire = await self.backend.next()
@@ -44,7 +44,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_asleep(self) -> None:
-        """A health check of an app that sleeps is answered here; visitors are passed on."""
+        """The proxy answers a sleeping app's health check itself, and forwards other requests."""
         self.proxy.context.asleep = {"site": "/up"}
         client = await self.client()
         client.send(GET.replace(b"/ ", b"/up ", 1))
@@ -53,7 +53,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertTrue(head.startswith(b"GET / "))
 
     async def test_many_refused_requests_at_once(self) -> None:
-        """Requests that are answered here do not pile up on the stack."""
+        """Many pipelined requests that the proxy answers itself don't overflow the stack."""
         self.converge("site", "other")
         client = await self.client()
         count = 1500
@@ -63,7 +63,7 @@ class ExchangeTests(ProxyTestCase):
             self.assertRegex(answer, rb"^HTTP/1.1 404 Not Found\r\nDate: [^\r]* GMT\r\n")
 
     async def test_a_head_in_single_bytes(self) -> None:
-        """A request may come byte by byte."""
+        """A request may arrive byte by byte."""
         client = await self.client()
         for byte in GET_CLOSE:
             client.send(bytes([byte]))
@@ -74,7 +74,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertIn(b"200 OK", await client.end())
 
     async def test_a_body_with_a_length(self) -> None:
-        """A body is streamed as it comes, and not a byte of the next request with it."""
+        """A body is streamed as it arrives, without any bytes of the next request."""
         client = await self.client()
         client.send(POST + b"Content-Length: 6\r\n\r\nabc")
         wire = await self.backend.next()
@@ -88,7 +88,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertTrue((await wire.until(b"\r\n\r\n")).startswith(b"GET / "))
 
     async def test_a_chunked_body(self) -> None:
-        """Chunks are checked and written anew, without extensions; trailers pass."""
+        """Chunks are validated and re-encoded without extensions, and trailers are forwarded."""
         client = await self.client()
         client.send(POST + b"Transfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n")
         wire = await self.backend.next()
@@ -100,7 +100,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_a_broken_chunk(self) -> None:
-        """Framing that breaks within a body ends both connections, with a 400 for the client."""
+        """Broken chunk framing causes a 400 and closes the upstream connection."""
         client = await self.client()
         client.send(POST + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n")
         wire = await self.backend.next()
@@ -118,7 +118,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(b"0\r\nX-Sum: 1\r\n\r\n", await client.until(b"\r\n\r\n"))
 
     async def test_an_old_client_gets_no_chunks(self) -> None:
-        """HTTP/1.0 knows no chunks: the body ends with the connection."""
+        """HTTP/1.0 has no chunked encoding, so closing the connection ends the body."""
         client = await self.client()
         request = b"GET / HTTP/1.0\r\nHost: site.localhost\r\n\r\n"
         chunks = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
@@ -128,7 +128,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(b"abc", body)
 
     async def test_an_answer_that_ends_with_its_connection(self) -> None:
-        """The client's connection stays: it gets chunks, whose end is certain."""
+        """A close-delimited response is chunked for the client, whose connection stays open."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, b"HTTP/1.1 200 OK\r\n\r\nabc")
         self.assertIn(b"Transfer-Encoding: chunked", await client.until(b"3\r\nabc\r\n"))
@@ -138,7 +138,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_no_body(self) -> None:
-        """HEAD, 204 and 304 have none, whatever their fields say."""
+        """Responses to HEAD, 204 and 304 have no body, whatever their fields say."""
         client = await self.client()
         wire: Wire | None = None
         for method, answer in (
@@ -154,7 +154,7 @@ class ExchangeTests(ProxyTestCase):
             self.assertEqual(answer, await client.until(b"\r\n\r\n"))
 
     async def test_interim_answers(self) -> None:
-        """103 and 100 are relayed as they come, before the body is asked for."""
+        """103 and 100 responses are relayed at once, before the client sends its body."""
         client = await self.client()
         client.send(POST + b"Expect: 100-continue\r\nContent-Length: 1\r\n\r\n")
         wire = await self.backend.next()
@@ -169,7 +169,7 @@ class ExchangeTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_an_early_answer(self) -> None:
-        """An answer before the body's end reaches the client whole, then the connection ends."""
+        """A response sent before the upload ends arrives in full, with ``Connection: close``."""
         client = await self.client()
         client.send(POST + b"Content-Length: 1000000\r\n\r\n" + b"a" * 10_000)
         wire = await self.backend.next()
@@ -183,14 +183,14 @@ class ExchangeTests(ProxyTestCase):
 
 class UpstreamTests(ProxyTestCase):
     async def answers(self, answer: bytes) -> bytes:
-        """Return what a client gets for a backend's ``answer`` and hanging up."""
+        """Return what the client gets when the backend sends ``answer`` and closes."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET_CLOSE, answer)
         wire.close()
         return await client.end()
 
     async def test_malformed_answers(self) -> None:
-        """What could be read in two ways becomes 502."""
+        """An ambiguous or malformed response becomes a 502."""
         for answer in (
             b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
             b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: gzip\r\n\r\n",
@@ -202,7 +202,7 @@ class UpstreamTests(ProxyTestCase):
             self.assertIn(b" 502 Bad Gateway\r\n", await self.answers(answer), answer)
 
     async def test_a_truncated_answer(self) -> None:
-        """A body that breaks off never looks like a whole one."""
+        """A truncated body never looks complete to the client."""
         self.assertNotIn(
             b"502", await self.answers(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx")
         )
@@ -216,7 +216,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertTrue(client.reset)
 
     async def test_bytes_after_the_answer(self) -> None:
-        """A connection that says more than it was asked is not used again."""
+        """An upstream connection that sends data after the response is not reused."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK + b"HTTP/1.1 200 OK\r\n\r\n")
         self.assertEqual(OK, await client.take(len(OK)))
@@ -225,7 +225,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def lose(self, wire: Wire) -> None:
-        """End an upstream connection, and let pass what the proxy waits then."""
+        """Close an upstream connection and advance the clock past the retry delay."""
         wire.close()
         due = self.clock.seconds() + RETRY_PAUSE_SECONDS
         calls = self.clock.getDelayedCalls
@@ -233,7 +233,7 @@ class UpstreamTests(ProxyTestCase):
         self.clock.advance(RETRY_PAUSE_SECONDS)
 
     async def test_a_close_at_reuse(self) -> None:
-        """A kept-alive connection that closes just then costs a second try, not a 502."""
+        """If a keep-alive connection closes just as it is reused, the request is retried."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK)
         await client.take(len(OK))
@@ -246,7 +246,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_a_worker_that_dies(self) -> None:
-        """What does no harm the second time is tried once more, on a new connection, too."""
+        """An idempotent request is retried once, even if it failed on a new connection."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -258,7 +258,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_a_request_that_kills(self) -> None:
-        """What no worker survives is not tried a third time."""
+        """A request that kills two workers is not tried a third time."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -271,7 +271,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(2, self.backend.count)
 
     async def killed(self, request: bytes, workers: int) -> None:
-        """Send a request that so many workers die of in a row."""
+        """Send a request that kills ``workers`` workers in a row."""
         before = self.backend.count
         client = await self.client()
         client.send(request)
@@ -286,7 +286,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(workers, self.backend.count - before)
 
     async def test_a_request_that_killed_before(self) -> None:
-        """What ended two workers ends one the next time, until a worker answers it."""
+        """A request that killed two workers is no longer retried, until a worker answers it."""
         other = GET.replace(b"GET / ", b"GET /other ")
         await self.killed(GET, 2)
         await self.killed(GET, 1)
@@ -299,7 +299,7 @@ class UpstreamTests(ProxyTestCase):
         await self.killed(GET, 2)
 
     async def test_no_second_try_once_answered(self) -> None:
-        """An answer that began is not begun anew."""
+        """A request is not retried once its response has begun."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -310,7 +310,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_no_second_try_for_post(self) -> None:
-        """What may have had an effect is not repeated."""
+        """A POST is not retried, because it may have had an effect."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK)
         await client.take(len(OK))
@@ -321,7 +321,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_a_post_on_a_connection_that_closed_before(self) -> None:
-        """A POST is not even sent on a connection whose end is in already."""
+        """A POST is not sent on a connection that the upstream has already closed."""
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK)
         await client.take(len(OK))
@@ -334,7 +334,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_idle_connections(self) -> None:
-        """An upstream connection is not used 4 s after its last answer, or as it says."""
+        """An idle upstream connection is closed after 4 s, or sooner if Keep-Alive says so."""
         client = await self.client()
         for field, seconds in ((b"", 4.0), (b"Keep-Alive: timeout=3\r\n", 2.0)):
             answer = OK.replace(b"\r\n\r\n", b"\r\n" + field + b"\r\n")
@@ -344,7 +344,7 @@ class UpstreamTests(ProxyTestCase):
             await wire.end()
 
     async def test_a_draining_worker(self) -> None:
-        """Nothing new is sent to a worker that does not accept any more."""
+        """A draining worker gets no new requests."""
         other = Server()
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK)
@@ -370,7 +370,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(0, self.app.backends[0].worker.pipes)
 
     async def test_a_client_that_resets(self) -> None:
-        """Nobody waits for the answer: the upstream connection is closed."""
+        """A client's reset closes the upstream connection."""
         client = await self.client()
         client.send(POST + b"Content-Length: 3\r\n\r\nab")
         wire = await self.backend.next()
@@ -379,7 +379,7 @@ class UpstreamTests(ProxyTestCase):
         await wire.end()
 
     async def test_a_client_that_goes_away(self) -> None:
-        """Also without a body an abandoned request is noticed, after a moment."""
+        """A client that abandons a request without a body is noticed after a short delay."""
         client = await self.client()
         client.send(GET_CLOSE)
         wire = await self.backend.next()
@@ -391,7 +391,7 @@ class UpstreamTests(ProxyTestCase):
         await wire.end()
 
     async def test_a_client_that_closes_its_side(self) -> None:
-        """A client may close its side after its request and still gets the answer."""
+        """A client that half-closes after its request still gets the response."""
         client = await self.client()
         client.send(GET)
         assert client.transport is not None
@@ -402,7 +402,7 @@ class UpstreamTests(ProxyTestCase):
         self.assertEqual(OK, await client.end())
 
     async def test_a_long_answer_to_a_client_that_closed_its_side(self) -> None:
-        """It gets all of an answer that goes on; one that stands still is cut."""
+        """A half-closed client keeps receiving a response, but is reset if the response stalls."""
         client = await self.client()
         client.send(GET)
         wire = await self.backend.next()
@@ -423,7 +423,7 @@ class UpstreamTests(ProxyTestCase):
 
 
 class PlainUpstreamTests(ProxyTestCase):
-    """The same over TCP, where connecting takes time and may fail."""
+    """Upstreams over TCP, where connecting takes time and may fail."""
 
     pipe = False
 
@@ -434,7 +434,7 @@ class PlainUpstreamTests(ProxyTestCase):
         self.assertEqual(OK, await client.take(len(OK)))
 
     async def test_nobody_listens(self) -> None:
-        """A worker that refuses connections is tried again, then the client learns it."""
+        """A refused connection is retried before the client gets 502."""
         self.app.backends[0].address = ("127.0.0.1", 1)
         client = await self.client()
         client.send(POST + b"Content-Length: 3\r\n\r\nabc")
@@ -442,7 +442,7 @@ class PlainUpstreamTests(ProxyTestCase):
         self.assertGreater(self.pool.connects, 1)
 
     async def test_one_of_two_listens(self) -> None:
-        """A connection that is not made has sent nothing: even a POST is tried again."""
+        """Even a POST is retried after a failed connect, because nothing was sent."""
         dead = self.pool.add("dead", ("127.0.0.1", 1)).backends[0]
         dead.worker.pipes = -1  # looks least busy, once
         self.app.backends.insert(0, dead)

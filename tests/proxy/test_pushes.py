@@ -1,4 +1,4 @@
-"""What forges tell: taken by ood, whole, and only at the address that is known."""
+"""Push webhooks: ood handles them itself, in full, and only at a known path."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 @implementer(IPushHooks)
 class Hooks:
-    """Takes everything at one address."""
+    """Accepts every webhook at one path."""
 
     def __init__(self) -> None:
         self.taken: list[tuple[str, bytes, bytes]] = []
@@ -36,7 +36,7 @@ class PushTests(Http2TestCase):
         self.proxy.context.pushes = self.hooks
 
     async def test_taken(self) -> None:
-        """The message arrives whole, however its body is framed; the app sees nothing of it."""
+        """The hook gets the whole body with any framing, and the app never sees the request."""
         chunked = b"Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n"
         for framed in (b"Content-Length: 5\r\n\r\nhello", chunked):
             client = await self.client()
@@ -53,7 +53,7 @@ class PushTests(Http2TestCase):
         self.assertEqual(self.backend.count, 0)
 
     async def test_refused(self) -> None:
-        """No message, or one that is far too long."""
+        """A GET gets 405, and an oversized body 413."""
         client = await self.client()
         client.send(HEAD % (b"GET", KNOWN) + b"\r\n")
         self.assertTrue((await client.response()).startswith(b"HTTP/1.1 405 "))
@@ -63,7 +63,7 @@ class PushTests(Http2TestCase):
         self.assertEqual(self.hooks.taken, [])
 
     async def test_unknown(self) -> None:
-        """Any other address is the app's."""
+        """Requests for any other path go to the app."""
         client = await self.client()
         client.send(HEAD % (b"GET", KNOWN + b"x") + b"\r\n")
         wire = await self.backend.next()

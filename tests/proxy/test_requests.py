@@ -43,7 +43,7 @@ def look(data: bytes) -> Request | Preface | MalformedError:
 
 
 class CorpusTests(SynchronousTestCase):
-    """Each request of the corpus is judged as written there."""
+    """Each request in the corpus gets the verdict recorded there."""
 
     def check(self, case: Case) -> None:
         found = look(case.data)
@@ -85,13 +85,13 @@ def head(*fields: bytes, host: bytes = b"a") -> bytes:
 
 class LimitTests(SynchronousTestCase):
     def test_a_host_of_ten_thousand_bytes(self) -> None:
-        """A Host longer than any name is refused, not looked up."""
+        """A Host longer than any valid name is refused, not looked up."""
         error = look(head(host=b"a" * 10_000))
         assert isinstance(error, MalformedError)
         self.assertEqual(400, error.status)
 
     def test_the_most_fields(self) -> None:
-        """The limit itself is allowed, one more is not."""
+        """The maximum number of fields is accepted, and one more gets 431."""
         most = head(*[b"A: b"] * (FIELDS_MAX - 1))
         self.assertIsInstance(look(most), Request)
         error = look(head(*[b"A: b"] * FIELDS_MAX))
@@ -99,7 +99,7 @@ class LimitTests(SynchronousTestCase):
         self.assertEqual(431, error.status)
 
     def test_the_longest_head(self) -> None:
-        """The limit itself is allowed, one byte more is not."""
+        """A head of the maximum size is accepted, and one byte more gets 431."""
         longest = head(b"A: " + b"b" * (HEAD_BYTES_MAX - len(head(b"A: "))))
         self.assertEqual(HEAD_BYTES_MAX, len(longest))
         self.assertIsInstance(look(longest), Request)
@@ -108,13 +108,13 @@ class LimitTests(SynchronousTestCase):
         self.assertEqual(431, error.status)
 
     def test_an_endless_head(self) -> None:
-        """A head is refused when it has reached the limit without an end."""
+        """An unfinished head is refused when it reaches the size limit."""
         error = look(b"GET / HTTP/1.1\r\nA: ".ljust(HEAD_BYTES_MAX, b"b"))
         assert isinstance(error, MalformedError)
         self.assertEqual(431, error.status)
 
     def test_empty_lines(self) -> None:
-        """However many come before a request, they are one thing to skip, not one call each."""
+        """Leading empty lines are skipped in one step, not with one call each."""
         count = (HEAD_BYTES_MAX - len(head())) // 2
         request = look(b"\r\n" * count + head())
         assert isinstance(request, Request)
@@ -127,7 +127,7 @@ class LimitTests(SynchronousTestCase):
 
 class PrefixTests(SynchronousTestCase):
     def test_every_prefix_is_incomplete(self) -> None:
-        """A valid request cut anywhere is never taken for another one, nor refused."""
+        """Every prefix of a valid request is incomplete, never refused or misread."""
         for case in read_corpus():
             if case.verdict.split()[0] in {"plain", "proxied"}:
                 request = look(case.data)
@@ -137,7 +137,7 @@ class PrefixTests(SynchronousTestCase):
 
 
 class Listener:
-    """What httptools (llhttp, Node's parser) makes of a request."""
+    """Collects the callbacks of httptools (llhttp, Node's parser)."""
 
     def __init__(self) -> None:
         self.url = b""
@@ -177,7 +177,7 @@ def by_h11(data: bytes) -> tuple[bytes, bytes, list[tuple[bytes, bytes]], bool]:
 
 
 def ours(request: Request, head: bytes) -> tuple[bytes, bytes, list[tuple[bytes, bytes]], bool]:
-    lines = head.strip(b"\r\n").split(b"\r\n")[1:]  # with those that Connection names
+    lines = head.strip(b"\r\n").split(b"\r\n")[1:]  # includes fields named in Connection
     pairs = [line.partition(b":") for line in lines]
     fields = [(name.lower(), value.strip(b" \t")) for name, _, value in pairs]
     return request.method, request.target, fields, request.length == 0
@@ -211,13 +211,13 @@ def requests(draw: st.DrawFn) -> bytes:
 
 
 class OracleTests(SynchronousTestCase):
-    """What is plain for us is read in the same way by llhttp (so by Node) and by h11."""
+    """llhttp (and so Node) and h11 parse every plain request the same way as ood."""
 
     def compare(self, data: bytes) -> None:
         found = look(data)
         if not isinstance(found, Request) or not found.plain:
             return
-        head = re.sub(rb"(?i)chunked", b"chunked", data[: found.end])  # as h11 writes it
+        head = re.sub(rb"(?i)chunked", b"chunked", data[: found.end])  # h11 lowercases it
         found = look(head)
         assert isinstance(found, Request)
         self.assertEqual(ours(found, head), by_llhttp(head), head)
@@ -249,9 +249,9 @@ class ParseTests(SynchronousTestCase):
         self.assertEqual(len(head()), request.end)
 
     def test_names_in_connection(self) -> None:
-        """Fields that Connection names are gone before anybody adds some of the same name.
+        """Fields named in Connection are removed before ood adds its own of the same name.
 
-        What a proxy before ood has written stays: the client may have written Connection.
+        Fields from a proxy in front of ood are kept, since Connection may come from the client.
         """
         connection = b"Connection: X-One, close, X-Forwarded-For, content-length, x-two"
         told = b"X-Forwarded-For: 192.0.2.1\r\nContent-Length: 3\r\n"
@@ -260,7 +260,7 @@ class ParseTests(SynchronousTestCase):
         self.assertEqual(b"Host: a\r\n" + connection + b"\r\n" + told, request.fields)
 
     def test_a_websocket_with_a_body(self) -> None:
-        """Node, which does not expect one, answers nothing after it."""
+        """An upgrade with a body is not plain: Node doesn't expect one and stops responding."""
         upgrade = b"Connection: Upgrade", b"Upgrade: websocket"
         for fields, plain in (((), True), ((b"Content-Length: 1",), False)):
             request = parse_request(head(*upgrade, *fields))
@@ -268,7 +268,7 @@ class ParseTests(SynchronousTestCase):
             self.assertEqual(plain, request.plain)
 
     def test_length_without_host(self) -> None:
-        """HTTP/1.0 needs no Host; its body is one all the same."""
+        """An HTTP/1.0 request needs no Host, but its framing is still parsed and validated."""
         for line in (b"POST / HTTP/1.0\r\n", b"POST http://a/ HTTP/1.0\r\n"):
             request = parse_request(line + b"Content-Length: 5\r\n\r\n")
             assert request is not None

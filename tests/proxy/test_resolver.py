@@ -1,4 +1,4 @@
-"""Servers that ood does not run: their names, looked up again and again."""
+"""Periodic name resolution for external servers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.proxy.external import GET, OK, RemoteTestCase
 
 
 class Resolver:
-    """Answers look-ups as a test says."""
+    """A resolver whose results the test supplies."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -41,7 +41,7 @@ class NameTests(RemoteTestCase):
         return (Address(socket.AF_INET, (host, int(port))),)
 
     async def test_a_name(self) -> None:
-        """Requests wait for the first look-up; later ones move them, failed ones don't."""
+        """Requests wait for the first lookup, follow later ones, and ignore failed ones."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams("api.example:80")
         client = await self.client()
@@ -66,7 +66,7 @@ class NameTests(RemoteTestCase):
         await self.answered(two, client)
 
     async def test_no_such_name(self) -> None:
-        """A name that can't be looked up is the reason that the app does not start."""
+        """A name that can't be resolved is reported as the reason the app doesn't start."""
         self.upstreams("api.example:80")
         settled = self.external.when_settled()
         waiting = self.external.when_available()
@@ -82,6 +82,6 @@ class NameTests(RemoteTestCase):
 
 class ResolvingTests(TestCase):
     async def test_localhost(self) -> None:
-        """The system's resolver looks names up, in a thread."""
+        """Names are resolved by the system resolver, in a thread."""
         found = await resolve_name(reactor, parse_address("localhost:80"))
         self.assertIn(("127.0.0.1", 80), [one.where for one in found])

@@ -1,4 +1,4 @@
-"""Which requests may go to a second worker."""
+"""Which requests may be retried on another worker."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ class RetryPolicyTests(SynchronousTestCase):
         return self.retries.may_retry("shop", request(*arguments))
 
     def test_harmless(self) -> None:
-        """Only what does no harm the second time, and has no body that would be gone."""
+        """Only idempotent requests without a body, which would be gone, are retried."""
         self.assertTrue(self.may_retry("/", "HEAD"))
         self.assertFalse(self.may_retry("/", "POST"))
         self.assertFalse(self.may_retry("/", "PUT", "Content-Length: 1\r\n"))
 
     def test_deadly(self) -> None:
-        """What ended two is not repeated until it was answered; nothing else suffers."""
+        """A request that killed two workers is not retried until answered; others still are."""
         self.retries.mark_poisoned("shop", request("/a?1"))
         self.assertFalse(self.may_retry("/a?1"))
         for other in (("/a?2",), ("/a?1", "HEAD")):
@@ -41,7 +41,7 @@ class RetryPolicyTests(SynchronousTestCase):
         self.assertTrue(self.may_retry("/a?1"))
 
     def test_bounded(self) -> None:
-        """The oldest one is forgotten when there are many; one seen again is no old one."""
+        """The least recently marked request is forgotten when the table is full."""
         for number in range(POISONED_MAX):
             self.retries.mark_poisoned("shop", request(f"/{number}"))
         self.retries.mark_poisoned("shop", request("/0"))

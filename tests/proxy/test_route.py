@@ -14,7 +14,7 @@ def app(*domains: str, default: bool = False) -> App:
 
 class NormaliseTests(SynchronousTestCase):
     def test_spellings(self) -> None:
-        """Case, port and the root's dot do not make another host."""
+        """Case, port and a trailing dot are ignored."""
         for host in (b"example.com", b"EXAMPLE.com:8080", b"example.com.", b"Example.Com.:80"):
             self.assertEqual("example.com", normalise(host))
 
@@ -24,7 +24,7 @@ class NormaliseTests(SynchronousTestCase):
 
     @given(st.binary(max_size=300))
     def test_anything(self, host: bytes) -> None:
-        """No bytes make it fail."""
+        """Arbitrary bytes never raise an exception."""
         normalise(host)
         Table({"a": app(), "b": app()})[host]
 
@@ -45,12 +45,12 @@ class TableTests(SynchronousTestCase):
         self.assertEqual(name, self.table[host], "remembered")
 
     def test_exact(self) -> None:
-        """An app named like a host answers to it, and to its domains."""
+        """An app named like a host gets that host as well as its domains."""
         self.check(b"example.com", "example.com")
         self.check(b"WWW.example.com:81", "example.com")
 
     def test_wildcards(self) -> None:
-        """One label or more; the longer one wins, an exact name over both."""
+        """Wildcards match one or more labels; the longest wins, and an exact name beats both."""
         self.check(b"a.example.com", "wild")
         self.check(b"a.b.example.com", "wild")
         self.check(b"a.deep.example.com", "deep")
@@ -62,7 +62,7 @@ class TableTests(SynchronousTestCase):
         self.check(b"example.com.localhost:8080", "example.com")
 
     def test_nobody(self) -> None:
-        """Without a default app an unknown or missing Host is nobody's."""
+        """Without a default app, an unknown or missing Host matches no app."""
         self.check(b"other.org", None)
         self.check(b"notexample.com", None)
         self.assertIsNone(self.table[None])
@@ -74,14 +74,14 @@ class TableTests(SynchronousTestCase):
         self.assertEqual("a", table[b"a.localhost"])
 
     def test_the_only_app(self) -> None:
-        """A single app gets everything without being told to."""
+        """A single app is the default implicitly."""
         self.assertEqual("a", Table({"a": app()})[b"203.0.113.9"])
 
     def test_no_app(self) -> None:
         self.assertIsNone(Table({})[b"a"])
 
     def test_memory_is_bounded(self) -> None:
-        """Clients that make up hosts do not fill the memory."""
+        """The lookup cache stays bounded when clients invent host names."""
         for number in range(3 * REMEMBERED_HOSTS_MAX):
             self.table[b"%d.org" % number]
         self.assertLessEqual(len(self.table), REMEMBERED_HOSTS_MAX)

@@ -15,7 +15,7 @@ CHUNKS = b"POST / HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
 
 
 class AddField:
-    """Adds a field, and touches nothing else."""
+    """Replaces X-Old with X-New and leaves the body alone."""
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         fields = response.fields.replace(b"X-Old: 1\r\n", b"") + b"X-New: 2\r\n"
@@ -23,7 +23,7 @@ class AddField:
 
 
 class Doubled:
-    """Sends every byte twice, and says how many there were at the end."""
+    """Doubles every byte of the body and appends the original length."""
 
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         if not response.length:
@@ -51,7 +51,7 @@ class RoutedTestCase(ProxyTestCase):
         body_bytes_max: int | None = None,
         page: LocalReply | None = None,
     ) -> None:
-        """Have every request be done so."""
+        """Make the rules decide every request this way."""
 
         class Rules(RuleEngine):
             def decide(
@@ -62,12 +62,12 @@ class RoutedTestCase(ProxyTestCase):
 
         context = self.proxy.context
         self.patch(context, "sites", Rules(self.clock, context.background))
-        self.patch(context, "direct", frozenset())  # whose apps have no rules
+        self.patch(context, "direct", frozenset())  # apps listed here skip the rules
 
 
 class ChangeTests(RoutedTestCase):
     async def test_a_field(self) -> None:
-        """A change of the fields reaches the client, and leaves the body as it is."""
+        """A header change reaches the client and leaves the body unchanged."""
         self.rule(AddField())
         client = await self.client()
         await self.exchange(client, GET, OK)
@@ -75,7 +75,7 @@ class ChangeTests(RoutedTestCase):
         self.assertEqual(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-New: 2\r\n\r\nhello", answer)
 
     async def test_a_filter(self) -> None:
-        """A body is rewritten as it passes, whatever its parts, and the connection goes on."""
+        """A body is filtered as it streams, and the connection stays usable."""
         self.rule(Doubled(), AddField())
         client = await self.client()
         wire, _ = await self.exchange(client, GET, OK[:-3])
@@ -89,14 +89,14 @@ class ChangeTests(RoutedTestCase):
         self.assertIn(b"\r\n\r\n" + b"c\r\nhheelllloo=5\r\n", await client.until(b"=5\r\n"))
 
     async def test_a_filter_in_one_go(self) -> None:
-        """An answer that comes whole is rewritten whole, for HTTP/1.0 up to the end."""
+        """A response that arrives in one read is filtered, and close-delimited for HTTP/1.0."""
         self.rule(Doubled())
         client = await self.client()
         await self.exchange(client, b"GET / HTTP/1.0\r\n" + HOST + b"\r\n", OK)
         self.assertTrue((await client.end()).endswith(b"close\r\n\r\nhheelllloo=5"))
 
     async def test_no_body(self) -> None:
-        """The answer to HEAD goes past a filter that leaves it alone."""
+        """A response to HEAD is not filtered."""
         self.rule(Doubled())
         client = await self.client()
         await self.exchange(client, GET.replace(b"GET", b"HEAD"), OK[:-5])
@@ -105,7 +105,7 @@ class ChangeTests(RoutedTestCase):
         self.assertEqual(b"", client.data)
 
     async def test_a_page(self) -> None:
-        """A rule that answers itself leaves the connection to the next request."""
+        """The connection stays usable after a rule answers a request itself."""
         self.rule(page=LocalReply(404, "No."))
         client = await self.client()
         client.send(GET)
@@ -117,7 +117,7 @@ class ChangeTests(RoutedTestCase):
 
 class LargeBodyTests(RoutedTestCase):
     async def test_a_length(self) -> None:
-        """A body that says it is too long is refused, and its client gets to read that."""
+        """A Content-Length over the limit gets a 413 that the client can read without a reset."""
         self.rule(body_bytes_max=10)
         client = await self.client()
         client.send(b"POST / HTTP/1.1\r\n" + HOST + b"Content-Length: 1000000\r\n\r\n")
@@ -129,7 +129,7 @@ class LargeBodyTests(RoutedTestCase):
         self.assertEqual(0, self.pool.connects)
 
     async def test_a_length_that_fits(self) -> None:
-        """The longest body is taken."""
+        """A body exactly at the limit is accepted."""
         self.rule(body_bytes_max=10)
         client = await self.client()
         request = b"POST / HTTP/1.1\r\n" + HOST + b"Content-Length: 10\r\n\r\n0123456789"
@@ -137,7 +137,7 @@ class LargeBodyTests(RoutedTestCase):
         await client.until(b"hello")
 
     async def test_chunks(self) -> None:
-        """Chunks are counted: the upstream is dropped as soon as there are too many bytes."""
+        """A chunked body gets 413, and the upstream is closed, as soon as it exceeds the limit."""
         self.rule(body_bytes_max=10)
         client = await self.client()
         client.send(CHUNKS + b"a\r\n0123456789\r\n")
@@ -148,7 +148,7 @@ class LargeBodyTests(RoutedTestCase):
         await wire.end()
 
     async def test_chunks_after_the_reply(self) -> None:
-        """Once an answer has begun, there is none to send: the connection is cut."""
+        """If the response has begun when the body exceeds the limit, the connection is closed."""
         self.rule(body_bytes_max=10)
         client = await self.client()
         client.send(CHUNKS + b"a\r\n0123456789\r\n")
@@ -161,7 +161,7 @@ class LargeBodyTests(RoutedTestCase):
         await wire.end()
 
     async def test_broken_chunks_after_the_reply(self) -> None:
-        """A page is never put into the middle of an answer."""
+        """An error page is never inserted into a response that has begun."""
         client = await self.client()
         client.send(CHUNKS)
         wire = await self.backend.next()

@@ -1,4 +1,4 @@
-"""Rules at work in the proxy: what waits, what is bounded, what is read from files."""
+"""Rules in the running proxy: held requests, limits, and settings read from files."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ POST = b"POST / HTTP/1.1\r\nHost: site.localhost\r\nContent-Length: 4\r\n\r\nbod
 
 class SitesTestCase(ProxyTestCase):
     def rules(self, settings: Settings | None = None, **keys: Any) -> None:
-        """Have the app ``site`` be so."""
+        """Configure the app ``site`` with the given keys."""
         app = App(cwd="/", port=self.ports["site"], **keys)
         self.proxy.converge(Document(apps={"site": app}, settings=settings or Settings()))
 
     async def answered(self, client: Wire, request: bytes = GET) -> bytes:
-        """Send a request, answer it as the app on a new connection, return what it saw."""
+        """Send a request, answer it on a new upstream connection and return the forwarded head."""
         wire, head = await self.exchange(
             client, request, OK.replace(b"Con", b"Connection: close\r\nCon", 1)
         )
@@ -56,7 +56,7 @@ class HoldTests(SitesTestCase):
     hold = Maintenance(hold=20_000)
 
     async def test_held(self) -> None:
-        """A request waits with its body, and the connection goes on after it."""
+        """A held request is forwarded with its body after maintenance, and keep-alive works."""
         self.rules(maintenance=self.hold)
         client = await self.client()
         client.send(POST)
@@ -71,7 +71,7 @@ class HoldTests(SitesTestCase):
         await wire.until(b"\r\n\r\n")
 
     async def test_too_long(self) -> None:
-        """After its time a request is answered, and nothing of it is left."""
+        """A held request gets 503 when the hold time expires, and is never forwarded."""
         self.rules(maintenance=self.hold)
         client = await self.client()
         client.send(GET)
@@ -102,7 +102,7 @@ class HoldTests(SitesTestCase):
         self.assertEqual(1, self.backend.count)
 
     async def test_bounded(self) -> None:
-        """So many wait; the next one is answered at once."""
+        """A request over the limit of held requests gets 503 at once."""
         self.patch(limits, "HELD_PER_APP_MAX", 1)
         self.rules(maintenance=self.hold)
         first, second = await self.client(), await self.client()
@@ -114,7 +114,7 @@ class HoldTests(SitesTestCase):
         await self.backend.next()
 
     async def test_again_in_maintenance(self) -> None:
-        """What has waited once does not wait again."""
+        """A request that was already held once is not held again."""
         self.rules(maintenance=self.hold)
         client = await self.client()
         client.send(GET)
@@ -125,7 +125,7 @@ class HoldTests(SitesTestCase):
         self.assertIn(b" 503 ", await client.until(b"soon."))
 
     async def test_the_service_stops(self) -> None:
-        """Who waits is answered, and the service is gone in time."""
+        """Shutdown answers held requests with 503 and finishes in time."""
         self.rules(maintenance=self.hold)
         client = await self.client()
         client.send(GET)
@@ -136,7 +136,7 @@ class HoldTests(SitesTestCase):
 
 class RequestHeaderTests(SitesTestCase):
     async def test_compression(self) -> None:
-        """Who compresses asks the client's own Accept-Encoding, whatever the app gets for it."""
+        """Compression follows the client's Accept-Encoding, not the one sent to the app."""
         body = b"x" * 4000
         answer = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 4000\r\n\r\n"
         for sent, accepted, coded in (("", b"gzip", True), ("gzip", b"identity", False)):
@@ -152,7 +152,7 @@ class RequestHeaderTests(SitesTestCase):
             await self.settle()
 
     async def test_the_log(self) -> None:
-        """The log has what the client said of itself, not what the app is told."""
+        """The access log shows the client's User-Agent and Referer, not the rewritten ones."""
         changes = {"User-Agent": "ood", "Referer": "", "X-Request-Id": "7"}
         self.rules(request_headers=changes)
         log = Lines()
@@ -196,7 +196,7 @@ class PasswordTests(SitesTestCase):
         return GET[:-2] + field
 
     async def test_once(self) -> None:
-        """One check for any number of requests; the app sees no password."""
+        """A password is verified once for many requests, and the app never sees it."""
         client = await self.client()
         client.send(GET)
         self.assertIn(b" 401 ", await client.response())
@@ -209,7 +209,7 @@ class PasswordTests(SitesTestCase):
         self.assertEqual(1, self.calls)
 
     async def test_two_doors(self) -> None:
-        """Where a route leads to an app with passwords of its own, both are checked."""
+        """If a route leads to an app with its own passwords, both apps' passwords are checked."""
         users = {"ann": make_hash(b"secret", b"0123456789abcdef")}
         basic_auth = App(cwd="/", port=self.ports["site"], basic_auth=users)
         for salt, answer in ((b"fedcba9876543210", b" 200 "), (b"0000000000000000", b" 401 ")):
@@ -228,7 +228,7 @@ class PasswordTests(SitesTestCase):
         self.assertEqual(3, self.calls)
 
     async def test_at_the_same_time(self) -> None:
-        """Six connections of one browser cost one check."""
+        """Six concurrent requests with the same credentials share one password check."""
         self.held = True
         clients = [await self.client() for _ in range(6)]
         for client in clients:
@@ -242,7 +242,7 @@ class PasswordTests(SitesTestCase):
         self.assertEqual(limits.PASSWORD_THREADS, self.calls)
 
     async def test_bounded_per_client(self) -> None:
-        """One client that guesses can't keep the others out."""
+        """Pending checks are limited per client, so one that guesses can't lock others out."""
         self.patch(limits, "PASSWORDS_PER_CLIENT_MAX", 1)
         self.held = True
         first, second = await self.client(), await self.client()
@@ -254,7 +254,7 @@ class PasswordTests(SitesTestCase):
         self.assertIn(b" 401 ", await first.response())
 
     async def test_a_check_that_fails(self) -> None:
-        """A check that could not be made lets nobody in, and does not go on for ever."""
+        """A check that raises an error results in 503 and is not retried."""
         self.error = MemoryError()
         client = await self.client()
         client.send(self.request("ann:secret"))
@@ -265,7 +265,7 @@ class PasswordTests(SitesTestCase):
 
 class HandOffTests(SitesTestCase):
     async def test_a_rule(self) -> None:
-        """An app that takes sockets gets none while a rule must see its requests."""
+        """Connections are not handed off while a rule needs to see the app's requests."""
         handed: list[Any] = []
         self.app.sockets = lambda sock, _: not handed.append(sock)
         self.rules(headers={"A": "b"})
@@ -278,7 +278,7 @@ class HandOffTests(SitesTestCase):
         handed[0].close()
 
     async def test_the_own_port(self) -> None:
-        """The same on the app's own port, where it may speak TLS itself, too."""
+        """Rules also apply on the app's own port, where raw TLS is then refused."""
         self.rules(deny=("127.0.0.0/8",))
         handed: list[Any] = []
         self.app.sockets = lambda sock, _: not handed.append(sock)
@@ -300,13 +300,13 @@ class GreetingTests(SitesTestCase):
         self.rules(Settings(proxy_protocol=("127.0.0.0/8",)), **keys)
 
     async def test_the_address(self) -> None:
-        """The app, and the rules, get the address that the balancer tells."""
+        """The app and the rules get the client address from the PROXY header."""
         self.greet(deny=("127.0.0.0/8",))
         head = await self.answered(await self.client(), self.LINE + GET)
         self.assertIn(b"X-Ood-Peer: 203.0.113.7 4711 ", head)
 
     async def test_in_two_parts(self) -> None:
-        """The header first, the request a while after."""
+        """The PROXY header may arrive in parts, and the request later."""
         self.greet()
         client = await self.client()
         client.send(self.LINE[:20])
@@ -316,7 +316,7 @@ class GreetingTests(SitesTestCase):
         self.assertIn(b"203.0.113.7", await self.answered(client))
 
     async def test_late(self) -> None:
-        """A balancer that tells nothing in time is cut off."""
+        """A connection that doesn't complete its PROXY header in time is closed."""
         self.greet()
         client = await self.client()
         client.send(self.LINE[:20])
@@ -331,7 +331,7 @@ class GreetingTests(SitesTestCase):
         self.assertEqual(b"", await client.end())
 
     async def test_the_own_port(self) -> None:
-        """A program on this machine that asks the app itself sends none."""
+        """No PROXY header is needed on an app's own port."""
         self.greet()
         client = await self.client(self.ports["site"])
         self.assertIn(b"X-Ood-Peer: 127.0.0.1", await self.answered(client))
@@ -339,7 +339,7 @@ class GreetingTests(SitesTestCase):
 
 class CommonPageTests(SitesTestCase):
     async def test_an_unknown_host(self) -> None:
-        """What no app answers for has a page, too; an app's own page wins over the common one."""
+        """Global error pages also cover unknown hosts, and an app's own page takes precedence."""
         directory = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, directory)
         (directory / "404.html").write_text("<h1>nobody</h1>")
@@ -365,7 +365,7 @@ class CommonPageTests(SitesTestCase):
 
 class RedirectsFileTests(SitesTestCase):
     def test_at_the_start(self) -> None:
-        """Redirects are there before the first visitor."""
+        """The redirects file is loaded before the first request."""
         directory = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, directory)
         (directory / "moved").write_text("/old /new")
@@ -383,7 +383,7 @@ class RedirectsFileTests(SitesTestCase):
         self.assertEqual(b"Location: /new\r\n", page.fields)
 
     async def test_a_file(self) -> None:
-        """It is read again when it changes; what can't be used of it is told."""
+        """The redirects file is reloaded when it changes, and its problems are reported."""
         directory = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, directory)
         file = directory / "moved.csv"
@@ -419,7 +419,7 @@ class ErrorPageTests(SynchronousTestCase):
         (self.directory / name).chmod(mode)
 
     def test_read(self) -> None:
-        """Each by its name, relative or not."""
+        """Pages are read from relative or absolute paths."""
         self.write("a.html")
         paths = {"502": "a.html", "503": str(self.directory / "a.html")}
         self.assertEqual(
@@ -427,7 +427,7 @@ class ErrorPageTests(SynchronousTestCase):
         )
 
     def test_led_astray(self) -> None:
-        """A link, whose owner may be the app's user, publishes nothing of a private directory."""
+        """A symlink, which the app's user may own, can't expose a private directory."""
         if os.geteuid() != 0:
             raise SkipTest("only root gets into the directories of others")
         vault = self.directory / "vault"
@@ -439,7 +439,7 @@ class ErrorPageTests(SynchronousTestCase):
         self.assertIn("a symbolic link leads", troubles[0])
 
     def test_trouble(self) -> None:
-        """What can't be used is told with its reason, and keeps nothing else from being used."""
+        """Each unusable page is reported with its reason, and the others are still used."""
         self.patch(sitefiles, "ERROR_PAGE_BYTES_MAX", 1024)
         self.write("a.html")
         self.write("private.html", mode=0o600)

@@ -1,4 +1,4 @@
-"""Whether a proxy serves on its ports: it asks itself."""
+"""The proxy's probe of its own ports."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 
 class SelfProbeTests(ProxyTestCase):
     async def test_served(self) -> None:
-        """Nobody but the proxy itself notices."""
+        """A probe is not counted and never reaches an app."""
         await self.proxy.probe()
         self.assertEqual(self.proxy.context.counters.connections, 0)
         self.assertEqual(self.proxy.context.counters.statuses, {})
         self.assertEqual(self.backend.count, 0)
 
     async def test_a_visitor_from_its_port(self) -> None:
-        """Whoever comes from there later is a visitor."""
+        """A later connection from the probe's source port is treated as an ordinary client."""
         listener = self.listener()
         client = None
         while client is None:
@@ -38,13 +38,13 @@ class SelfProbeTests(ProxyTestCase):
         await self.backend.next()
 
     async def test_trusted_proxies(self) -> None:
-        """It needs no greeting where those who connect from this machine have to begin with one."""
+        """The probe needs no PROXY header even where local clients must send one."""
         settings = Settings(proxy_protocol=("127.0.0.0/8", "::1/128"))
         self.proxy.converge(Document(settings=settings))
         await self.proxy.probe()
 
     async def test_silent(self) -> None:
-        """A port on which nobody accepts is named."""
+        """The error names a port that doesn't accept connections."""
         listener = self.listener()
         self.proxy.context.reactor.removeReader(listener)
         probed = self.assertFailure(Deferred.fromCoroutine(self.proxy.probe()), UnavailableError)
@@ -53,13 +53,13 @@ class SelfProbeTests(ProxyTestCase):
         self.assertIn(f"port {self.port} (IPv4)", error.message)
 
     async def test_few_descriptors(self) -> None:
-        """A port that rests for lack of descriptors is not called silent."""
+        """A port that is paused for lack of descriptors doesn't fail the probe."""
         listener = self.listener()
         listener.pause(1)
         await self.proxy.probe()
 
     async def test_resting(self) -> None:
-        """Visitors wait for a proxy that rests, until it resumes or has rested for long."""
+        """Clients wait while the proxy is paused, until it resumes or the pause times out."""
         for wake in (self.proxy.resume, lambda: self.advance(limits.PROBE_PAUSE_SECONDS)):
             self.proxy.pause()
             client = await self.client()

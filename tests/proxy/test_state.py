@@ -1,4 +1,4 @@
-"""Updates of what edges know."""
+"""Incremental updates of edge state."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def sent(update: Update) -> Any:
 class UpdateTests(SynchronousTestCase):
     @given(st.lists(STATES, min_size=1, max_size=4))
     def test_all(self, states: list[EdgeState]) -> None:
-        """An edge that gets all at first and differences afterwards has each state in turn."""
+        """Applying successive differences reproduces each state."""
         known, before = EdgeState(), EdgeState()
         for state in states:
             known.apply(sent(difference(before, state)))
@@ -47,7 +47,7 @@ class UpdateTests(SynchronousTestCase):
             before = state
 
     def test_only_what_has_changed(self) -> None:
-        """One site more, or with other settings, doesn't have the others sent again."""
+        """Adding, changing or removing a site doesn't resend the others."""
         sites = {"shop": App(port=1), "blog": App(port=2), "docs": App(port=3)}
         old = EdgeState(settings=Settings(), sites=sites, loads={1: 1})
         changed = {**sites, "blog": App(port=4), "api": App(port=5)}

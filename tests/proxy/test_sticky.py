@@ -36,7 +36,7 @@ class CookieTests(SynchronousTestCase):
         return cookie.sent(request.fields)
 
     def test_sent(self) -> None:
-        """The cookie is found wherever it stands, and nothing else is taken for it."""
+        """The cookie is found in any position, and lookalikes are ignored."""
         value = "A" * 24
         for line in (
             f"Cookie: ood-worker={value}",
@@ -57,11 +57,11 @@ class CookieTests(SynchronousTestCase):
 
     @given(st.text(alphabet="ood-workerA=; ,\t", max_size=200))
     def test_anything(self, text: str) -> None:
-        """What is found is always of the right form."""
+        """The result is always empty or a value of the right length."""
         self.assertIn(len(self.sent(f"Cookie: {text}")), (0, 24))
 
     def test_find(self) -> None:
-        """A cookie leads to its worker, then to the successor, never to another app's."""
+        """A cookie maps to its worker, then to that worker's successor, never to another app."""
         old, new, other = Backend("site", 0), Backend("site", 0), Backend("site", 1)
         value = cookie.value(SECRET, old)
         old.accepting = False
@@ -72,13 +72,13 @@ class CookieTests(SynchronousTestCase):
         self.assertIsNone(cookie.find(b"t" * 32, [old, new], value))
 
     def test_nothing_is_told(self) -> None:
-        """Two workers' values have nothing in common."""
+        """Two workers' cookie values differ in both halves."""
         first, second = (cookie.value(SECRET, Backend("site", number)) for number in (0, 1))
         self.assertNotEqual(first[:12], second[:12])
         self.assertNotEqual(first[12:], second[12:])
 
     def test_pages_of_other_sites(self) -> None:
-        """They get a cookie that browsers send with their requests, if the connection is secure."""
+        """Cross-site HTTPS requests get a ``SameSite=None`` cookie, which browsers send back."""
         for fields, attributes in (
             ("", "Lax; Secure"),
             ("Sec-Fetch-Site: same-origin\r\nOrigin: https://a.org\r\n", "Lax; Secure"),
@@ -115,7 +115,7 @@ class StickyTestCase(ProxyTestCase):
         self.proxy.converge(Document(apps={"site": site}))
 
     async def ask(self, server: Server, client: Wire, request: bytes = GET) -> bytes:
-        """Send a request that goes to ``server`` on a new connection; return its answer's head."""
+        """Send a request that ``server`` gets on a new connection; return the response head."""
         client.send(request)
         wire = await server.next()
         await wire.until(b"\r\n\r\n")
@@ -133,7 +133,7 @@ class StickyTestCase(ProxyTestCase):
 
 class ByCookieTests(StickyTestCase):
     async def first(self, client: Wire) -> tuple[int, bytes]:
-        """Ask without a cookie; return which worker answered, and the cookie."""
+        """Send a request without a cookie; return the worker that answered and the new cookie."""
         client.send(GET)
         await self.eventually(lambda: bool(self.backend.wires or self.second.wires))
         number = 0 if self.backend.wires else 1
@@ -145,7 +145,7 @@ class ByCookieTests(StickyTestCase):
         return number, match[1]
 
     async def test_a_session(self) -> None:
-        """The first answer sets a cookie; with it every request goes to the same worker."""
+        """The first response sets a cookie that sends later requests to the same worker."""
         client = await self.client()
         number, value = await self.first(client)
         for _ in range(4):
@@ -153,7 +153,7 @@ class ByCookieTests(StickyTestCase):
             self.assertNotIn(b"Set-Cookie", head)
 
     async def test_kept_connections(self) -> None:
-        """It does so on kept connections, too, whichever worker has one."""
+        """The cookie also applies when keep-alive upstream connections are reused."""
         client = await self.client()
         number, value = await self.first(client)
         client.send(self.with_cookie(value))
@@ -167,7 +167,7 @@ class ByCookieTests(StickyTestCase):
         await client.until(b"\r\n\r\nok")
 
     async def test_a_worker_that_drains(self) -> None:
-        """A draining worker keeps its clients, and gets no new ones; then its successor does."""
+        """A draining worker keeps its clients but gets no new ones; its successor inherits them."""
         client = await self.client()
         number, value = await self.first(client)
         old = self.app.backends[number]
@@ -185,7 +185,7 @@ class ByCookieTests(StickyTestCase):
         self.assertEqual(value[:12], match[1][:12])
 
     async def test_a_worker_that_is_gone(self) -> None:
-        """Without a successor another worker takes over, and says so."""
+        """Without a successor, another worker takes over and the cookie is replaced."""
         client = await self.client()
         number, value = await self.first(client)
         del self.app.backends[number]
@@ -193,7 +193,7 @@ class ByCookieTests(StickyTestCase):
         self.assertIsNotNone(SET.search(head))
 
     async def test_nonsense(self) -> None:
-        """A cookie that was not given here is replaced."""
+        """A cookie that ood didn't issue is replaced."""
         client = await self.client()
         client.send(self.with_cookie(b"x" * 24))
         await self.eventually(lambda: bool(self.backend.wires or self.second.wires))
@@ -202,7 +202,7 @@ class ByCookieTests(StickyTestCase):
         self.assertIsNotNone(SET.search(await client.until(b"\r\n\r\nok")))
 
     async def test_below_a_route(self) -> None:
-        """Two apps below one host each have their cookie: none is lost to the other."""
+        """Two apps on one host use separate cookies, so neither overwrites the other's."""
         below = Server()
         self.pool.add("below", self.listen(below))
         app = App(cwd="/", port=self.ports["site"], sticky="cookie", default=True)
@@ -223,7 +223,7 @@ class ByCookieTests(StickyTestCase):
             self.assertNotIn(b"Set-Cookie", head)
 
     async def test_not_handed_off(self) -> None:
-        """Connections of such an app stay with the proxy, which sees each request."""
+        """An app with cookie stickiness gets no hand-offs, as the proxy must see each request."""
         self.app.sockets = lambda sock, refused: self.fail("handed off")
         await self.first(await self.client())
 
@@ -244,7 +244,7 @@ class ByAddressTests(StickyTestCase):
             self.assertNotIn(b"Set-Cookie", await self.ask(server, another))
 
     async def test_hand_off(self) -> None:
-        """A whole connection goes by the same key."""
+        """Hand-offs are keyed by the client address too."""
         taken = []
 
         def take(sock: object, refused: object) -> bool:

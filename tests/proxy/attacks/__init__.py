@@ -1,1 +1,1 @@
-"""Attacks on what the edge forwards, judged by parsers that are not ours."""
+"""Attacks on what the edge forwards, judged by independent parsers."""

@@ -1,8 +1,8 @@
-"""Two parsers that are not ours, and a proxy whose backends they judge.
+"""A proxy whose backend traffic is checked by two independent parsers.
 
-What reaches a backend must be the same requests for h11 and for Node.  A request that
-is cut off is harmless only if its connection is closed then: otherwise the next
-request's bytes would be taken for its rest.
+h11 and Node must parse the same requests from the bytes that reach a backend. A truncated request
+is only harmless if its connection is then closed: otherwise the next request's bytes would be taken
+for its remainder.
 """
 
 from __future__ import annotations
@@ -34,18 +34,18 @@ from tests.support.ports import free_port
 SCRIPT = Path(__file__).with_name("parser.cjs")
 HEAD_BYTES_MAX = 65_536
 QUIET_TURNS = 3
-"""Times that the reactor is let run without anything new before a case counts as at rest."""
+"""Number of reactor turns without new data after which a case counts as settled."""
 PROBE_PAUSE_SECONDS = 80
-"""Longer than every deadline of the proxy."""
+"""Longer than all of the proxy's deadlines."""
 ATTACKER = b"%b / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 BYSTANDER = b"GET /bystander HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 _BARE = re.compile(rb"(?<!\r)\n|\r(?!\n)|\x00")
 OK_AT_THE_END = frozenset((None, "HPE_INVALID_EOF_STATE", "ECONNRESET"))
-"""Errors by which Node says only that there was no more."""
+"""Node errors that only mean that the input ended."""
 
 
 class Told(NamedTuple):
-    """A request as a parser tells it; one that was cut off has no body."""
+    """A request as reported by a parser. ``body`` is None if it was truncated."""
 
     method: str
     url: str
@@ -55,7 +55,7 @@ class Told(NamedTuple):
 
 
 class NodeParser:
-    """A Node process that parses bytes as any server of its kind does."""
+    """A Node process that parses bytes as a Node HTTP server does."""
 
     def __init__(self) -> None:
         node = shutil.which("node")
@@ -95,14 +95,13 @@ class NodeParser:
         return Told(method, url, _pairs(headers), body, _pairs(trailers))
 
     def stop(self) -> None:
-        """End it."""
         self._process.communicate(timeout=10)
         self._directory.cleanup()
 
 
 @functools.cache
 def node_parser() -> NodeParser:
-    """Return the one for this run of tests."""
+    """Return the parser process shared by the whole test run."""
     parser = NodeParser()
     atexit.register(parser.stop)
     return parser
@@ -113,11 +112,11 @@ def _pairs(flat: Sequence[str]) -> tuple[tuple[str, str], ...]:
 
 
 class Judge(Wire):
-    """A backend's connection that is answered as h11 understands it.
+    """A backend connection that parses requests with h11 and answers them.
 
-    :ivar raw: everything that came.
-    :ivar told: the requests, as h11 tells them.
-    :ivar problem: why h11 refused what came.
+    :ivar raw: all bytes received.
+    :ivar told: the complete requests, as parsed by h11.
+    :ivar problem: h11's error, if it rejected the input.
     """
 
     def __init__(self, *, early: bool) -> None:
@@ -132,7 +131,7 @@ class Judge(Wire):
 
     @property
     def open(self) -> bool:
-        """Whether a request was begun and not ended, its head perhaps."""
+        """Whether a request, or just part of its head, has begun but not ended."""
         return self._request is not None or bool(self._h11.trailing_data[0])
 
     def dataReceived(self, data: bytes) -> None:
@@ -172,7 +171,7 @@ class Judge(Wire):
         self._h11.send(h11.EndOfMessage())
 
     def unfinished(self) -> Told | None:
-        """Return the request whose body did not end, if there is one."""
+        """Return the request whose body is incomplete, if any."""
         return None if self._request is None else _from_h11(self._request, None, [])
 
 
@@ -194,7 +193,7 @@ class JudgingServer(Server):
     """A backend that keeps all its connections.
 
     :ivar judges: the connections.
-    :ivar early: answers are sent before the request's body has come.
+    :ivar early: whether to respond before the request body has arrived.
     """
 
     def __init__(self) -> None:
@@ -215,9 +214,9 @@ def at_once(one: Wire, first: bytes, other: Wire, second: bytes) -> None:
 
 
 class OracleTestCase(ProxyTestCase):
-    """A proxy between any client and backends that are judged.
+    """A proxy whose backend traffic is checked by both parsers.
 
-    :cvar keys: of the app ``site``.
+    :cvar keys: settings of the app ``site``.
     """
 
     timeout = 3600
@@ -227,7 +226,7 @@ class OracleTestCase(ProxyTestCase):
         self.node = node_parser()
         super().setUp()
         app = App(cwd="/", port=self.ports["site"], **self.keys)
-        # with another app, not every Host is the one site's
+        # a second app, so that unknown hosts don't default to the site
         apps = {"site": app, "other": App(cwd="/", port=free_port())}
         self.proxy.converge(Document(apps=apps))
 
@@ -236,12 +235,12 @@ class OracleTestCase(ProxyTestCase):
         return self.judging
 
     def begin(self, *, early: bool = False) -> None:
-        """Begin a case: the connections of those before are no more of interest."""
+        """Start a new case, forgetting the connections of earlier ones."""
         self.judging.judges = []
         self.judging.early = early
 
     def moved(self) -> int:
-        """Return a number that grows when something reaches a backend."""
+        """Return a counter that grows whenever data reaches a backend."""
         return sum(len(one.raw) for one in self.judging.judges)
 
     async def connected(self) -> Wire:
@@ -250,7 +249,7 @@ class OracleTestCase(ProxyTestCase):
         return await connectProtocol(endpoint, Wire())
 
     async def at_rest(self, client: Wire) -> None:
-        """Wait until nothing moves any more."""
+        """Wait until no more data flows."""
         quiet, before = 0, -1
         while quiet < QUIET_TURNS:
             await self.settle()
@@ -259,11 +258,11 @@ class OracleTestCase(ProxyTestCase):
             before = now
 
     def pass_time(self) -> None:
-        """Let five seconds pass, in steps as coarse as the proxy's own."""
+        """Advance the clock five seconds, in steps as coarse as the proxy's own ticks."""
         self.clock.pump([0.5] * 10)
 
     async def finish(self, client: Wire) -> None:
-        """Let time pass until the client's connection ended, or was idle for long."""
+        """Advance the clock until the client's connection ends or all deadlines have passed."""
         await self.at_rest(client)
         for _ in range(PROBE_PAUSE_SECONDS // 5):
             if client.over:
@@ -273,11 +272,11 @@ class OracleTestCase(ProxyTestCase):
         if not client.over:
             client.abort()
         await self.at_rest(client)
-        self.pass_time()  # what is idle now is not for the next case
+        self.pass_time()  # expire idle connections before the next case
         await self.settle()
 
     async def bystander(self) -> bytes:
-        """Have somebody else ask meanwhile; return the answer."""
+        """Send an innocent request from another client and return the response."""
         client = await self.connected()
         client.send(BYSTANDER)
         await self.at_rest(client)
@@ -285,9 +284,9 @@ class OracleTestCase(ProxyTestCase):
         return bytes(client.data)
 
     def judged(self) -> list[Told]:
-        """Return the requests that reached the app, once both parsers agree about them.
+        """Return the requests that reached the app, after checking that both parsers agree.
 
-        That of the bystander must be among them as it was sent, and is left out.
+        The bystander's request must be among them intact, and is left out of the result.
         """
         found = []
         for judge in self.judging.judges:

@@ -1,4 +1,4 @@
-// Says what Node makes of bytes: one JSON line {"raw": base64} in, one line of requests out.
+// Reports how Node parses bytes: one JSON line {"raw": base64} in, one line of requests out.
 'use strict';
 const crypto = require('crypto');
 const http = require('http');
@@ -31,7 +31,7 @@ server.on('connection', (socket) => {
   socket.record = waiting.shift();
   socket.on('close', () => console.log(JSON.stringify(socket.record)));
 });
-server.httpAllowHalfOpen = true; // what was sent before the end counts
+server.httpAllowHalfOpen = true; // still parse data sent before a half-close
 server.keepAliveTimeout = 0;
 
 server.listen(where, () => {

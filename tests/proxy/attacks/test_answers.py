@@ -1,6 +1,6 @@
-"""Answers that would be read in two ways: their client gets all of one, or learns that it failed.
+"""Ambiguous responses: the client gets either one complete response or a clear failure.
 
-And nobody else gets any of it.
+No part of such a response reaches another client.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"
 
 
 class Case(NamedTuple):
-    """An answer, and what is to become of it.
+    """An app's response and the expected outcome.
 
-    :ivar outcome: the status that the client gets, or 0 where it is cut off.
-    :ivar body: of the client's answer, where it is the app's.
-    :ivar reused: the connection to the app may be used again.
+    :ivar outcome: status that the client gets, or 0 if it is cut off.
+    :ivar body: body that the client gets, if it comes from the app.
+    :ivar reused: whether the connection to the app may be reused.
     """
 
     answer: bytes
@@ -119,7 +119,7 @@ CASES = {
 
 
 class Scripted(Wire):
-    """A backend's connection: the first request that is the attacker's gets the answer."""
+    """A backend connection that sends the scripted response to the attacker's requests."""
 
     def __init__(self, server: ScriptedServer) -> None:
         super().__init__()
@@ -135,7 +135,7 @@ class Scripted(Wire):
 
 
 class ScriptedServer(Server):
-    """A backend that answers as told, and anybody else well."""
+    """A backend that gives the attacker a scripted response and the bystander a valid one."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -157,9 +157,9 @@ class AnswersTestCase(OracleTestCase):
         return sum(wire.asked for wire in self.scripted.wires)  # type: ignore[attr-defined]
 
     async def got(self, answer: bytes, method: bytes, late: bytes = b"") -> tuple[int, bytes, bool]:
-        """Return the status that a client got for an answer, its body, and whether it was whole.
+        """Return the status and body that a client gets for ``answer``, and whether it is complete.
 
-        Somebody else asks behind it, while what is ``late`` arrives, and gets what is his.
+        A bystander then sends a request just as ``late`` arrives, and must get its own response.
         """
         self.scripted.wires.clear()
         self.scripted.answer = answer
@@ -180,10 +180,10 @@ class AnswersTestCase(OracleTestCase):
 
 
 def heard(data: bytes, method: bytes, *, alone: bool = True) -> tuple[int, bytes, bool]:
-    """Return what h11 makes of what a client got: status, body, and whether it is whole.
+    """Parse a client's input with h11; return the status, the body and whether it is complete.
 
-    :param data: empty if the app has not finished a head, which it may take any time for.
-    :param alone: nothing may follow it.
+    :param data: empty if the app hasn't finished a head, for which there is no deadline.
+    :param alone: assert that nothing follows the response.
     """
     if not data:
         return 0, b"", False
@@ -207,7 +207,7 @@ def heard(data: bytes, method: bytes, *, alone: bool = True) -> tuple[int, bytes
 
 
 def _framed(event: h11.Response) -> bool:
-    """Tell whether an answer's end is certain."""
+    """Return whether the response's end can be determined without closing the connection."""
     names = {name for name, _ in event.headers}
     return bool(names & {b"content-length", b"transfer-encoding"}) or event.status_code in (
         204,
@@ -216,7 +216,7 @@ def _framed(event: h11.Response) -> bool:
 
 
 class TableTests(AnswersTestCase):
-    """Each answer ends as written above."""
+    """Each response in ``CASES`` has its listed outcome."""
 
     async def check(self, case: Case) -> None:
         status, body, whole = await self.got(case.answer, case.method)
@@ -227,7 +227,7 @@ class TableTests(AnswersTestCase):
         self.assertEqual([2] if case.reused else [1, 1], asked)
 
     async def test_a_broken_chunk_behind_a_good_one(self) -> None:
-        """What has begun can only be cut off."""
+        """A broken chunk after the response has begun resets the client."""
         self.scripted.answer = CHUNKED + b"2\r\nok\r\n"
         client = await self.connected()
         client.send(ATTACKER % b"GET")
@@ -238,7 +238,7 @@ class TableTests(AnswersTestCase):
         self.assertEqual(b"", bytes(client.data))
 
     async def test_what_nobody_asked_for(self) -> None:
-        """An answer that comes with the next request is not the answer to it."""
+        """An unsolicited response that races with the next request is not used to answer it."""
         for method in (b"GET", b"HEAD"):
             good = HEAD + b"Content-Length: 2\r\n\r\n" + (b"ok" if method == b"GET" else b"")
             self.assertEqual(200, (await self.got(good, method, late=SMUGGLED))[0])
@@ -268,7 +268,7 @@ PARTS = st.sampled_from(
 
 @st.composite
 def mutated(draw: st.DrawFn) -> bytes:
-    """Return an answer of the table, changed in some places."""
+    """Return a response from ``CASES`` with a few random mutations."""
     data = draw(st.sampled_from(list(CASES.values()))).answer
     for _ in range(draw(st.integers(1, 3))):
         at = draw(st.integers(0, len(data)))
@@ -278,10 +278,10 @@ def mutated(draw: st.DrawFn) -> bytes:
 
 
 class FuzzTests(AnswersTestCase):
-    """Whatever an app answers, its client reads one answer or learns that it failed."""
+    """Whatever an app sends, its client gets exactly one response or a clear failure."""
 
     def test_mutated(self) -> Deferred[None]:
-        """What is whole for the client is what h11 reads in the app's answer."""
+        """A response that is complete for the client matches h11's reading of the app's bytes."""
 
         @settings(
             max_examples=EXAMPLES,
@@ -297,7 +297,7 @@ class FuzzTests(AnswersTestCase):
             )
             status, body, whole = found
             if whole and status != 502:
-                # what comes late belongs to an answer that lacked it
+                # late bytes may complete an unfinished response
                 readings = [
                     heard(data, method, alone=False)[:2] for data in (answer, answer + late)
                 ]

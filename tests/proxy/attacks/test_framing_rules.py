@@ -1,6 +1,6 @@
-"""The rules of the strict path, one after the other: a rule, what breaks it, what comes of that.
+"""The rules of the strict path, with one test per rule for its violations and their outcome.
 
-The rules are those of RFC 9112, 9110 and 9113; each is tried on the proxy as a whole.
+The rules come from RFC 9112, 9110 and 9113, and each is tested on the whole proxy.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ NEXT = b"GET /next HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 
 
 class RequestRules(SmugglingTestCase):
-    """Rules for what clients send."""
+    """Rules for requests."""
 
     async def refused(self, *requests: bytes, status: int = 400) -> None:
-        """See that each request gets the status, nothing reaches the app, and the end follows."""
+        """Assert that each request gets ``status``, is not forwarded, and ends its connection."""
         for request in requests:
             found = await self.reached([request + NEXT])
             self.assertEqual(([], [status]), found, request)
 
     async def taken(self, request: bytes) -> Told:
-        """Return a request as the app sees it; the one behind it arrives, too."""
+        """Return a request as the app sees it, and assert that a pipelined one arrives too."""
         told, statuses = await self.reached([request + NEXT])
         self.assertEqual([200, 200], statuses, request)
         self.assertEqual("/next", told[1].url)
         return told[0]
 
     async def test_lengths(self) -> None:
-        """One Content-Length, of digits only, and never with Transfer-Encoding (9112 6.1, 6.3)."""
+        """Only one all-digit Content-Length, never with Transfer-Encoding (9112 6.1, 6.3)."""
         both = [b"Content-Length: 3\r\n", b"Transfer-Encoding: chunked\r\n"]
         await self.refused(
             LINE + HOST + both[0] + both[1] + b"\r\n0\r\n\r\n",
@@ -48,7 +48,7 @@ class RequestRules(SmugglingTestCase):
         await self.taken(LINE + HOST + b"Content-Length: 010\r\n\r\n0123456789")
 
     async def test_transfer_encodings(self) -> None:
-        """Exactly chunked, in any case, and only in HTTP/1.1 (9112 6.1)."""
+        """Transfer-Encoding must be ``chunked``, in any case, and needs HTTP/1.1 (9112 6.1)."""
         for wrong in (
             b"gzip, chunked",
             b"chunked, chunked",
@@ -61,7 +61,7 @@ class RequestRules(SmugglingTestCase):
         await self.taken(CHUNKS.replace(b"chunked", b"Chunked") + b"3\r\nabc\r\n0\r\n\r\n")
 
     async def test_chunks(self) -> None:
-        """Sizes of at most 16 hexadecimal digits, CRLF, few extensions (9112 7.1)."""
+        """Chunk sizes have up to 16 hex digits and few extensions, and end in CRLF (9112 7.1)."""
         for wrong in (b"0x3", b"+3", b"-3", b" 3", b"3 ", b"g", b"", b"1" * 17, b"3\n", b"3;a\rb"):
             await self.refused(CHUNKS + wrong + b"\r\nabc\r\n0\r\n\r\n")
         await self.refused(CHUNKS + b"3\nabc\n0\n\n", CHUNKS + b"3\r\nabcd\r\n0\r\n\r\n")
@@ -70,7 +70,7 @@ class RequestRules(SmugglingTestCase):
         await self.taken(CHUNKS + b"03;a=b\r\nabc\r\n0\r\n\r\n")
 
     async def test_fields(self) -> None:
-        """A name that is a word, a colon right behind it, one line, no controls (9112 5)."""
+        """A field is a token, a colon, and a one-line value without control characters (9112 5)."""
         for wrong in (
             b"X : a", b" X: a", b"X: a\r\n b", b"X: a\r\n\tb", b"X: a\x00", b"X: a\rb", b"X: a\nb",
             b": a", b"X(y): a", b'"X": a', b"X\xe9: a", b"X\ty: a", b"X", b"X: a\x07", b"X: \x7f",
@@ -79,7 +79,7 @@ class RequestRules(SmugglingTestCase):
         await self.taken(LINE + HOST + b"X:\t a\tb \r\n\r\n")
 
     async def test_hosts(self) -> None:
-        """One Host that is one; the target's wins (9112 3.2)."""
+        """Exactly one valid Host is required, and an absolute target overrides it (9112 3.2)."""
         await self.refused(LINE + b"\r\n", LINE + HOST + HOST + b"\r\n")
         for wrong in (
             b"a b",
@@ -98,7 +98,7 @@ class RequestRules(SmugglingTestCase):
         self.assertEqual(("host", "site.localhost"), told.headers[0])
 
     async def test_hop_by_hop_fields(self) -> None:
-        """What Connection names goes, then ood sets its own (9110 7.6.1)."""
+        """Fields named in Connection are removed before ood adds its own (9110 7.6.1)."""
         named = b"Connection: X-Hop, X-Forwarded-For, close, Content-Length, Host\r\n"
         fields = b"X-Hop: 1\r\nX-Forwarded-For: 6.6.6.6\r\nKeep-Alive: 1\r\nTE: x\r\nX-Stays: 1\r\n"
         told, statuses = await self.reached(
@@ -109,7 +109,7 @@ class RequestRules(SmugglingTestCase):
         self.assertEqual({"host", "x-stays", "content-length", "x-ood-peer"}, set(names))
 
     async def test_upgrades(self) -> None:
-        """Never to HTTP/2, never with a body, and only at 101 (9110 7.8)."""
+        """Upgrades to h2c or with a body are dropped, and only a 101 switches (9110 7.8)."""
         ask = b"GET / HTTP/1.1\r\n" + HOST + b"Connection: Upgrade\r\nUpgrade: %b\r\n%b\r\n"
         for protocol in (b"h2c", b"websocket, h2c"):
             told = await self.taken(ask % (protocol, b""))
@@ -118,11 +118,11 @@ class RequestRules(SmugglingTestCase):
         self.assertEqual("SPDY/3.1", dict(told.headers)["upgrade"])
         told = await self.taken(ask % (b"websocket", b"Content-Length: 3\r\n") + b"abc")
         self.assertNotIn("upgrade", dict(told.headers))
-        told = await self.taken(ask % (b"WebSocket", b""))  # refused: what follows is a request
+        told = await self.taken(ask % (b"WebSocket", b""))  # declined, so a request follows
         self.assertEqual("websocket", dict(told.headers)["upgrade"])
 
     async def test_names_with_underscores(self) -> None:
-        """Those that could pass for a field of ood's or of the framing are dropped."""
+        """Underscore variants of forwarding and framing fields are dropped."""
         fields = b"X_Forwarded_For: 6.6.6.6\r\nContent_Length: 3\r\nTransfer_Encoding: chunked\r\n"
         told = await self.taken(LINE + HOST + fields + b"api_key: 1\r\n\r\n")
         self.assertEqual(
@@ -133,7 +133,7 @@ class RequestRules(SmugglingTestCase):
 
 class ExpectRule(AnswersTestCase):
     async def test_expect(self) -> None:
-        """The interim answer is the app's own, and so is a refusal (9110 10.1.1)."""
+        """Both 100 Continue and a refusal come from the app itself (9110 10.1.1)."""
         self.scripted.answer = b"HTTP/1.1 100 Continue\r\n\r\n"
         client = await self.connected()
         client.send(LINE + HOST + b"Expect: 100-continue\r\nContent-Length: 3\r\n\r\n")
@@ -149,10 +149,10 @@ class ExpectRule(AnswersTestCase):
 
 
 class AnswerRules(AnswersTestCase):
-    """Rules for what apps answer: else 502, and the connection is not used again."""
+    """Rules for responses: a violation causes a 502, and the connection is not reused."""
 
     def test_answers(self) -> Deferred[None]:
-        """Ambiguous framing and control characters are 502; what follows a whole answer is lost."""
+        """Ambiguous framing or control characters cause 502, and trailing bytes are discarded."""
         return Deferred.fromCoroutine(self.check_all())
 
     async def check_all(self) -> None:
@@ -172,7 +172,7 @@ class AnswerRules(AnswersTestCase):
         self.assertEqual([2] if case.reused else [1, 1], asked, name)
 
     def test_switching_without_being_asked(self) -> Deferred[None]:
-        """A 101 opens a tunnel only to what the client asked for."""
+        """A 101 only opens a tunnel for the protocol that the client requested."""
         return Deferred.fromCoroutine(self.switched())
 
     async def switched(self) -> None:
@@ -193,7 +193,7 @@ class AnswerRules(AnswersTestCase):
 
 class Http2Rules(Http2OracleTestCase):
     async def test_streams(self) -> None:
-        """What would mean something else in HTTP/1.1 is an error of the stream (9113 8.2, 8.3)."""
+        """Anything that would change meaning in HTTP/1.1 is a stream error (9113 8.2, 8.3)."""
         for fields in (
             [*GET, *SITE, (b"x", b"a\r\nb: c")],
             [*GET, *SITE, (b"x", b"a\nb")],

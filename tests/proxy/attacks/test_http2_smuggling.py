@@ -1,4 +1,4 @@
-"""HTTP/2 in front of HTTP/1.1: no stream becomes more than its one request."""
+"""HTTP/2 in front of HTTP/1.1: a stream never turns into more than one request."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ SITE = [(b":scheme", b"https"), (b":authority", b"site.localhost")]
 
 
 class LaxClient(Client):
-    """A client that sends whatever it is told."""
+    """A client that sends headers without validating them."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ class LaxClient(Client):
     def ask(
         self, fields: list[Field], body: Sequence[bytes], trailers: Sequence[Field], end: bool
     ) -> int:
-        """Send a request as it is given; return its stream."""
+        """Send a request exactly as given and return its stream ID."""
         number = int(self.h2.get_next_available_stream_id())
         self.answers[number] = Answer()
         last = not body and not trailers and end
@@ -60,7 +60,7 @@ class LaxClient(Client):
 
 
 class Http2OracleTestCase(OracleTestCase, Http2TestCase):
-    """A judged proxy whose clients speak HTTP/2."""
+    """An ``OracleTestCase`` whose clients speak HTTP/2."""
 
     async def reached(
         self,
@@ -71,12 +71,12 @@ class Http2OracleTestCase(OracleTestCase, Http2TestCase):
         end: bool = True,
         early: bool = False,
     ) -> tuple[list[Told], int | None]:
-        """Send a request; return what reached the app, and the answer's status, None if reset."""
+        """Send a request; return the requests that the app got, and the status (None if reset)."""
         self.begin(early=early)
         client = await self.h2(LaxClient())
         try:
             number = client.ask(fields, body, trailers, end)
-        except ProtocolError:  # beyond what even this client can send
+        except ProtocolError:  # too invalid even for this client
             client.abort()
             return [], None
         await self.at_rest(client)
@@ -86,37 +86,37 @@ class Http2OracleTestCase(OracleTestCase, Http2TestCase):
 
 
 class TableTests(Http2OracleTestCase):
-    """Each way to smuggle one request in another's fields, body or trailers."""
+    """Attempts to smuggle a request in another's fields, body or trailers."""
 
     async def refused(
         self, fields: list[Field], body: Sequence[bytes] = (), trailers: Sequence[Field] = ()
     ) -> None:
-        """See that nothing whole reaches the app."""
+        """Assert that no complete request reaches the app."""
         told, _ = await self.reached(fields, body, trailers)
         self.assertEqual([], told)
 
     async def test_a_length_that_is_too_short(self) -> None:
-        """The rest of the body would be the next request (H2.CL)."""
+        """Body data beyond Content-Length doesn't become the next request (H2.CL)."""
         told, _ = await self.reached([*POST, *SITE, (b"content-length", b"0")], [INNER])
         self.assertIn([one.url for one in told], ([], ["/"]))
         await self.refused([*POST, *SITE, (b"content-length", b"3")], [b"abc" + INNER])
 
     async def test_a_length_that_is_too_long(self) -> None:
-        """The next request would be the rest of the body."""
+        """A body shorter than Content-Length is refused, or it would swallow the next request."""
         await self.refused([*POST, *SITE, (b"content-length", b"50")], [b"abc"])
 
     async def test_a_length_that_is_too_long_and_trailers(self) -> None:
-        """The same where trailers end the body."""
+        """A body shorter than Content-Length is also refused when trailers end it."""
         fields = [*POST, *SITE, (b"content-length", b"50")]
         await self.refused(fields, [b"abc"], [(b"x-sum", b"1")])
 
     async def test_transfer_encoding(self) -> None:
-        """HTTP/2 has its own framing (H2.TE)."""
+        """Transfer-Encoding and other connection-specific fields are refused (H2.TE)."""
         for name in (b"transfer-encoding", b"Transfer-Encoding", b"connection", b"keep-alive"):
             await self.refused([*POST, *SITE, (name, b"chunked")], [b"0\r\n\r\n" + INNER])
 
     async def test_line_ends(self) -> None:
-        """A field that would be two, or a request, in HTTP/1.1."""
+        """Line breaks and NUL, which could inject a field or a request, are refused everywhere."""
         for bad in (b"a\r\ntransfer-encoding: chunked", b"a\r\n\r\n" + INNER, b"a\nx: b", b"a\x00"):
             await self.refused([*GET, *SITE, (b"x", bad)])
             await self.refused([*GET, *SITE, (b"x" + bad, b"1")])
@@ -127,12 +127,12 @@ class TableTests(Http2OracleTestCase):
             await self.refused([*POST, *SITE], [b"abc"], [(b"x", bad)])
 
     async def test_names_with_a_colon(self) -> None:
-        """``:x`` and ``x: y`` are no names."""
+        """Field names that are empty or contain a colon or a space are refused."""
         for name in (b"transfer-encoding: chunked\r\nx", b"x:y", b":x", b"", b" x", b"x "):
             await self.refused([*GET, *SITE, (name, b"1")])
 
     async def test_another_host(self) -> None:
-        """Host may not contradict the authority."""
+        """Host must not contradict ``:authority``."""
         await self.refused([*GET, *SITE, (b"host", b"other")])
         told, status = await self.reached([*GET, *SITE, (b"host", b"site.localhost")])
         self.assertEqual((1, 200), (len(told), status))
@@ -143,7 +143,7 @@ class TableTests(Http2OracleTestCase):
             await self.refused([GET[0], (b":path", path), *SITE])
 
     async def test_trailers_that_frame(self) -> None:
-        """Trailers pass, but none that would be a field of the head."""
+        """Trailers are forwarded, except fields that belong in the head."""
         trailers = [(b"x-ood-peer", b"6.6.6.6 1"), (b"cookie", b"a"), (b"x-sum", b"1")]
         told, status = await self.reached([*POST, *SITE], [b"abc"], trailers)
         self.assertEqual(200, status)
@@ -152,13 +152,13 @@ class TableTests(Http2OracleTestCase):
         self.assertIn([one.trailers for one in told], ([], [()]))
 
     async def test_a_body_of_unknown_length(self) -> None:
-        """It becomes chunks, whatever is in it."""
+        """A body without Content-Length is chunked, whatever it contains."""
         told, status = await self.reached([*POST, *SITE], [b"0\r\n\r\n" + INNER, b"", INNER])
         self.assertEqual((1, 200), (len(told), status))
         self.assertIn(("transfer-encoding", "chunked"), told[0].headers)
 
     async def test_a_refused_head(self) -> None:
-        """An answer to HEAD has no body, even where the request is refused."""
+        """The response to HEAD has no body, even if the request is refused."""
         for bad in (
             [(b":path", b"*")],
             [GET[1], *((b"x%d" % number, b"") for number in range(120))],
@@ -166,29 +166,29 @@ class TableTests(Http2OracleTestCase):
             fields = [(b":method", b"HEAD"), *bad[:1], *SITE, *bad[1:]]
             told, status = await self.reached(fields)
             self.assertEqual([], told)
-            self.assertIn(status, (400, 431, None))  # None: some the library resets
+            self.assertIn(status, (400, 431, None))  # None: the library resets some itself
 
     async def test_marks_of_our_own(self) -> None:
-        """Nobody but ood says who the client is."""
+        """A client can't forge its address in forwarding headers."""
         marks = [(b"x-ood-peer", b"6.6.6.6 1"), (b"x_forwarded_for", b"6.6.6.6")]
         told, _ = await self.reached([*GET, *SITE, *marks])
         self.assertNotIn("6.6.6.6", str(told))
 
 
 class TcpTests(Http2OracleTestCase):
-    """What comes before the connection to the app is made."""
+    """Data that arrives before the connection to the app is established."""
 
     pipe = False
 
     async def test_the_end_before_the_connection(self) -> None:
-        """A body's end, with trailers or without, does not overtake the head."""
+        """The end of a body, with or without trailers, doesn't overtake the head."""
         for body, trailers in (([b""], []), ([], [(b"x-sum", b"1")]), ([b"a", b""], [])):
             told, status = await self.reached([*POST, *SITE], body, trailers)
             self.assertEqual((1, 200), (len(told), status))
 
 
 class HyperTableTests(TableTests):
-    """The same over the other library."""
+    """The same tests with hyper-h2."""
 
     def session(self) -> Http2Session:
         return HyperSession()
@@ -219,10 +219,10 @@ HEADS = st.tuples(
 
 
 class FuzzTests(Http2OracleTestCase):
-    """Whatever a stream brings, h11 and Node agree about what reaches the app."""
+    """Whatever a stream contains, h11 and Node agree on what reaches the app."""
 
     def test_streams(self) -> Deferred[None]:
-        """Requests that are mostly right."""
+        """A nearly valid stream produces at most one request."""
 
         @settings(
             max_examples=EXAMPLES,
@@ -241,7 +241,7 @@ class FuzzTests(Http2OracleTestCase):
             early: bool,
         ) -> None:
             names = (b":method", b":path", b":scheme", b":authority")
-            if head[0] == b"HEAD":  # the client's library forgets the method with trailers
+            if head[0] == b"HEAD":  # hyper-h2 forgets the method after trailers
                 trailers = []
             asked = [*zip(names, head, strict=True), *fields]
             told, _ = blockingCallFromThread(
@@ -256,7 +256,7 @@ class FuzzTests(Http2OracleTestCase):
 
 
 class HyperFuzzTests(FuzzTests):
-    """The same over the other library, with rules that change each head, and TCP."""
+    """The same tests with hyper-h2, over TCP, and with rules that rewrite every head."""
 
     pipe = False
     keys = RULES

@@ -1,6 +1,6 @@
-"""The messages by which Node's parser is tested, sent through ood.
+"""The test messages of Node's HTTP parser, sent through ood.
 
-They come from a checkout of https://github.com/nodejs/llhttp, whose place is in OOD_TEST_LLHTTP.
+They come from a checkout of https://github.com/nodejs/llhttp at the path in OOD_TEST_LLHTTP.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _HOST = b"Host: site.localhost\r\n"
 
 
 def messages(directory: Path) -> Iterator[bytes]:
-    """Return each message in the bytes that its Markdown stands for, with a Host."""
+    """Yield the raw bytes of each message in llhttp's Markdown tests, with a Host added."""
     for file in sorted((directory / "test/request").glob("*.md")):
         for text in _MESSAGE.findall(file.read_text(encoding="utf-8")):
             lines = text.replace("\\\n", "").replace("\n", "\r\n")
@@ -30,7 +30,7 @@ def messages(directory: Path) -> Iterator[bytes]:
 
 class LlhttpTests(SmugglingTestCase):
     async def test_requests(self) -> None:
-        """Whatever reaches the app is read there as ood has read it, and others are served."""
+        """The app parses each forwarded request as ood did, and other clients are unaffected."""
         place = os.environ.get("OOD_TEST_LLHTTP")
         if not place:
             raise SkipTest("OOD_TEST_LLHTTP is not set")

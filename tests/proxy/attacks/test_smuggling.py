@@ -1,4 +1,4 @@
-"""Requests that would be read in two ways: what reaches the app is read in one."""
+"""Ambiguous requests: whatever reaches the app has only one interpretation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.proxy.attacks.oracle import OracleTestCase, Told
 
 CORPUS = Path(__file__).with_name("requests.txt")
 EXAMPLES = int(os.environ.get("OOD_FUZZ_EXAMPLES", "150"))
-"""Of each fuzz test: some seconds; by hand, take 20,000."""
+"""Examples per fuzz test. The default takes seconds; use 20,000 for a manual run."""
 STATUS = re.compile(rb"HTTP/1\.1 ([2-5][0-9][0-9]) ")
 RULES: dict[str, Any] = {
     "routes": {"/api": Route("site", strip=True)},
@@ -53,16 +53,16 @@ CASES = read_corpus()
 
 class SmugglingTestCase(OracleTestCase):
     async def check(self, case: Case) -> None:
-        """See that a case ends as the corpus says."""
+        """Assert that a case has the outcome recorded in the corpus."""
         told, statuses = await self.reached([case.data])
         self.assertEqual((case.whole, case.statuses), (len(told), statuses), (case.name, told))
 
     async def reached(
         self, pieces: list[bytes], *, ends: bool = False, early: bool = False
     ) -> tuple[list[Told], list[int]]:
-        """Send what a client sends; return the requests that reached the app, and the answers.
+        """Send ``pieces``; return the requests that reached the app, and the response statuses.
 
-        :param ends: the client closes its side then.
+        :param ends: half-close the client's connection afterwards.
         """
         self.begin(early=early)
         client = await self.connected()
@@ -84,7 +84,7 @@ class SmugglingTestCase(OracleTestCase):
 
 
 class CorpusTests(SmugglingTestCase):
-    """Each case of the corpus ends as written there, over pipes."""
+    """Each case in the corpus has its recorded outcome, over pipes."""
 
 
 def add_cases() -> None:
@@ -97,7 +97,7 @@ def add_cases() -> None:
 
 
 class TcpCorpusTests(SmugglingTestCase):
-    """The same over TCP, with the fields that tell of the client."""
+    """The corpus over TCP, where forwarding headers are added."""
 
     pipe = False
 
@@ -107,7 +107,7 @@ class TcpCorpusTests(SmugglingTestCase):
 
 
 class RulesCorpusTests(TcpCorpusTests):
-    """The same with rules that change each request's head."""
+    """The corpus with rules that rewrite every request head."""
 
     keys = RULES
 
@@ -129,7 +129,7 @@ PARTS = st.sampled_from(
 
 @st.composite
 def mutated(draw: st.DrawFn) -> bytes:
-    """Return a case of the corpus, changed in some places, perhaps with another one behind it."""
+    """Return a randomly mutated corpus case, possibly followed by another case."""
     data = draw(st.sampled_from(CASES)).data
     for _ in range(draw(st.integers(1, 3))):
         at = draw(st.integers(0, len(data)))
@@ -141,7 +141,7 @@ def mutated(draw: st.DrawFn) -> bytes:
 
 @st.composite
 def built(draw: st.DrawFn) -> bytes:
-    """Return requests that are mostly right, with the fields that matter in any combination."""
+    """Return nearly valid requests with any combination of the relevant fields."""
     return b"".join(draw(st.lists(one_request(), min_size=1, max_size=3)))
 
 
@@ -190,10 +190,10 @@ FIELDS = st.sampled_from(
 
 
 class FuzzTests(SmugglingTestCase):
-    """Whatever is sent, h11 and Node agree about what reaches the app."""
+    """Whatever is sent, h11 and Node agree on what reaches the app."""
 
     def fuzzed(self, data: st.SearchStrategy[bytes]) -> Deferred[None]:
-        """Try examples in a thread, as hypothesis waits for each."""
+        """Run hypothesis in a thread, because it blocks on each example."""
 
         @settings(
             max_examples=EXAMPLES,
@@ -213,16 +213,16 @@ class FuzzTests(SmugglingTestCase):
         return deferToThread(test)
 
     def test_mutated(self) -> Deferred[None]:
-        """Cases of the corpus, changed."""
+        """Fuzz with mutated corpus cases."""
         return self.fuzzed(mutated())
 
     def test_built(self) -> Deferred[None]:
-        """Requests that are mostly right."""
+        """Fuzz with generated, nearly valid requests."""
         return self.fuzzed(built())
 
 
 class RulesFuzzTests(FuzzTests):
-    """The same with rules that change each request's head, over TCP."""
+    """The same tests over TCP, with rules that rewrite every request head."""
 
     keys = RULES
     pipe = False

@@ -1,4 +1,4 @@
-"""Edges that share what they have stored."""
+"""Edges that share their caches."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class NeighbourTests(TestCase):
             await deferLater(reactor, 0.001, lambda: None)
 
     async def test_shared(self) -> None:
-        """What one stores or removes, the other has or has not; together they keep to the limit."""
+        """Additions and removals are replicated, and the edges split the size limit."""
         one, two, _ = self.caches
         self.assertEqual([one.size_max, two.size_max], [SIZE // 2] * 2)
         one.add(page("/"), 1)
@@ -53,7 +53,7 @@ class NeighbourTests(TestCase):
         self.assertFalse(one.put(page("/"), 2))
 
     async def test_newcomer(self) -> None:
-        """A new edge gets everything, and has the others wait for its requests."""
+        """A new edge gets all entries, and the others wait for its in-flight requests."""
         one, two, three = self.caches
         one.add(page("/"), 1)
         await self.until(lambda: two.find(b"/", {}))
@@ -75,7 +75,7 @@ class NeighbourTests(TestCase):
         self.assertEqual(one.size_max, SIZE // 2)
 
     async def test_for_outages(self) -> None:
-        """Pages that are only shown while their app is down are not copied each time."""
+        """Pages that are only kept for outages are not replicated on every update."""
         one, two, _ = self.caches
         for requested_at in (1, 2, 2 + UNUSED_SECONDS):
             one.add(page("/", int(requested_at), freshness=Freshness(0, 0)), requested_at)

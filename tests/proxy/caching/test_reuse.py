@@ -1,4 +1,4 @@
-"""What requests get from stored responses."""
+"""Answering requests from stored responses."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ FIELDS = (
 
 
 def stored(**more: object) -> Stored:
-    """Return a response that came at 100 s and is fresh for 60 s."""
+    """Return a response that was received at 100 s and is fresh for 60 s."""
     usual = Stored("shop", b"k", b"/", (), 200, b"OK", FIELDS, b"hello", 100, Freshness(0, 60))
     return msgspec.structs.replace(usual, **more)
 
 
 class SelectionTests(SynchronousTestCase):
     def fits(self, told: str, first: str, second: str, *, implicit: bool = False) -> bool:
-        """Whether the response to one request is right for another."""
+        """Return whether the response to the first request may be used for the second."""
         one, other, vary = (named(f"{text}\r\n".encode()) for text in (first, second, told))
         found = selecting(vary, one, implicit=implicit)
         freshness = Freshness(0, 60, personal=False)
@@ -53,7 +53,7 @@ class SelectionTests(SynchronousTestCase):
             self.assertEqual(fits, self.fits(told, first, second), (told, first, second))
 
     def test_what_apps_forget(self) -> None:
-        """Where the app says nothing, language, format and parts of pages are told apart."""
+        """Implicit Vary distinguishes language, format and page fragments when the app doesn't."""
         for first, second, fits in (
             ("Accept-Language: de-AT, en", "Accept-Language: de", True),
             ("Accept-Language: de", "Accept-Language: en, de", False),
@@ -66,7 +66,7 @@ class SelectionTests(SynchronousTestCase):
             self.assertTrue(self.fits("", first, second))
 
     def test_visitors(self) -> None:
-        """Who brings a cookie or a password gets nothing that was not made for everybody."""
+        """A request with a cookie or credentials only gets public or matching responses."""
         one = stored()
         for field in (b"cookie", b"authorization"):
             self.assertIsNone(reuse.select_variant([one], {field: b"a=1"}))
@@ -96,7 +96,7 @@ class StateTests(SynchronousTestCase):
 
 class AnswerTests(SynchronousTestCase):
     def ask(self, fields: str, *, get: bool = True) -> tuple[int, bytes, dict[bytes, bytes]]:
-        """Return status, body and fields of an answer 7 s after the response came."""
+        """Return the status, body and fields served 7 s after the response was stored."""
         asked = named(f"{fields}\r\n".encode())
         head, begin, end = reuse.answer(stored(), asked, 107, get=get, status=b"hit")
         self.assertEqual(end - begin, head.length)
@@ -109,7 +109,7 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(b"Sun, 06 Nov 1994 08:49:37 GMT", told[b"date"])
 
     def test_head(self) -> None:
-        """It tells the length, and has no body."""
+        """A response to HEAD has the full Content-Length and no body."""
         status, body, told = self.ask("Range: bytes=1-2", get=False)
         self.assertEqual((200, b"", b"5"), (status, body, told[b"content-length"]))
 
@@ -143,7 +143,7 @@ class AnswerTests(SynchronousTestCase):
 
 class ValidationTests(SynchronousTestCase):
     def test_conditions(self) -> None:
-        """The app is asked for what is stored and for what the client has, and for the whole."""
+        """Revalidation sends both the stored and the client's ETags, and drops Range."""
         asked = {b"if-none-match": b'"c"'}
         found = reuse.conditions(stored(), asked)
         self.assertIn(b'If-None-Match: W/"a", "c"\r\n', found)
@@ -158,7 +158,7 @@ class ValidationTests(SynchronousTestCase):
         self.assertTrue(reuse.confirms(stored(), {b"etag": b'"c"'}, {}))
 
     def test_update(self) -> None:
-        """New fields take the place of old ones, but for those about the body."""
+        """Updated fields replace the stored ones, except those that describe the body."""
         old = b"A: 1\r\nB: 1\r\nb: 2\r\nContent-Length: 5\r\n"
         found = reuse.updated(old, b"B: 3\r\nC: 4\r\nContent-Length: 0\r\n")
         self.assertEqual(b"A: 1\r\nContent-Length: 5\r\nB: 3\r\nC: 4\r\n", found)

@@ -1,4 +1,4 @@
-"""What the cache keeps, and what it forgets."""
+"""Storing and evicting cache entries."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class CacheStoreTests(SynchronousTestCase):
         return self.cache.find(key.encode(), {}) is not None
 
     def test_limit(self) -> None:
-        """What nobody asked for goes first, and nothing takes most of the space."""
+        """Unused entries are evicted first, and an oversized one is not stored."""
         self.assertFalse(self.cache.put(page("/huge", 20_000), 1))
         size = page("/0", 3_000).size
         count = self.cache.size_max // size
@@ -39,7 +39,7 @@ class CacheStoreTests(SynchronousTestCase):
         self.assertEqual((0, 0, 0), (self.cache.size, use.size, use.entries))
 
     def test_variants(self) -> None:
-        """A URL has a limited number of them; a new response replaces the one like it."""
+        """Variants per URL are limited, and a new response replaces the matching variant."""
         for number in range(VARIANTS_MAX + 5):
             self.cache.put(page("/", selecting=((b"a", b"%d" % number),)), 1)
         self.cache.put(page("/", 7, selecting=((b"a", b"9"),)), 1)
@@ -50,7 +50,7 @@ class CacheStoreTests(SynchronousTestCase):
         self.assertIsNone(self.cache.find(b"/", {b"a": b"0"}))
 
     def test_changes(self) -> None:
-        """A response for which the app was asked before a change is not kept after it."""
+        """A response that was requested before an invalidation is not stored after it."""
         self.cache.put(page("/"), 1)
         self.cache.drop(b"/", 5)
         self.assertFalse(self.has("/"))
@@ -62,7 +62,7 @@ class CacheStoreTests(SynchronousTestCase):
         self.assertFalse(self.cache.put(page("/"), 4), "when it was dropped is forgotten")
 
     def test_clear(self) -> None:
-        """A path goes with its queries and all below it; other apps' responses stay."""
+        """Clearing a path removes it and everything below it, but not other apps' entries."""
         keys = ("/news", "/news/1", "/newspaper", "/")
         for key in keys:
             self.cache.put(page(key), 1)

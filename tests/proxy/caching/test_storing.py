@@ -1,4 +1,4 @@
-"""What may be stored, and for how long."""
+"""Which responses may be stored, and for how long."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ NOW = 1_800_000_000
 
 
 def field(name: str, seconds: int) -> str:
-    """Return a field with a date, relative to the present."""
+    """Return a date field that is ``seconds`` from now."""
     return f"{name}: {http_date(NOW + seconds).decode()}\r\n"
 
 
 def judged(
     told: str, asked: str = "", status: int = 200, *, default_lifetime: float = 0, delay: float = 0
 ) -> Freshness | str:
-    """Return how a response with these fields may be used."""
+    """Return the freshness of a response with these fields, or why it can't be stored."""
     fields = [named(one.encode()) for one in (asked, told)]
     return freshness(status, *fields, Arrival(NOW, delay), default_lifetime=default_lifetime)
 
@@ -56,7 +56,7 @@ class LifetimeTests(SynchronousTestCase):
             self.assertEqual(lifetime, found.lifetime, told)
 
     def test_a_time_of_the_administrator(self) -> None:
-        """It is for responses that say nothing, and only for those that can be stored so."""
+        """The default lifetime only applies to cacheable responses that don't specify one."""
         for told, lifetime in (
             ("", 10),
             ("Cache-Control: max-age=3\r\n", 3),
@@ -69,7 +69,7 @@ class LifetimeTests(SynchronousTestCase):
         self.assertEqual("status-302", judged("", status=302, default_lifetime=10))
 
     def test_age(self) -> None:
-        """It is what the last cache says, or what Date shows (RFC 9111 4.2.3)."""
+        """The age is derived from the Age and Date fields (RFC 9111 4.2.3)."""
         for told, delay, age in (
             ("", 2, 2),
             ("Age: 30\r\n", 2, 32),
@@ -84,7 +84,7 @@ class LifetimeTests(SynchronousTestCase):
 
 
 class RefusalTests(SynchronousTestCase):
-    """What is not stored (RFC 9111 3), and what only some visitors may get."""
+    """Responses that are not stored (RFC 9111 3), or that only some clients may get."""
 
     TABLE = (
         ("Cache-Control: no-store", "", 200, "no-store"),
@@ -113,7 +113,7 @@ class RefusalTests(SynchronousTestCase):
             self.assertEqual(why, found if isinstance(found, str) else "", (told, asked, status))
 
     def test_personal(self) -> None:
-        """Only what is said to be for everybody is for those who bring cookies."""
+        """Only explicitly shared responses are served to requests with cookies."""
         for value, personal in (("public", False), ("s-maxage=1", False), ("max-age=1", True)):
             found = judged(f"Cache-Control: {value}\r\n")
             assert isinstance(found, Freshness)
@@ -121,7 +121,7 @@ class RefusalTests(SynchronousTestCase):
 
 
 class StaleTests(SynchronousTestCase):
-    """How long a response may be used that is no longer fresh (RFC 9111 4.2.4, RFC 5861)."""
+    """How long a stale response may be used (RFC 9111 4.2.4, RFC 5861)."""
 
     TABLE = (
         ("max-age=1", 0, 0, OUTAGE_SECONDS),
@@ -143,7 +143,7 @@ class StaleTests(SynchronousTestCase):
 
 class FieldTests(SynchronousTestCase):
     def test_dates(self) -> None:
-        """All three formats are read (RFC 9110 5.6.7), and nothing that only looks like them."""
+        """All three date formats are parsed (RFC 9110 5.6.7), and lookalikes are rejected."""
         for text in (
             "Sun, 06 Nov 1994 08:49:37 GMT",
             "sun, 06 NOV 1994 08:49:37 gmt",
@@ -162,13 +162,13 @@ class FieldTests(SynchronousTestCase):
             self.assertIsNone(http_time(text.encode(), NOW), text)
 
     def test_a_year_with_two_digits(self) -> None:
-        """It is at most 50 years ahead."""
+        """A two-digit year is taken to be at most 50 years in the future."""
         for year, full in ((b"60", 2060), (b"94", 1994)):
             short = http_time(b"Sunday, 06-Nov-%b 08:49:37 GMT" % year, NOW)
             self.assertEqual(http_time(b"Sun, 06 Nov %d 08:49:37 GMT" % full, NOW), short)
 
     def test_lists(self) -> None:
-        """Directives may be quoted, repeated, and nonsense."""
+        """Directive lists may contain quoted values, empty items and garbage."""
         found = directives(b'a="b, c=1" ,,C = 2, max-age=5, "x", d')
         self.assertEqual({b"a": b"b, c=1", b"max-age": b"5", b"d": b""}, found)
         self.assertIsNone(targeted(b"max-age=1, &&"))

@@ -1,4 +1,4 @@
-"""Proxies of several machines, on one: each has its own workers, and knows the others."""
+"""Several machines' proxies in one process, each with its own workers and aware of the others."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from tests.support.proxy import ProxyAlone
 CERTIFICATE = new_certificate(datetime.now(timezone.utc))
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 CLOSING = OK.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n")
-"""The same from a worker that takes no more on its connection."""
+"""``OK`` with ``Connection: close``."""
 
 
 class Lines:
-    """An access log of all apps."""
+    """An in-memory access log for all apps."""
 
     def __init__(self) -> None:
         self.records: list[RequestRecord] = []
@@ -44,9 +44,9 @@ class Lines:
 class Machine:
     """One machine: a proxy and its workers.
 
-    :ivar has: how many workers it tells of, if not of those that it has.
+    :ivar has: number of workers to advertise; 0 for the actual number.
     :ivar pool: its workers; each is a :class:`Server` in ``servers``.
-    :ivar port: where visitors come.
+    :ivar port: the port that clients connect to.
     """
 
     def __init__(self, test: MachinesTestCase, name: str, workers: int) -> None:
@@ -72,13 +72,12 @@ class Machine:
         self.open_door()
 
     def open_door(self) -> None:
-        """Take what other machines pass on, at a new port."""
+        """Listen on a new port for requests that other machines pass on."""
         door = bind(LOOPBACK, 0, what="test")
         self.door: int = door.getsockname()[1]
         self.proxy.listen_for_machines(door)
 
     def add_worker(self) -> Server:
-        """Have one more."""
         server = Server()
         port: Any = reactor.listenTCP(0, server, interface=LOOPBACK)
         self.test.addCleanup(port.stopListening)
@@ -88,25 +87,25 @@ class Machine:
         return server
 
     def lose_workers(self) -> None:
-        """Have none any more; the others are not told."""
+        """Remove all workers without telling the other machines."""
         self.app.backends.clear()
 
     @property
     def state(self) -> MachineState:
-        """What it tells of itself."""
+        """The state that this machine advertises."""
         count = self.has or len(self.app.backends)
         apps = {"site": count} if count else {}
         return MachineState(LOOPBACK, self.door, self.secret, apps)
 
     async def client(self) -> Wire:
-        """Return a visitor's connection to it."""
+        """Return a new client connection to this machine."""
         wire = await connectProtocol(TCP4ClientEndpoint(reactor, LOOPBACK, self.port), Wire())
         self.test.addCleanup(wire.abort)
         return wire
 
 
 class MachinesTestCase(TestCase):
-    """Machines ``one``, ``two`` and so on, each with as many workers as ``workers`` says.
+    """Machines ``one``, ``two`` and so on, with the worker counts given in ``workers``.
 
     :ivar site: the settings of the only app, ``site``.
     """
@@ -127,7 +126,7 @@ class MachinesTestCase(TestCase):
         self.tell()
 
     def converge(self, **changes: Any) -> None:
-        """Change the site's settings everywhere."""
+        """Change the site's settings on all machines."""
         self.site = msgspec.structs.replace(self.site, **changes)
         document = Document(apps={"site": self.site})
         for machine in self.machines:
@@ -135,7 +134,7 @@ class MachinesTestCase(TestCase):
             machine.traffic.converge(document)
 
     def tell(self, *gone: Machine) -> None:
-        """Let all machines know how all are, but for those that are gone."""
+        """Send every machine the states of all machines except those in ``gone``."""
         states = {one.name: one.state for one in self.machines if one not in gone}
         for machine in self.machines:
             machine.proxy.join(ClusterState(machine.name, self.certificate, states))
@@ -151,9 +150,7 @@ class MachinesTestCase(TestCase):
             await deferLater(reactor, 0.001, lambda: None)
 
     async def answer(self, server: Server, client: Wire) -> tuple[bytes, bytes]:
-        """Answer the next request, which comes on a new connection; return its head, and what the
-        client got.
-        """
+        """Answer a request on a new connection; return its head and the client's response."""
         wire = await server.next()
         head = await wire.until(b"\r\n\r\n")
         wire.send(CLOSING)

@@ -38,7 +38,7 @@ class PassingOnTests(MachinesTestCase):
     """The first machine has no workers."""
 
     async def test_a_request(self) -> None:
-        """It is answered by a worker elsewhere, which is told of the visitor."""
+        """A worker on another machine answers the request and gets the client's address."""
         client = await self.one.client()
         client.send(GET)
         head, answer = await self.answer(self.two.servers[0], client)
@@ -49,7 +49,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertNotIn(b"X-Ood", head)
 
     async def test_what_a_visitor_claims(self) -> None:
-        """Nobody outside is taken for a machine, whatever they send."""
+        """A client can't pose as another machine with forged headers."""
         told = {"app": "site", "address": "10.9.9.9", "port": 1, "scheme": "https", "local_port": 1}
         claim = b"X-Ood-Passed-On: %b\r\n" % urlsafe_b64encode(msgspec.msgpack.encode(told))
         client = await self.one.client()
@@ -59,7 +59,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertNotIn(b"10.9.9.9", head)
 
     async def test_uploads(self) -> None:
-        """A body is passed on, however it is framed."""
+        """A body is passed on with either Content-Length or chunked framing."""
         client = await self.one.client()
         for request, body in ((POST, b"hello"), (CHUNKED, b"5\r\nhello\r\n0\r\n\r\n")):
             client.send(request)
@@ -70,7 +70,7 @@ class PassingOnTests(MachinesTestCase):
             self.assertIn(b"\r\n\r\nok", await client.response())
 
     async def test_a_client_that_asks_first(self) -> None:
-        """The worker's 100 (Continue) reaches it, and only then the body comes."""
+        """The worker's 100 (Continue) reaches the client, which then sends the body."""
         client = await self.one.client()
         client.send(POST.replace(b"\r\n\r\nhello", b"\r\nExpect: 100-continue\r\n\r\n"))
         wire = await self.two.servers[0].next()
@@ -83,7 +83,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertEqual(await client.response(), OK)
 
     async def test_a_machine_that_starts_anew(self) -> None:
-        """Requests wait for it as they wait for a worker."""
+        """Requests wait for a restarting machine as they would for a worker."""
         self.one.app.why_none = None
         self.two.proxy.unlisten(self.two.door)
         client = await self.one.client()
@@ -99,9 +99,9 @@ class PassingOnTests(MachinesTestCase):
         self.assertEqual(await client.response(), OK)
 
     async def test_an_upload_that_is_declined(self) -> None:
-        """None of it is lost on a machine that has no worker any more."""
+        """An upload that a machine without workers declines is later delivered in full."""
         self.two.lose_workers()
-        self.one.app.why_none = None  # it waits for a worker
+        self.one.app.why_none = None  # wait for a worker
         client = await self.one.client()
         client.send(POST)
         await self.eventually(lambda: not self.one.proxy.context.machines.have("site"))
@@ -113,7 +113,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertEqual(await client.response(), OK)
 
     async def test_a_websocket(self) -> None:
-        """It goes both ways, until either side ends it."""
+        """A WebSocket carries data both ways, and the client's close reaches the worker."""
         client = await self.one.client()
         client.send(UPGRADE)
         wire = await self.two.servers[0].next()
@@ -127,7 +127,7 @@ class PassingOnTests(MachinesTestCase):
         await wire.end()
 
     async def test_workers_that_are_back(self) -> None:
-        """Requests stay on their own machine as soon as they can."""
+        """Requests are served locally again as soon as there is a local worker."""
         client = await self.one.client()
         client.send(GET)
         await self.answer(self.two.servers[0], client)
@@ -136,7 +136,7 @@ class PassingOnTests(MachinesTestCase):
         await self.answer(server, client)
 
     async def test_where_it_is_counted(self) -> None:
-        """The app is counted where it answered, and written down where the visitor came."""
+        """A request is counted where it was answered, and logged where the client connected."""
         client = await self.one.client()
         client.send(GET)
         await self.answer(self.two.servers[0], client)
@@ -150,7 +150,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertEqual(self.two.log.records, [])
 
     async def test_rules(self) -> None:
-        """They hold where a request comes in, and not once more."""
+        """Rules are applied on the machine that the client connected to, and only there."""
         self.converge(rate_limit="1/m")
         client = await self.one.client()
         client.send(GET)
@@ -160,7 +160,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertIn(b"429 Too Many Requests", await client.response())
 
     async def test_nobody_anywhere(self) -> None:
-        """If no machine has a worker the visitor is told so, after no more than one question."""
+        """If no machine has a worker, the client gets 503 without any internal headers."""
         self.two.lose_workers()
         client = await self.one.client()
         client.send(GET)
@@ -169,7 +169,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertNotIn(b"X-Ood", answer)
 
     async def test_a_new_certificate(self) -> None:
-        """Connections under the old one end, and those that begin show the new one."""
+        """Connections with the old certificate finish and close, and new ones use the new one."""
         client = await self.one.client()
         client.send(GET)
         wire = await self.two.servers[0].next()
@@ -185,7 +185,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertEqual(answer, OK)
 
     async def test_another_certificate(self) -> None:
-        """Who shows another certificate than the machines' own is not listened to."""
+        """A machine with the wrong cluster certificate can't pass requests on."""
         client = await self.one.client()
         stranger = new_certificate(wall_time())
         states = {one.name: one.state for one in self.machines}
@@ -197,7 +197,7 @@ class PassingOnTests(MachinesTestCase):
 
 class AloneTests(SynchronousTestCase):
     def test_nothing_is_loaded(self) -> None:
-        """A machine that stands alone has none of this in its memory."""
+        """A standalone machine doesn't import the cluster modules."""
         look = "import sys, ood.proxy.main; print(*sys.modules)"
         done = subprocess.run([sys.executable, "-c", look], capture_output=True, check=True)
         loaded = done.stdout.decode().split()
@@ -207,12 +207,12 @@ class AloneTests(SynchronousTestCase):
 
 
 class FilesTests(MachinesTestCase):
-    """An app that is just files, which are on the second machine alone."""
+    """A static app whose files exist only on the second machine."""
 
     workers = (0, 0)
 
     async def test_a_file(self) -> None:
-        """It comes from there."""
+        """The file is served by the machine that has it."""
         directory = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, directory)
         (directory / "a.txt").write_text("hello")
@@ -226,12 +226,12 @@ class FilesTests(MachinesTestCase):
 
 
 class HandOffTests(MachinesTestCase):
-    """The first machine has workers that take sockets."""
+    """The first machine's workers accept hand-offs."""
 
     site = App(cwd="/")
 
     async def test_workers_that_are_gone(self) -> None:
-        """A connection that none of them takes is served all the same, and from elsewhere."""
+        """A connection that no local worker takes is served by another machine."""
         offered: list[socket.socket] = []
 
         def take(sock: socket.socket, refused: Refused) -> bool:
@@ -246,11 +246,11 @@ class HandOffTests(MachinesTestCase):
         self.assertEqual(len(offered), 1)
 
     async def test_clients_of_other_machines(self) -> None:
-        """By its address a client may belong elsewhere: then its connection is not handed off."""
+        """A connection is not handed off if its address maps to another machine."""
         self.converge(sticky="ip")
         self.one.app.sockets = lambda _sock, _refused: self.fail("handed off")
         self.one.add_worker()
-        self.two.has = 1_000_000  # nearly all addresses are its own
+        self.two.has = 1_000_000  # nearly all addresses map to it
         self.tell()
         client = await self.one.client()
         client.send(GET)
@@ -258,12 +258,12 @@ class HandOffTests(MachinesTestCase):
 
 
 class ThreeTests(MachinesTestCase):
-    """Two machines to choose from."""
+    """Two other machines to choose from."""
 
     workers = (0, 1, 1)
 
     async def test_a_machine_that_is_gone(self) -> None:
-        """Its requests go to the next one, uploads too, and it is asked no more for a while."""
+        """Requests for an unreachable machine, including uploads, go to the next one."""
         two, three = self.machines[1:]
         await two.proxy.stopService()
         client = await self.one.client()
@@ -273,7 +273,7 @@ class ThreeTests(MachinesTestCase):
             self.assertEqual(answer, OK)
 
     async def test_load(self) -> None:
-        """A machine that is busy with a request is not the next one's choice."""
+        """Concurrent requests go to different machines."""
         clients = [await self.one.client() for _ in range(2)]
         for client in clients:
             client.send(GET)
@@ -285,7 +285,7 @@ class ThreeTests(MachinesTestCase):
             self.assertEqual(await client.response(), OK)
 
     async def test_never_twice(self) -> None:
-        """A machine that can't answer does not pass on what was passed on."""
+        """A request that was already passed on is never passed on again."""
         two, three = self.machines[1:]
         three.lose_workers()
         self.tell()

@@ -1,4 +1,4 @@
-"""What visitors speak, when their requests are passed on."""
+"""Passing on HTTP/2, WebSocket and gRPC requests to another machine."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from tests.proxy.test_h2_upstream import CALL, DONE, OK, Server2
 
 class Http2Tests(MachinesTestCase):
     async def h2(self) -> Client:
-        """Return a visitor who speaks HTTP/2 to the first machine."""
+        """Return an HTTP/2 client of the first machine."""
         where = TCP4ClientEndpoint(reactor, LOOPBACK, self.one.port)
         client: Client = await connectProtocol(where, Client())
         self.addCleanup(client.abort)
         return client
 
     async def test_requests(self) -> None:
-        """Several at a time are answered, with bodies and without."""
+        """Concurrent requests, with and without a body, are answered."""
         client = await self.h2()
         numbers = [client.request(GET), client.request(POST, b"hello")]
         for _ in numbers:
@@ -41,7 +41,7 @@ class Http2Tests(MachinesTestCase):
             self.assertEqual((answer.status, answer.body), (200, b"ok"))
 
     async def test_a_websocket(self) -> None:
-        """It goes through as over HTTP/1.1."""
+        """A WebSocket over HTTP/2 carries data both ways."""
         client = await self.h2()
         number = client.request(CONNECT, None)
         wire = await self.two.servers[0].next()
@@ -54,7 +54,7 @@ class Http2Tests(MachinesTestCase):
         await wire.until(b"there")
 
     async def test_grpc(self) -> None:
-        """A call goes both ways as it comes, to an app that speaks HTTP/2, with trailers."""
+        """A gRPC call streams in both directions to an HTTP/2 app and ends with trailers."""
         server = Server2()
         port: Any = reactor.listenTCP(0, server, interface=LOOPBACK)
         self.addCleanup(port.stopListening)

@@ -1,4 +1,4 @@
-"""Clients that stay with their worker, whichever machine they come to."""
+"""Sticky clients keep their worker, whichever machine they connect to."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class StickyTestCase(MachinesTestCase):
     workers = (2, 2, 2)
 
     async def ask(self, machine: Machine, cookie: bytes = b"") -> tuple[Server, bytes]:
-        """Come to a machine; return who answered, and the cookie that the client has then."""
+        """Send a request to a machine; return the server that answered and the client's cookie."""
         client = await machine.client()
         client.send(GET + (b"Cookie: %b\r\n\r\n" % cookie if cookie else b"\r\n"))
         servers = [server for one in self.machines for server in one.servers]
@@ -31,7 +31,7 @@ class ByCookieTests(StickyTestCase):
     site = App(cwd="/", sticky="cookie")
 
     async def test_another_machine(self) -> None:
-        """It leads the client back to its worker, and changes nothing."""
+        """Every machine routes a cookie to the same worker and leaves the cookie unchanged."""
         for machine in self.machines:
             server, cookie = await self.ask(machine)
             self.assertIn(server, machine.servers)
@@ -39,7 +39,7 @@ class ByCookieTests(StickyTestCase):
                 self.assertEqual(await self.ask(other, cookie), (server, cookie))
 
     async def test_a_machine_that_is_gone(self) -> None:
-        """The client gets another worker, and stays with that one."""
+        """If its machine is gone, the client gets another worker and sticks to that."""
         one, two, three = self.machines
         _, cookie = await self.ask(three)
         await three.proxy.stopService()
@@ -50,7 +50,7 @@ class ByCookieTests(StickyTestCase):
         self.assertEqual(await self.ask(two, new), (server, new))
 
     async def test_a_worker_that_is_gone(self) -> None:
-        """Its successor has the client, on the same machine."""
+        """A replaced worker's clients go to its successor on the same machine."""
         one, two, _ = self.machines
         server, cookie = await self.ask(two)
         place = two.servers.index(server)
@@ -68,7 +68,7 @@ class ByAddressTests(StickyTestCase):
     site = App(cwd="/", sticky="ip")
 
     async def test_every_machine(self) -> None:
-        """All of them lead a client to the same worker, while its machine answers."""
+        """All machines route a client to the same worker, also after a machine is lost."""
         servers = {(await self.ask(machine))[0] for machine in self.machines}
         (server,) = servers
         home = next(one for one in self.machines if server in one.servers)

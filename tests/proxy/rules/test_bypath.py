@@ -1,4 +1,4 @@
-"""Rules that hold below a path only."""
+"""Rules that only apply below a path."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class PathRuleTests(SiteTestCase):
         }
 
     def test_addresses(self) -> None:
-        """A rule takes the place of the site's lists, for whatever an app may take for its path."""
+        """A path rule overrides the site's address lists, for every spelling of the path."""
         self.set("site", {"deny": "192.0.2.0/24", "rules./open": "allow=all",
                           "rules./open/deep": "deny=all", "rules./page.html": "deny=all",
                           "rewrites./new/*": "/open/deep/*"})  # fmt: skip
@@ -41,7 +41,7 @@ class PathRuleTests(SiteTestCase):
         return not hasattr(self.decide(target), "status")
 
     def test_passwords(self) -> None:
-        """All but a path need one, or a path needs one of certain users."""
+        """A path can be exempt from the password, or restricted to certain users."""
         self.set(
             "site", {**self.users, "rules./hook": "basicAuth=off", "rules./a": "basicAuth=bob"}
         )
@@ -53,7 +53,7 @@ class PathRuleTests(SiteTestCase):
         self.assertEqual("bob", self.login("/a", "bob"))
 
     def login(self, target: str, user: str) -> str:
-        """Return the user that the app is told of; empty if the password is refused."""
+        """Return the user name passed to the app; empty if the password is refused."""
         text = base64.b64encode(f"{user}:secret".encode()).decode()
         fields = f"Authorization: Basic {text}\r\n"
         verdict = self.decide(target, fields)
@@ -63,7 +63,7 @@ class PathRuleTests(SiteTestCase):
         return getattr(verdict, "user", "")
 
     def test_rates(self) -> None:
-        """A path has a limit of its own, or shares the site's; some clients have none."""
+        """A path has its own rate limit or shares the site's, and listed clients are exempt."""
         rules = {"rules./login": "rateLimit=1/m", "rules./health": "rateLimit=off",
                  "rules./shared": "bodyLimit=1K", "rateLimitAllow": "10.0.0.0/8"}  # fmt: skip
         self.set("site", {"rateLimit": "2/m", **rules})
@@ -90,14 +90,14 @@ class PathRuleTests(SiteTestCase):
             self.assertEqual((longest, seconds, buffered), found)
 
     def test_behind_a_route(self) -> None:
-        """The rules of the app that a route leads to hold there."""
+        """The path rules of a route's target app apply too."""
         self.set("site", {"routes./api": "api strip"})
         self.set("api", {"rules./internal": "deny=all", "rules./up": "bodyLimit=1K"})
         self.assertEqual(403, self.page("/api/internal").status)
         self.assertEqual(1 << 10, self.routed("/api/up").body_bytes_max)
 
     def test_headers(self) -> None:
-        """Those of a path replace the site's, those of an extension both; errors aren't kept."""
+        """Headers by path override the site's, those by extension both; errors aren't cached."""
         cached = "Cache-Control: max-age=9"
         self.set("site", {"headers": {"A": "1", "B": "1"}, "rules./assets": "headers.a=2",
                           "rules.*.js": 'headers.Cache-Control="max-age=9"',

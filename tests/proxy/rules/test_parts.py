@@ -1,4 +1,4 @@
-"""The parts of the rules, each alone."""
+"""Unit tests of the individual rule components."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ V2 = b"\r\n\r\n\0\r\nQUIT\n"
 
 class NetworkTests(SynchronousTestCase):
     def test_longest(self) -> None:
-        """The longest network decides, wherever it is written; of equal ones, deny."""
+        """The longest matching prefix decides, in any order, and deny wins a tie."""
         access = AccessRules(
             ["10.0.0.0/8", "10.1.2.0/24", "10.9.0.0/16"], ["10.1.0.0/16", "10.9.0.0/16"]
         )
@@ -41,7 +41,7 @@ class NetworkTests(SynchronousTestCase):
             self.assertEqual(enters, access.allows(address), address)
 
     def test_deny_only(self) -> None:
-        """Without an allow, everybody else enters."""
+        """Without an allow list, every address that isn't denied is allowed."""
         access = AccessRules([], ["2001:db8::/32"])
         self.assertFalse(access.allows("2001:db8::1"))
         self.assertTrue(access.allows("2001:db9::1"))
@@ -50,7 +50,7 @@ class NetworkTests(SynchronousTestCase):
     @given(st.lists(st.tuples(st.integers(0, 2**32 - 1), st.integers(0, 32)), max_size=8),
            st.integers(0, 2**32 - 1))  # fmt: skip
     def test_as_ipaddress(self, networks: list[tuple[int, int]], number: int) -> None:
-        """It says what a plain search says."""
+        """Lookups agree with a linear search using ``ipaddress``."""
         texts = [str(ipaddress.ip_network((base, size), strict=False)) for base, size in networks]
         address = ipaddress.ip_address(number)
         expected = any(address in ipaddress.ip_network(text) for text in texts)
@@ -59,7 +59,7 @@ class NetworkTests(SynchronousTestCase):
 
 class RateTests(SynchronousTestCase):
     def test_burst_then_rate(self) -> None:
-        """As many as the burst at once, then one for each interval, and it fills up again."""
+        """A burst is allowed at once, then one request per interval, and the bucket refills."""
         limit = RateLimit(10, 1, 3)
         self.assertEqual([0, 0, 0], [limit.take("a", 0) for _ in range(3)])
         self.assertAlmostEqual(0.1, limit.take("a", 0))
@@ -70,7 +70,7 @@ class RateTests(SynchronousTestCase):
         self.assertGreater(limit.take("a", 9), 0)
 
     def test_refusals_are_free(self) -> None:
-        """Who goes on asking gets in at the same time as who waits."""
+        """Refused requests don't delay the next allowed one."""
         limit = RateLimit(1, 1, 1)
         limit.take("a", 0)
         for number in range(100):
@@ -78,7 +78,7 @@ class RateTests(SynchronousTestCase):
         self.assertEqual(0, limit.take("a", 1))
 
     def test_clients(self) -> None:
-        """An IPv6 client is its /64, an IPv4 one in IPv6 is itself."""
+        """IPv6 clients are limited per /64, and IPv4-mapped ones by their IPv4 address."""
         for first, same, other in (
             ("2001:db8::1", "2001:db8::2:3", "2001:db8:0:1::1"),
             ("192.0.2.1", "::ffff:192.0.2.1", "192.0.2.2"),
@@ -88,7 +88,7 @@ class RateTests(SynchronousTestCase):
             self.assertEqual([False, True, False], waits)
 
     def test_bounded(self) -> None:
-        """Any number of clients takes bounded memory; those who ask stay known."""
+        """The table of clients is bounded, and active clients stay in it."""
         self.patch(networks, "CLIENTS_MAX", 10)
         limit = RateLimit(1, 1, 2)
         for number in range(100):
@@ -103,12 +103,12 @@ class FieldChangeTests(SynchronousTestCase):
     FIELDS = b"Server: x\r\nX-A: 1\r\nx-a: 2\r\nX_A: 3\r\nX-AB: 4\r\n"
 
     def test_set_and_remove(self) -> None:
-        """Every field of the name goes, whatever its case; others stay."""
+        """All fields with the name are replaced or removed, ignoring case; others are kept."""
         change = FieldChange({"X-A": "new", "server": ""})
         self.assertEqual(b"X_A: 3\r\nX-AB: 4\r\nX-A: new\r\n", change.apply(self.FIELDS))
 
     def test_kin(self) -> None:
-        """On the way to an app X_A is X-A."""
+        """In requests to an app, X_A is treated as X-A."""
         change = FieldChange({"X-A": "new"}, underscores=True)
         self.assertEqual(b"Server: x\r\nX-AB: 4\r\nX-A: new\r\n", change.apply(self.FIELDS))
 
@@ -135,7 +135,7 @@ class AuthTests(SynchronousTestCase):
         return verdict
 
     def test_verdicts(self) -> None:
-        """Right is right, and nothing else is; each is asked once."""
+        """Only the exact user and password are accepted, and each verdict is cached."""
         for text, right in (
             ("ann:secret", True),
             ("ann:Secret", False),
@@ -147,19 +147,19 @@ class AuthTests(SynchronousTestCase):
             self.assertEqual(right, self.enter(text), text)
 
     def test_a_changed_password(self) -> None:
-        """With a new hash the old password's verdict is worth nothing."""
+        """A cached verdict doesn't apply once the password hash has changed."""
         self.assertTrue(self.enter("ann:secret"))
         users = {"ann": make_hash(b"other", b"0123456789abcdef")}
         self.assertFalse(self.enter("ann:secret", BasicAuth(users, ())))
 
     def test_nobody_costs_the_same(self) -> None:
-        """A name that there is not is checked with the same cost."""
+        """Checking an unknown user costs as much as checking a known one."""
         check = BasicAuth(self.users, ()).check(Credentials("bob", b"x"), self.verdicts)
         assert isinstance(check, PasswordCheck)
         self.assertTrue(check.stored.startswith("$scrypt$ln=10,r=8,p=1$"))
 
     def test_fields(self) -> None:
-        """What is not exactly one Basic field is nothing."""
+        """Only a single, well-formed Basic field yields credentials."""
         self.assertEqual(Credentials("ann", b"a:b"), credentials(b"X: y\r\n" + basic("ann:a:b")))
         self.assertEqual(Credentials("jürgen", b"x"), credentials(basic("jürgen:x")))
         for fields in (
@@ -175,7 +175,7 @@ class AuthTests(SynchronousTestCase):
         self.assertEqual(b"", basicauth.without_credentials(basic("a:b")))
 
     def test_bounded(self) -> None:
-        """The oldest verdict makes room."""
+        """The least recently used verdict is evicted."""
         self.patch(basicauth, "VERDICTS_MAX", 3)
         for number in range(4):
             self.verdicts.remember(b"%d" % number, verdict=False)
@@ -204,7 +204,7 @@ class ForwardedTests(SynchronousTestCase):
         return real_peer(self.PEER, "".join(f"{one}\r\n" for one in lines).encode(), self.TRUSTED)
 
     def test_right_to_left(self) -> None:
-        """The first address that is no trusted proxy is the client; what is left of it is talk."""
+        """The rightmost untrusted address is the client; entries to its left are ignored."""
         for value, address in (
             ("192.0.2.1", "192.0.2.1"),
             ("6.6.6.6, 192.0.2.1", "192.0.2.1"),
@@ -225,7 +225,7 @@ class ForwardedTests(SynchronousTestCase):
         self.assertEqual("192.0.2.1", peer.address)
 
     def test_scheme_host_port(self) -> None:
-        """What the trusted proxy says of the rest is taken, where it makes sense."""
+        """A trusted proxy's scheme, host and port are used if they are valid."""
         peer = self.read("X-Forwarded-For: 192.0.2.1", "X-Forwarded-Proto: https",
                          "X-Forwarded-Host: shop.example")  # fmt: skip
         self.assertEqual(
@@ -240,7 +240,7 @@ class ForwardedTests(SynchronousTestCase):
         self.assertEqual(b"https", peer.scheme)
 
     def test_forwarded(self) -> None:
-        """RFC 7239, where there is no X-Forwarded-For."""
+        """Forwarded (RFC 7239) is used if there is no X-Forwarded-For."""
         peer = self.read(
             'Forwarded: for=6.6.6.6, for="[2001:db9::1]:4711";proto=https;host=a.example',
             "Forwarded: for=10.2.2.2",
@@ -272,7 +272,7 @@ class ForwardedTests(SynchronousTestCase):
         )
     )
     def test_anything(self, parts: list[str]) -> None:
-        """No value makes it fail, and the answer is an address."""
+        """Any header value yields a valid address and raises no exception."""
         for name in ("X-Forwarded-For", "Forwarded"):
             ipaddress.ip_address(self.read(f"{name}: {''.join(parts)}").address)
 
@@ -300,7 +300,7 @@ class ProxyProtocolTests(SynchronousTestCase):
         self.assertEqual(ProxyHeader(18), read_proxy_header(V2 + b"\x21\0\0\2xx"), "UNSPEC")
 
     def test_in_pieces(self) -> None:
-        """Every beginning of a header is one that is waited for."""
+        """Every prefix of a header counts as incomplete."""
         for whole in (b"PROXY TCP4 192.0.2.1 10.0.0.1 4660 80\r\n", self.V4, self.V6):
             for size in range(1, len(whole)):
                 self.assertIsNone(read_proxy_header(whole[:size]), whole[:size])
@@ -348,7 +348,7 @@ class TraceTests(SynchronousTestCase):
         )
 
     def test_ids(self) -> None:
-        """A client can't choose its id, a trusted proxy can, if it is sane."""
+        """Only a trusted proxy can set the request ID, and only to a valid value."""
         given = b"x-request-id: abc-1\r\n"
         self.assertNotIn(b"abc-1", self.with_request_id(given))
         self.assertIn(given, self.with_request_id(given, trusted=True))
@@ -358,7 +358,7 @@ class TraceTests(SynchronousTestCase):
             )
 
     def test_parents(self) -> None:
-        """A valid trace goes on, with its state; an invalid one begins anew without."""
+        """A valid trace continues with its tracestate; an invalid one restarts without it."""
         fields = self.PARENT + b"tracestate: a=b\r\n"
         self.assertTrue(self.with_request_id(fields).startswith(fields))
         for broken in (

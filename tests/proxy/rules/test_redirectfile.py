@@ -1,4 +1,4 @@
-"""Redirects out of a file: how people write them, and what becomes of a request."""
+"""Redirects files: the formats that people write, and how requests are matched."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SAME = {
 
 class ReadTests(SynchronousTestCase):
     def test_forms(self) -> None:
-        """All of these say the same."""
+        """All supported formats yield the same redirects."""
         for form, text in SAME.items():
             found, troubles = read_redirects(text)
             plain = {source: (one.to, one.status) for source, one in found.items()}
@@ -35,7 +35,7 @@ class ReadTests(SynchronousTestCase):
             self.assertEqual((expected, []), (plain, troubles), form)
 
     def test_below(self) -> None:
-        """Netlify's splat, and Apache's Redirect, which always holds below its path."""
+        """Netlify's splat and Apache's Redirect both match everything below a path."""
         for line in (
             "/a/* /b/:splat 302",
             "/a/*,/b/*,302",
@@ -53,7 +53,7 @@ class ReadTests(SynchronousTestCase):
         return {source: (one.to, one.status) for source, one in found.items()}, troubles
 
     def test_columns(self) -> None:
-        """Titles say what a column is for; rows that are off or empty ask for nothing."""
+        """Column titles determine the columns' meaning, and disabled or empty rows are skipped."""
         plugin = "source,target,regex,code,type,hits,title,status\n"
         for text, expected in (
             ("New URL;Old URL\n/neu;/alt\n", {"/alt": ("/neu", 301)}),
@@ -68,7 +68,7 @@ class ReadTests(SynchronousTestCase):
             self.assertEqual(self.read(text), (expected, []), text)
 
     def test_not_guessed(self) -> None:
-        """What a line wants and ood can't do is told, not left out."""
+        """Unsupported features are reported, not silently ignored."""
         for text, words in (
             ("Old;New;Type\nold-page;new-page;301\n/a;/b;302", "line 2: old-page is not a path"),
             ("/a,d,301\n/b,/c", "add / or https://"),
@@ -83,7 +83,7 @@ class ReadTests(SynchronousTestCase):
             self.assertIn(words, troubles[0])
 
     def test_originals(self) -> None:
-        """What programs write, and mean."""
+        """Apache and nginx syntax keeps its original meaning."""
         for text, expected in (
             ("Redirect 301 /old.php /index.php?page=5\nRedirect /faq /help#faq\nRedirect gone /x",
              {"/old.php": ("/index.php?page=5", 301), "/faq": ("/help#faq", 302), "/x": ("", 410)}),
@@ -93,7 +93,7 @@ class ReadTests(SynchronousTestCase):
             self.assertEqual(self.read(text), (expected, []), text)
 
     def test_letters(self) -> None:
-        """What is no ASCII is escaped as browsers do."""
+        """Non-ASCII characters are encoded as browsers encode them."""
         found, _ = read_redirects("/Grüße,/größe XL")
         self.assertEqual(["/Gr%C3%BC%C3%9Fe"], list(found))
         self.assertEqual("/gr%C3%B6%C3%9Fe%20XL", found["/Gr%C3%BC%C3%9Fe"].to)
@@ -102,7 +102,7 @@ class ReadTests(SynchronousTestCase):
         self.assertEqual(wanted, found)
 
     def test_what_can_not_be_used(self) -> None:
-        """Each line is told with its number and reason, and the others hold."""
+        """Each bad line is reported with its number, and the other lines still apply."""
         text = "/a /b\n/* /index.html 200\n~^/x$ /y;\n/c ftp://d\n/e\n/f /f\n"
         found, troubles = read_redirects(text)
         self.assertEqual(["/a"], list(found))
@@ -131,7 +131,7 @@ class FindTests(SynchronousTestCase):
         return None if location is None else location[1]
 
     def test_find(self) -> None:
-        """A listed query is used up; any other one stays; the longest path below wins."""
+        """A matched query is dropped, any other query is kept, and the longest prefix wins."""
         text = "/p?id=7 /seven\n/p /all\n/a/* /x/:splat\n/a/b/* /y/:splat\n/a/b/c /z\n"
         for asked, expected in (
             ("/p?id=7", b"/seven"),
@@ -148,7 +148,7 @@ class FindTests(SynchronousTestCase):
             self.assertEqual(expected, self.location(text, asked), asked)
 
     def test_hosts(self) -> None:
-        """Where a file names several hosts, or all of one, a line is for its own only."""
+        """If a file names several hosts, or a whole host, each line applies to its own host."""
         text = "Old;New\nhttps://a.example/x;/of-a\nhttps://www.b.example/x;/of-b\n/y;/all\n"
         self.assertEqual(b"/of-a", self.location(text, "/x"))
         self.assertEqual(b"/all", self.location(text, "/y"))
@@ -159,7 +159,7 @@ class FindTests(SynchronousTestCase):
         self.assertEqual(moved, (301, b"https://a.example/blog/x/y"))
 
     def test_no_circle(self) -> None:
-        """What was moved to this very host stays there."""
+        """A redirect to the requested URL itself is ignored, to avoid a loop."""
         text = "http://old.example/a https://a.example/a\n/b https://a.example/c\n"
         self.assertIsNone(self.location(text, "/a"))
         self.assertEqual(b"https://a.example/c", self.location(text, "/b"))

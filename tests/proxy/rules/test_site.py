@@ -1,4 +1,4 @@
-"""A site's rules in their order: what becomes of a request."""
+"""How a site's rules, applied in order, decide a request."""
 
 from __future__ import annotations
 
@@ -83,12 +83,12 @@ class SiteTestCase(SynchronousTestCase):
 
 class PlaceTests(SiteTestCase):
     def test_no_rules(self) -> None:
-        """A site without rules gets its requests as they came."""
+        """A site without rules gets its requests unchanged."""
         self.site()
         self.assertEqual(("site", b"/a/../b?c"), self.target("/a/../b?c"))
 
     def test_routes(self) -> None:
-        """The longest prefix wins, on the borders of segments."""
+        """The longest prefix wins, matching whole segments only."""
         self.set(
             "site", {"routes./api": "api", "routes./api/v2": "new strip", "routes./x": "x strip"}
         )
@@ -113,7 +113,7 @@ class PlaceTests(SiteTestCase):
         self.assertEqual(400, self.page("/x/..%2f..%2fsecret").status)
 
     def test_pages_below_a_route(self) -> None:
-        """Browsers get a slash, so that a page's relative links lead below the route, too."""
+        """Browsers are redirected to a trailing slash, so relative links stay below the route."""
         self.set("site", {"routes./x": "x strip", "routes./y": "y"})
         page = "Accept: text/html,*/*\r\n"
         self.assertEqual("/x/?a=1", self.location("/x?a=1", page))
@@ -123,7 +123,7 @@ class PlaceTests(SiteTestCase):
             self.routed(target, fields, method)
 
     def test_rewrites(self) -> None:
-        """The app sees the new path with the old query; what is below stays below."""
+        """A rewrite replaces the path or its prefix, and keeps the query and the remainder."""
         self.set("site", {"rewrites./old/*": "/new/*", "rewrites./page": "/index?p=1",
                           "rewrites./spa/*": "/index.html", "routes./new/api": "api"})  # fmt: skip
         for target, where in (
@@ -142,7 +142,7 @@ class PlaceTests(SiteTestCase):
     @given(st.lists(st.sampled_from(["/", "..", ".", "a", "%2e", "%2f", "%5c", "\\", "//", "?"]),
                     max_size=8))  # fmt: skip
     def test_nothing_leaves_a_prefix(self, parts: list[str]) -> None:
-        """What is sent to the app below a rewritten prefix stays there, however it is read."""
+        """A rewritten path can't escape its prefix, however the app decodes it."""
         self.set("site", {"rewrites./in/*": "/deep/down/*"})
         verdict = self.decide("/in/" + "".join(parts))
         if isinstance(verdict, RoutedRequest) and verdict.request.target.startswith(b"/deep"):
@@ -166,7 +166,7 @@ class PlaceTests(SiteTestCase):
         self.assertEqual(("site", b"/old/"), self.target("/old/"))
 
     def test_lasting(self) -> None:
-        """301 and 308 may be remembered, for as long as the site says; 302 and 307 not."""
+        """301 and 308 use the site's Cache-Control, while 302 and 307 are never cached."""
         redirects = {f"redirects./{one}": f"{one} /new" for one in (301, 302, 307, 308)}
         ours = b"Cache-Control: no-store\r\n"
         for cached in (b"", b"Cache-Control: max-age=60\r\n"):
@@ -179,7 +179,7 @@ class PlaceTests(SiteTestCase):
                 self.assertEqual(wanted, found, status)
 
     def test_no_open_redirect(self) -> None:
-        """Whatever follows, a redirect within the site stays there."""
+        """A redirect within the site can't be made to point to another host."""
         self.set("site", {"redirects./all/*": "/*"})
         for target in ("/all//evil.example", "/all/\\evil.example", "/all/%2fevil.example",
                        "/all/./%2e//evil.example", "/all///evil.example", "//all//evil.example",
@@ -189,7 +189,7 @@ class PlaceTests(SiteTestCase):
             self.assertNotIn("\\", location)
 
     def test_hosts(self) -> None:
-        """www leads to the plain name, with scheme, port, path and query as they were."""
+        """A host redirect keeps the scheme, port, path and query unless it specifies them."""
         self.set("site", {"redirects.www.a.example": "308 a.example"})
         self.assertEqual(
             "http://a.example:8080/x?y", self.location("/x?y", host="WWW.a.example:8080")
@@ -221,7 +221,7 @@ class AnythingTests(SiteTestCase):
     @given(st.lists(st.sampled_from(TARGET_PARTS), max_size=9),
            st.sampled_from(["a.example", "www.example", "www.example:80", "[::1]"]))  # fmt: skip
     def test_any_target(self, parts: list[str], host: str) -> None:
-        """Every target that is read has a verdict; what goes on is a target, too."""
+        """Every parsable target gets a verdict, and a forwarded target is still valid."""
         verdict = self.decide("/" + "".join(parts), host=host)
         if isinstance(verdict, RoutedRequest):
             again = request(verdict.request.target.decode("ascii"))
@@ -257,7 +257,7 @@ class GateTests(SiteTestCase):
         self.routed(peer=Peer("192.0.3.1", 1, b"http", 80))
 
     def test_rate(self) -> None:
-        """429 says when to come again; the limit survives other changes, not its own."""
+        """A 429 has Retry-After, and the limiter is only reset when the limit itself changes."""
         self.site(rateLimit="2/m")
         self.routed()
         self.routed()
@@ -270,7 +270,7 @@ class GateTests(SiteTestCase):
         self.routed()
 
     def test_password(self) -> None:
-        """401 first, then a check, then the way in, without the credentials."""
+        """A request gets 401 without valid credentials, and is forwarded with them removed."""
         self.set("site", {"basicAuth.ann": self.hash})
         page = self.page()
         self.assertEqual(401, page.status)
@@ -282,7 +282,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(401, self.page("/", self.basic("ann:wrong")).status)
 
     def test_password_for_a_part(self) -> None:
-        """Outside the protected paths the app's own credentials pass."""
+        """Outside the protected paths, Authorization is passed to the app."""
         self.set("site", {"basicAuth.ann": self.hash, "basicAuthPaths": "/admin"})
         self.assertIn(b"Authorization", self.routed("/", self.basic()).request.fields)
         for target in ("/admin", "/ADMIN/x", "//admin", "/x/../admin", "/%61dmin", "/admin#x"):
@@ -291,7 +291,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(("site", b"/x"), self.target("/admin/../x"))
 
     def test_password_behind_a_rewrite(self) -> None:
-        """It is needed for the path that is asked for, and for the one that the app sees."""
+        """A password is required if either the requested or the rewritten path is protected."""
         self.set("site", {"basicAuth.ann": self.hash, "basicAuthPaths": "/admin,/in",
                           "rewrites./a/*": "/admin/*", "rewrites./in/*": "/out/*",
                           "routes./admin/api": "api strip"})  # fmt: skip
@@ -300,7 +300,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(("site", b"/ab"), self.target("/ab"))
 
     def test_body(self) -> None:
-        """A length that is too long is refused; one that is not known is watched."""
+        """A Content-Length over the limit gets 413, and other bodies are limited as they stream."""
         self.site(bodyLimit="1K")
         self.assertEqual(413, self.page("/", "Content-Length: 1025\r\n", "POST").status)
         self.assertEqual(1024, self.routed("/", "Content-Length: 1024\r\n", "POST").body_bytes_max)
@@ -309,7 +309,7 @@ class GateTests(SiteTestCase):
         )
 
     def test_preflight(self) -> None:
-        """A browser's question before a request from elsewhere has no password, and needs none."""
+        """A CORS preflight needs no password, but only gets the response's CORS headers."""
         self.set("site", {"basicAuth.ann": self.hash})
         origin, asked = "Origin: https://b.example\r\n", "Access-Control-Request-Method: PUT\r\n"
         (change,) = self.routed("/", origin + asked, "OPTIONS").changes
@@ -326,7 +326,7 @@ class GateTests(SiteTestCase):
             self.assertEqual(401, self.page("/", fields, method).status)
 
     def test_granted_preflight(self) -> None:
-        """Settings that allow methods also answer for apps that don't know OPTIONS."""
+        """With Access-Control-Allow-Methods set, a preflight passes even if the app rejects it."""
         question = "Origin: https://b.example\r\nAccess-Control-Request-Method: PUT\r\n"
         self.site(**{"headers.access-control-allow-methods": "PUT"})
         for status, shown in ((404, 204), (401, 204), (200, 200), (502, 502)):
@@ -342,7 +342,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(1, len(self.routed("/", question, "OPTIONS").changes))
 
     def test_response_timeout(self) -> None:
-        """The shorter of two limits holds where a route leads to another app."""
+        """When a route leads to another app, the shorter of the two timeouts applies."""
         self.site()
         self.assertEqual(math.inf, self.routed("/").response_seconds)
         self.site(responseTimeout="90s")
@@ -368,7 +368,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(("site", 5), (hold.app, hold.seconds))
 
     def test_the_gates_of_another_app(self) -> None:
-        """A route is no way around the gates of the app that it leads to."""
+        """A route doesn't bypass the access rules of its target app."""
         self.set("site", {"routes./api": "api strip", "bodyLimit": "9K", "headers.A": "b"})
         self.maintain("api")
         self.assertEqual(503, self.page("/api/x").status)
@@ -385,7 +385,7 @@ class GateTests(SiteTestCase):
         self.routed("/x")
 
     def test_a_path_that_the_app_does_not_know(self) -> None:
-        """It is told, after that of a proxy in front, and given back to answers if wanted."""
+        """A stripped prefix is added to a front proxy's, and optionally restored in responses."""
         self.set("site", {"routes./blog": "blog strip restore", "routes./api": "api strip"})
         peer = Peer("192.0.2.7", 1, b"http", 80, from_proxy=True, prefix=b"/all")
         routed = self.routed("/blog/x", peer=peer)
@@ -413,7 +413,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(list(given.values()), found)
 
     def test_order(self) -> None:
-        """Who may not enter learns nothing else; nobody is asked for a password to be sent away."""
+        """The address check comes first, and redirects come before the password check."""
         self.set("site", {"deny": "192.0.2.7", "redirects./a": "/b", "basicAuth.ann": self.hash})
         self.assertEqual(403, self.page("/a").status)
         self.assertEqual(302, self.page("/a", peer=Peer("::1", 1, b"http", 80)).status)
@@ -421,7 +421,7 @@ class GateTests(SiteTestCase):
 
 class UniformTests(SiteTestCase):
     def test_same_verdict(self) -> None:
-        """Rules that hold for all requests are applied at once, with the same result."""
+        """The shortcut for rules that apply to all requests gives the same verdicts."""
         self.set(
             "site",
             {
@@ -467,7 +467,7 @@ class HeaderTests(SiteTestCase):
         self.assertIsNone(body)
 
     def test_connection_removes_none_of_them(self) -> None:
-        """What Connection names are the sender's own fields, not those that a rule sets."""
+        """Connection only removes the sender's own fields, not those that a rule sets."""
         self.set("site", {"headers.X-Frame-Options": "DENY", "requestHeaders.X-Stage": "test"})
         routed = self.routed("/", "Connection: X-Stage, X-Own\r\nX-Own: 1\r\n")
         self.assertEqual(b"X-Stage: test\r\n", request_fields(routed.request))
@@ -489,7 +489,7 @@ class HeaderTests(SiteTestCase):
         self.assertIn(b"X-Request-Id: mine", fields)
 
     def test_own_pages(self) -> None:
-        """A site's own page goes to browsers and whoever says nothing, with its headers."""
+        """A custom error page goes to clients that accept HTML, with the site's headers."""
         self.set(
             "site",
             {

@@ -1,4 +1,4 @@
-"""What clients take, and what files are."""
+"""Content codings that clients accept, and media types of files."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class CodingTests(SynchronousTestCase):
     """Accept-Encoding with its weights."""
 
     def test_ranked(self) -> None:
-        """The client's weights decide, then ours; zero is a no; identity may be liked better."""
+        """Codings rank by q-value, then by ood's preference; q=0 refuses, and identity may win."""
         for value, expected in {
             None: [],
             b"": [],
@@ -38,11 +38,11 @@ class CodingTests(SynchronousTestCase):
 
     @given(st.binary(max_size=80))
     def test_anything(self, value: bytes) -> None:
-        """Nothing breaks it, and only known codings come out."""
+        """Any input yields only known codings and raises no exception."""
         self.assertLessEqual(set(ranked(value, ALL)), set(ALL))
 
     def test_compressible(self) -> None:
-        """Texts get smaller; images, sounds and archives are small already."""
+        """Text-like types are compressible; images, video and archives are not."""
         for kind in (
             "text/html; charset=utf-8",
             "application/json",
@@ -65,7 +65,7 @@ class CodingTests(SynchronousTestCase):
             self.assertFalse(compressible(kind), kind)
 
     def test_media_types(self) -> None:
-        """By the extension, whatever its case."""
+        """The media type comes from the extension, ignoring case."""
         for name, kind in {
             b"a.html": "text/html; charset=utf-8",
             b"A.JPG": "image/jpeg",

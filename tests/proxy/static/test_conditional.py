@@ -1,4 +1,4 @@
-"""Conditions and ranges, as RFC 9110 has them."""
+"""Conditional and range requests, as specified in RFC 9110."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ConditionTests(SynchronousTestCase):
     """Entity tags and dates."""
 
     def test_entity_tags(self) -> None:
-        """If-None-Match compares weakly, If-Match strongly; each may be a list, or a star."""
+        """If-None-Match compares weakly and If-Match strongly; both accept a list or ``*``."""
         for line, status in {
             'If-None-Match: "1-a"': 304,
             'if-none-match: W/"1-a"': 304,
@@ -45,7 +45,7 @@ class ConditionTests(SynchronousTestCase):
         self.assertEqual(decide('If-None-Match: "x"', 'If-None-Match: "1-a"').status, 304)
 
     def test_dates(self) -> None:
-        """Dates count to the second; what is no date does not count."""
+        """Dates are compared to the second, and invalid dates are ignored."""
         for line, status in {
             f"If-Modified-Since: {date(NOW)}": 304,
             f"If-Modified-Since: {date(NOW + 1)}": 304,
@@ -59,7 +59,7 @@ class ConditionTests(SynchronousTestCase):
             self.assertEqual(decide(line).status, status, line)
 
     def test_precedence(self) -> None:
-        """Tags win over dates, a failed If-Match over all, and a 304 over a range."""
+        """ETags take precedence over dates, a failed If-Match over all, and a 304 over a range."""
         old = f"If-Modified-Since: {date(NOW)}"
         self.assertEqual(decide('If-None-Match: "x"', old).status, 200)
         self.assertEqual(decide('If-Match: "1-a"', f"If-Unmodified-Since: {date(1)}").status, 200)
@@ -68,7 +68,7 @@ class ConditionTests(SynchronousTestCase):
 
     @given(st.integers(0, 4_102_444_800))
     def test_every_date(self, seconds: int) -> None:
-        """Dates are read as they are written."""
+        """Every date round-trips through formatting and parsing."""
         self.assertEqual(conditional.http_date(seconds).decode(), date(seconds))
         version = Version(b'"x"', seconds, 1)
         same = [f"If-Range: {date(seconds)}", "Range: bytes=0-0"]
@@ -78,10 +78,10 @@ class ConditionTests(SynchronousTestCase):
 
 
 class RangeTests(SynchronousTestCase):
-    """Pieces of a file of 1000 bytes."""
+    """Ranges of a 1000-byte file."""
 
     def test_pieces(self) -> None:
-        """First, last, open, suffix; too long ends at the end."""
+        """Closed, open and suffix ranges are served, clamped to the end of the file."""
         for value, piece in {
             "bytes=0-0": (206, 0, 1),
             "bytes=0-": (206, 0, 1000),
@@ -100,7 +100,7 @@ class RangeTests(SynchronousTestCase):
             self.assertEqual((found.status, found.start, found.length), piece, value)
 
     def test_whole(self) -> None:
-        """What is not a range, or would be several pieces, gets the whole."""
+        """An invalid range, or several disjoint ones, gets the whole file."""
         for value in (
             "bytes=0-1,5-6", "bytes=", "bytes=-", "bytes=5-1", "bytes=a-b", "bytes 0-1",
             "bytes=0-1,x", "bytes=" + ",".join(["0-0"] * 17), "bytes=" + "9" * 50 + "-",
@@ -109,11 +109,11 @@ class RangeTests(SynchronousTestCase):
             self.assertEqual(decide(f"Range: {value}"), Piece(200, 0, 1000), value)
 
     def test_head(self) -> None:
-        """Only GET has ranges."""
+        """Range is ignored for HEAD."""
         self.assertEqual(decide("Range: bytes=0-0", get=False).status, 200)
 
     def test_if_range(self) -> None:
-        """A client with another version gets the whole."""
+        """If If-Range doesn't match, the client gets the whole file."""
         for value, status in {
             '"1-a"': 206,
             'W/"1-a"': 200,
@@ -126,7 +126,7 @@ class RangeTests(SynchronousTestCase):
             self.assertEqual(decide("Range: bytes=0-0", f"If-Range: {value}").status, status, value)
 
     def test_empty(self) -> None:
-        """An empty file has no pieces."""
+        """No range of an empty file is satisfiable."""
         empty = Version(b'"e"', NOW, 0)
         self.assertEqual(decide("Range: bytes=0-", version=empty).status, 416)
         self.assertEqual(decide(version=empty), Piece(200, 0, 0))
@@ -140,7 +140,7 @@ class RangeTests(SynchronousTestCase):
         ),
     )
     def test_against_sets(self, size: int, items: list[tuple[int | None, int | None]]) -> None:
-        """A piece is exactly what was asked for, if that is one; else the answer is the whole."""
+        """A contiguous set of ranges is served exactly; otherwise the whole file is."""
         text = ",".join(f"{'' if a is None else a}-{'' if b is None else b}" for a, b in items)
         found = decide(f"Range: bytes={text}", version=Version(b'"x"', NOW, size))
         if any(
@@ -164,7 +164,7 @@ class RangeTests(SynchronousTestCase):
 
     @given(st.binary(max_size=60))
     def test_anything(self, value: bytes) -> None:
-        """Whatever is sent, the answer is one of the few, within the file."""
+        """Any header value yields a known status and a range within the file."""
         for name in (b"range", b"if-range", b"if-none-match", b"if-match", b"if-modified-since"):
             asked = {name: value, b"range": b"bytes=0-1"} if name != b"range" else {name: value}
             piece = conditional.decide(FILE, asked, get=True)

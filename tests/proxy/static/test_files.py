@@ -1,4 +1,4 @@
-"""Only regular files below the root are opened, whatever lies beside them."""
+"""Only regular files below the root can be opened."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.descriptors import open_descriptors
 
 
 class RootTests(SynchronousTestCase):
-    """A root with everything in it that could be in the way."""
+    """A document root next to a secret directory with a similar name."""
 
     def setUp(self) -> None:
         self.home = Path(tempfile.mkdtemp(prefix="ood-files-"))
@@ -46,7 +46,7 @@ class RootTests(SynchronousTestCase):
             file.close()
 
     def test_there(self) -> None:
-        """Files and directories, also by links that stay inside."""
+        """Files and directories are found, including through symlinks that stay inside the root."""
         (self.root / "link.txt").symlink_to("sub/b.txt")
         (self.root / "whole").symlink_to(self.root / "sub")
         self.assertEqual(self.content("a.txt"), b"inside")
@@ -56,7 +56,7 @@ class RootTests(SynchronousTestCase):
         self.assertIsNone(self.open(""))
 
     def test_links_that_leave(self) -> None:
-        """A link out of the root is as if it were not there, for files and directories."""
+        """A symlink to a file or directory outside the root is treated as missing."""
         (self.root / "absolute").symlink_to("/etc/passwd")
         (self.root / "relative").symlink_to("../www-secret/c.txt")
         (self.root / "directory").symlink_to("../www-secret")
@@ -77,12 +77,12 @@ class RootTests(SynchronousTestCase):
             self.assertRaises(OSError, self.open, path)
 
     def test_back_inside(self) -> None:
-        """What counts is where a file lies, not the way to it."""
+        """A symlink that leaves the root and comes back in is followed."""
         (self.root / "round").symlink_to("../www/a.txt")
         self.assertEqual(self.content("round"), b"inside")
 
     def test_no_files(self) -> None:
-        """Pipes, sockets and devices are not touched: none blocks, none is opened."""
+        """Pipes, devices and symlink loops are treated as missing, without blocking."""
         os.mkfifo(self.root / "pipe")
         (self.root / "device").symlink_to("/dev/zero")
         (self.root / "loop").symlink_to("loop")
@@ -90,12 +90,12 @@ class RootTests(SynchronousTestCase):
             self.assertRaises(FileNotFoundError, self.open, path)
 
     def test_private(self) -> None:
-        """A file that is not for everybody is not shown, even by root."""
+        """A file that isn't world-readable is not served, even when running as root."""
         (self.root / "a.txt").chmod(0o600 if os.geteuid() == 0 else 0)
         self.assertRaises(UnreadableError, self.open, "a.txt")
 
     def test_private_directory(self) -> None:
-        """What lies in a directory that not everybody may enter is not shown."""
+        """Files in a directory that isn't world-searchable are not served."""
         (self.root / "sub").chmod(0o750)
         if os.geteuid() == 0:
             with self.assertRaises(UnreadableError):
@@ -103,7 +103,7 @@ class RootTests(SynchronousTestCase):
         self.assertEqual(b"inside", self.content("a.txt"))
 
     def test_root_by_a_link_astray(self) -> None:
-        """A link, whose owner may be anybody, does not make a private directory a site."""
+        """A symlink, which anyone may own, can't turn a private directory into a site."""
         if os.geteuid() != 0:
             raise SkipTest("only root gets into the directories of others")
         self.home.chmod(0o755)
@@ -119,7 +119,7 @@ class RootTests(SynchronousTestCase):
         self.assertEqual(b"secret", self.content("a.txt"))
 
     def test_root_by_a_link(self) -> None:
-        """The root itself may be a link, to the release that is current, say."""
+        """The root itself may be a symlink, for example to the current release."""
         (self.home / "current").symlink_to("www")
         with Root(str(self.home / "current")) as root:
             file = root.open(b"a.txt")
@@ -127,12 +127,12 @@ class RootTests(SynchronousTestCase):
         file.close()
 
     def test_no_root(self) -> None:
-        """A root that is gone, or a file, is an error."""
+        """A root that is missing or is a regular file raises an error."""
         self.assertRaises(OSError, Root, str(self.home / "gone"))
         self.assertRaises(OSError, Root, str(self.root / "a.txt"))
 
     def test_whole_system(self) -> None:
-        """The file system's root is a root, too."""
+        """``/`` works as a root."""
         self.home.chmod(0o755)
         with Root("/") as root:
             file = root.open(bytes(self.root / "a.txt").lstrip(b"/"))
@@ -140,7 +140,7 @@ class RootTests(SynchronousTestCase):
         file.close()
 
     def test_variants(self) -> None:
-        """The first compressed sibling that is there and no older takes the file's place."""
+        """The first precompressed sibling that exists and isn't older replaces the file."""
         (self.root / "a.txt.gz").write_bytes(b"gz")
         (self.root / "a.txt.br").write_bytes(b"older")
         times = (self.root / "a.txt").stat().st_mtime_ns
@@ -158,6 +158,6 @@ class RootTests(SynchronousTestCase):
         file.close()
 
     def test_targets(self) -> None:
-        """No target reaches what lies beside the root."""
+        """No target can reach a directory next to the root."""
         for target in (b"/../www-secret/c.txt", b"/%2e%2e/www-secret/c.txt", b"/..%2fwww-secret"):
             self.assertIsNone(place_of(target))

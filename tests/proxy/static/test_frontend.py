@@ -1,4 +1,4 @@
-"""A front end's files, and the app behind them."""
+"""A front end's static files, served in front of its app."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MISSING = b"HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 4\r\n
 
 
 class FrontendTests(ProxyTestCase):
-    """One site for its visitors."""
+    """The files and the app appear to clients as one site."""
 
     def setUp(self) -> None:
         self.root = Path(tempfile.mkdtemp(prefix="ood-front-"))
@@ -37,7 +37,7 @@ class FrontendTests(ProxyTestCase):
         return "\r\n".join(lines).encode()
 
     async def test_files(self) -> None:
-        """They come first, and the app hears nothing of it."""
+        """Existing files are served without involving the app."""
         client = await self.client()
         for target, body in (("/", PAGE), ("/app.js?v=1", b"let a;")):
             client.send(self.request(f"GET {target}"))
@@ -45,7 +45,7 @@ class FrontendTests(ProxyTestCase):
             self.assertEqual(await client.take(len(body)), body)
 
     async def test_app(self) -> None:
-        """It gets everything else, with all methods, and an upgrade even where a file is."""
+        """The app gets other paths, other methods, and upgrades even where a file exists."""
         answer = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 3\r\n\r\napi"
         upgrade = ("Connection: Upgrade", "Upgrade: websocket")
         for asked in (
@@ -59,7 +59,7 @@ class FrontendTests(ProxyTestCase):
             client.close()
 
     async def test_router(self) -> None:
-        """A page that the app doesn't know is the front end's; other missing things are missing."""
+        """A navigation that the app answers with 404 gets the index page; other 404s are kept."""
         head = b"HTTP/1.1 404 Not Found\r\nConnection: close\r\n"
         empty = head + b"Content-Length: 0\r\n\r\n"
         chunked = head + b"Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n"
@@ -81,7 +81,7 @@ class FrontendTests(ProxyTestCase):
             client.close()
 
     async def test_stopped(self) -> None:
-        """With the app, the front end is stopped, too."""
+        """The front end's files are not served while the app is stopped."""
         self.site(running=False)
         client = await self.client()
         await self.exchange(client, self.request("GET /"), MISSING)

@@ -1,4 +1,4 @@
-"""Files over real connections: small and large, whole and in pieces, to any kind of client."""
+"""Static files over real connections: small and large, whole and ranged, to any client."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from tests.support.ports import free_port
 
 SAMPLES = Path(__file__).parents[2] / "samples/html"
 LARGE_BYTES = 12_000_000
-"""More than the kernel's buffers of a connection take."""
+"""Larger than a connection's kernel buffers."""
 
 
 class StaticTests(ProxyTestCase):
-    """A site of files; everything opened is closed at the end."""
+    """A static site, which must close every file that it opens."""
 
     def setUp(self) -> None:
         self.root = Path(tempfile.mkdtemp(prefix="ood-www-"))
@@ -74,7 +74,7 @@ class StaticTests(ProxyTestCase):
         return first, {name.lower(): value for name, value in pairs}
 
     async def test_encodings(self) -> None:
-        """Each text is shown as its author saw it, whatever saved it."""
+        """A text file's charset is detected, whichever program saved it."""
         shutil.copytree(SAMPLES, self.root, dirs_exist_ok=True)
         (self.root / "index.html").unlink()
         (self.root / "a.xml").write_bytes(b'<?xml version="1.0" encoding="iso-8859-2"?><a>\xb3</a>')
@@ -98,7 +98,7 @@ class StaticTests(ProxyTestCase):
             self.assertEqual((path, fields["content-type"]), (path, kind))
 
     async def test_small(self) -> None:
-        """A small file with all that a cache wants to know; then 304 without a body."""
+        """A small file is served with caching headers, and supports 304, HEAD and ranges."""
         client = await self.client()
         status, fields = await self.ask(client, "GET /small.txt")
         self.assertEqual(status, "HTTP/1.1 200 OK")
@@ -120,13 +120,13 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(self.open_files(), 0)
 
     async def test_no_cache_control(self) -> None:
-        """Browsers ask again, so that they notice a new release."""
+        """Cache-Control defaults to no-cache, so that browsers notice a new release."""
         self.site()
         _, fields = await self.ask(await self.client(), "HEAD /small.txt")
         self.assertEqual("no-cache", fields["cache-control"])
 
     async def test_changed(self) -> None:
-        """After a change the tag is another one, even within the same second."""
+        """The ETag changes with the file, even within the same second."""
         client = await self.client()
         _, before = await self.ask(client, "HEAD /small.txt")
         (self.root / "small.txt").write_text("9876543210")
@@ -134,7 +134,7 @@ class StaticTests(ProxyTestCase):
         self.assertNotEqual(before["etag"], after["etag"])
 
     async def test_reproducible_builds(self) -> None:
-        """A time that a build made up says nothing of the version; the time of its copy does."""
+        """The ETag uses ctime when the mtime is a reproducible build's placeholder."""
         path = self.root / "small.txt"
         os.utime(path, (1, 1))
         client = await self.client()
@@ -142,7 +142,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(fields["etag"], entity_tag(path.stat().st_ctime_ns, 10).decode())
 
     async def test_below_a_route(self) -> None:
-        """A directory below a route that strips its path is found where the client knows it."""
+        """A directory redirect below a stripping route uses the path that the client knows."""
         (self.root / "guide" / "first steps").mkdir(parents=True)
         files = App(type="static", cwd=str(self.root), port=free_port(), running=True)
         routes = {"/docs": Route("files", strip=True), "/guide": Route("files")}
@@ -161,7 +161,7 @@ class StaticTests(ProxyTestCase):
             await client.take(int(fields["content-length"]))
 
     async def test_fallback(self) -> None:
-        """Pages that only the browser knows get the application; missing files are missing."""
+        """Client-side routes get the fallback page, while missing files get 404."""
         client = await self.client()
         for path, status in {
             "/": "200",
@@ -175,7 +175,7 @@ class StaticTests(ProxyTestCase):
             await client.take(int(fields["content-length"]))
 
     async def test_navigation(self) -> None:
-        """An application's page can have a dot in its path: browsers say what they want it for."""
+        """A path with a dot gets the fallback page if Sec-Fetch-Mode marks it as a navigation."""
         client = await self.client()
         for mode, status in (("navigate", "200"), ("no-cors", "404")):
             line, fields = await self.ask(client, "GET /users/j.doe", f"Sec-Fetch-Mode: {mode}")
@@ -183,7 +183,7 @@ class StaticTests(ProxyTestCase):
             await client.take(int(fields["content-length"]))
 
     async def test_pages_without_extension(self) -> None:
-        """They are found, also beside a directory of that name without a page of its own."""
+        """``/name`` serves ``name.html``, unless a directory of that name has an index page."""
         for name in ("about", "blog", "shop"):
             (self.root / f"{name}.html").write_text(name)
         (self.root / "blog").mkdir()
@@ -197,7 +197,7 @@ class StaticTests(ProxyTestCase):
             self.assertEqual(body == path[1:].encode(), path in ("/about", "/blog"))
 
     async def test_fallback_behind_a_password(self) -> None:
-        """It is no way around the password: who has not given it finds nothing elsewhere."""
+        """A password-protected fallback page is not served for unprotected paths."""
         (self.root / "in").mkdir()
         (self.root / "in/app.html").write_text("secret")
         lock = {"basic_auth": {"ann": make_hash(b"x", b"0123456789abcdef")}}
@@ -213,14 +213,14 @@ class StaticTests(ProxyTestCase):
             self.assertEqual(status, first.split()[1], target)
 
     async def test_other_methods(self) -> None:
-        """Files are only read: 405 says how, and a body on the way is read away."""
+        """Other methods get 405 with an Allow header."""
         client = await self.client()
         status, fields = await self.ask(client, "POST /", "Content-Length: 3")
         self.assertIn("405", status)
         self.assertEqual(fields["allow"], "GET, HEAD")
 
     async def test_preflight(self) -> None:
-        """Browsers may ask whether pages of other sites may read a file."""
+        """A CORS preflight is answered with 204."""
         client = await self.client()
         asked = "Origin: https://a.example", "Access-Control-Request-Method: GET"
         status, fields = await self.ask(
@@ -230,7 +230,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual("x-a", fields["access-control-allow-headers"])
 
     async def test_large(self) -> None:
-        """A large file by the kernel's own copying, and the connection serves on after it."""
+        """A large file is sent with ``sendfile``, and the connection stays usable."""
         client = await self.client()
         sent: list[int] = []
         original = os.sendfile
@@ -249,12 +249,12 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(self.open_files(), 0)
 
     async def test_without_sendfile(self) -> None:
-        """The same where the kernel can't copy by itself, as with TLS: in bounded memory."""
+        """Without ``sendfile``, as with TLS, a large file is sent in bounded memory."""
 
         def backlog() -> int:
             return max(connection.backlog for connection in self.proxy.context.live)
 
-        with mock.patch.object(stream, "RawSocket", KtlsSocket):  # a plain one is none of these
+        with mock.patch.object(stream, "RawSocket", KtlsSocket):  # disables sendfile
             client = await self.stalled()
             await self.eventually(lambda: backlog() > WRITE_HIGH_BYTES)
             self.assertLess(backlog(), WRITE_HIGH_BYTES + 200_000)
@@ -264,7 +264,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(self.open_files(), 0)
 
     async def test_pipelined(self) -> None:
-        """Requests behind a large file are answered after it, in order."""
+        """A request pipelined behind a large file is answered after it."""
         client = await self.client()
         client.send(
             b"GET /large.bin HTTP/1.1\r\nHost: site\r\n\r\n"
@@ -276,7 +276,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(await client.take(10), b"0123456789")
 
     async def test_compressed(self) -> None:
-        """A long text is compressed in turns, between which others are served."""
+        """A long text is compressed in slices, and other clients are served in between."""
         text = b"All work and no play makes Jack a dull boy.\n" * 100_000
         (self.root / "long.txt").write_bytes(text)
         self.site(compress=True)
@@ -292,7 +292,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(self.open_files(), 0)
 
     async def stalled(self) -> Wire:
-        """Return a client that asked for the large file and does not read on."""
+        """Return a client that has requested the large file and doesn't read."""
         client = await self.client()
         client.transport.pauseProducing()  # type: ignore[union-attr]
         client.send(b"GET /large.bin HTTP/1.1\r\nHost: site\r\n\r\n")
@@ -301,7 +301,7 @@ class StaticTests(ProxyTestCase):
         return client
 
     async def test_client_leaves(self) -> None:
-        """A client that goes away leaves no file open; what it got is counted, not the rest."""
+        """When a client disconnects, the file is closed and only the bytes sent are counted."""
         client = await self.stalled()
         client.abort()
         await self.eventually(lambda: self.open_files() == 0)
@@ -315,7 +315,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(before + LARGE_BYTES, tally.size)
 
     async def test_pages_count(self) -> None:
-        """The bodies of ood's own answers are counted, whether they are written down or not."""
+        """The bodies of ood's own responses are counted even without an access log."""
         client = await self.client()
         _, fields = await self.ask(client, "GET /missing.js")
         await self.ask(client, "HEAD /missing.js")
@@ -323,7 +323,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual((2, int(fields["content-length"])), (sum(tally.classes), tally.size))
 
     async def test_client_stalls(self) -> None:
-        """One that takes nothing for a minute is cut off."""
+        """A client that reads nothing for a minute is cut off."""
         client = await self.stalled()
         self.advance(50)
         self.assertEqual(self.open_files(), 1)
@@ -332,7 +332,7 @@ class StaticTests(ProxyTestCase):
         await client.end()
 
     async def test_shrinking(self) -> None:
-        """A file that gets shorter meanwhile does not look whole."""
+        """A file that shrinks during the transfer doesn't look complete to the client."""
         client = await self.stalled()
         os.truncate(self.root / "large.bin", 100_000)
         client.transport.resumeProducing()  # type: ignore[union-attr]
@@ -341,7 +341,7 @@ class StaticTests(ProxyTestCase):
         self.assertEqual(self.open_files(), 0)
 
     async def test_stopped(self) -> None:
-        """A site that is stopped says so, and one without its directory."""
+        """A site that is stopped, or whose directory is missing, responds with 503."""
         client = await self.client()
         self.site(running=False)
         status, fields = await self.ask(client, "GET /")
@@ -352,7 +352,7 @@ class StaticTests(ProxyTestCase):
         self.assertIn("503", status)
 
     async def test_no_descriptors(self) -> None:
-        """Where nothing can be opened, what is there is not called missing."""
+        """Running out of descriptors causes 503, not 404."""
         client = await self.client()
         original = os.open
 
@@ -366,7 +366,7 @@ class StaticTests(ProxyTestCase):
         self.assertIn("503", status)
 
     def test_files_are_closed(self) -> Deferred[None]:
-        """The end of the service closes what is being sent."""
+        """Shutdown closes files that are still being sent."""
         return Deferred.fromCoroutine(self._end())
 
     async def _end(self) -> None:

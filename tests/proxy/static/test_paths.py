@@ -1,4 +1,4 @@
-"""Which file a target names: never one outside the root, however it is written."""
+"""Mapping targets to files, never outside the root."""
 
 from __future__ import annotations
 
@@ -18,14 +18,12 @@ PIECES = st.sampled_from(
 
 
 class PlaceTests(SynchronousTestCase):
-    """Targets and what they name."""
-
     def names(self, target: bytes) -> tuple[bytes, ...] | None:
         place = place_of(target)
         return None if place is None else place.names
 
     def test_names(self) -> None:
-        """Names are decoded; slashes in a row are one."""
+        """Names are percent-decoded, and repeated slashes are collapsed."""
         for target, names in {
             b"/": (),
             b"/a/b.html": (b"a", b"b.html"),
@@ -38,7 +36,7 @@ class PlaceTests(SynchronousTestCase):
             self.assertEqual(self.names(target), names, target)
 
     def test_refused(self) -> None:
-        """What could leave the root, is hidden, or is no path names nothing."""
+        """A target that is hidden, malformed or could leave the root maps to no file."""
         for target in (
             b"/..", b"/../etc/passwd", b"/a/../b", b"/%2e%2e/a", b"/%2E./a", b"/.", b"/a/./b",
             b"/a%2fb", b"/a%2Fb", b"/a%00b", b"/.git/config", b"/a/.env", b"/%2eenv",
@@ -48,7 +46,7 @@ class PlaceTests(SynchronousTestCase):
             self.assertIsNone(place_of(target), target)
 
     def test_directory(self) -> None:
-        """The address of a directory is one path, which names no other host."""
+        """A directory's redirect location is a plain path that can't name another host."""
         for target, location in {
             b"/a": b"/a/",
             b"//evil.test": b"/evil.test/",
@@ -61,7 +59,7 @@ class PlaceTests(SynchronousTestCase):
 
     @given(st.lists(PIECES, max_size=12))
     def test_anything(self, pieces: list[str]) -> None:
-        """Whatever is asked for lies below the root, and no name in it is hidden."""
+        """Any accepted target is below the root and has no hidden component."""
         target = ("/" + "".join(pieces)).encode()
         place = place_of(target)
         if place is None:

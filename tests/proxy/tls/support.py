@@ -31,7 +31,7 @@ def trusting(
     newest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3,
     trusted: Sequence[Certificate] = (SITE, OTHER),
 ) -> ssl.SSLContext:
-    """Return a client's settings that trust the tests' certificates."""
+    """Return a client context that trusts the test certificates."""
     context = ssl.create_default_context()
     for one in trusted:
         context.load_verify_locations(cadata=one.chain_pem.decode())
@@ -42,7 +42,7 @@ def trusting(
 
 
 class EchoWire(Wire):
-    """Answers each request with its path and its body, whose length it must tell."""
+    """Echoes each request's path and body. A body needs a Content-Length."""
 
     heads: list[bytes]
 
@@ -67,7 +67,7 @@ class EchoWire(Wire):
 
 
 class Echo(Server):
-    """Keeps the heads of all requests."""
+    """An echo server that records all request heads."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -80,7 +80,7 @@ class Echo(Server):
 
 
 class HttpsTestCase(ProxyTestCase):
-    """The proxy of the base class with an HTTPS port more."""
+    """The base class's proxy with an additional HTTPS port."""
 
     def make_backend(self) -> Server:
         return Echo()
@@ -100,7 +100,7 @@ class HttpsTestCase(ProxyTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        # Handshakes wait for the clock's next turn, which here comes with the reactor's.
+        # Handshakes wait for the fake clock's next turn, so drive it from the reactor.
         turns = LoopingCall(self.clock.advance, 0)
         self.addCleanup(turns.stop)
         _ = turns.start(0.001)
@@ -108,7 +108,7 @@ class HttpsTestCase(ProxyTestCase):
     def connect(
         self, settings: ssl.SSLContext, host: str | None = "site.localhost"
     ) -> ssl.SSLSocket:
-        """Return a connection; blocks, so it is for a thread."""
+        """Return a TLS connection. This blocks, so call it in a thread."""
         raw = socket.create_connection((LOOPBACK, self.tls_port), SECONDS)
         try:
             return settings.wrap_socket(raw, server_hostname=host)
@@ -123,7 +123,7 @@ class HttpsTestCase(ProxyTestCase):
     async def ask(
         self, request: bytes, settings: ssl.SSLContext | None = None, host: str = "site.localhost"
     ) -> bytes:
-        """Send a request that closes; return everything that comes until the orderly end."""
+        """Send a closing request and return everything received up to close_notify."""
 
         def run() -> bytes:
             with closing(self.connect(settings or trusting(), host)) as sock:
@@ -150,7 +150,7 @@ def request(
 
 
 class BioClient:
-    """A TLS client that shows its records, for what ``ssl.SSLSocket`` can't do."""
+    """A TLS client with access to raw records, for things that ``ssl.SSLSocket`` can't do."""
 
     def __init__(self, port: int, *, single_bytes: bool = False) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -169,7 +169,7 @@ class BioClient:
         self.raw.close()
 
     def do(self, function: Callable[[], T]) -> T:
-        """Do what may need records from the server."""
+        """Call ``function``, feeding it records from the server until it succeeds."""
         while True:
             try:
                 result = function()
@@ -185,20 +185,20 @@ class BioClient:
                 return result
 
     def flush(self) -> None:
-        """Send what is to be sent."""
+        """Send the pending TLS output."""
         data = self._outgoing.read()
         size = 1 if self._single else max(len(data), 1)
         for at in range(0, len(data), size):
             self.raw.sendall(data[at : at + size])
 
     def end(self) -> None:
-        """Say TLS's end, and read on."""
+        """Send close_notify, but keep reading."""
         with suppress(ssl.SSLWantReadError):
             self.tls.unwrap()
         self.flush()
 
     def read_all(self) -> bytes:
-        """Read until the server says TLS's end."""
+        """Read until the server's close_notify."""
         data = b""
         with suppress(ssl.SSLZeroReturnError):
             while piece := self.do(lambda: self.tls.read(65536)):

@@ -1,4 +1,4 @@
-"""Sites that only clients with a certificate may open."""
+"""Sites that require a client certificate."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class ClientCertificateTests(HttpsTestCase):
         return settings
 
     async def test_who_has_access(self) -> None:
-        """One certificate opens one site, and nothing else does, on any connection."""
+        """On the public ports, only a trusted certificate gives access to the site."""
         self.demand("ca.pem")
         for _ in range(2):  # the second time a session may be resumed
             found = await self.ask(request("/"), self.showing(CLIENT.fingerprint))
@@ -55,12 +55,12 @@ class ClientCertificateTests(HttpsTestCase):
         client = await self.client()
         client.send(request("/"))
         self.assertIn(b" 421 Misdirected Request", await client.end())
-        client = await self.client(self.ports["site"])  # as another web server in front does
+        client = await self.client(self.ports["site"])  # as a web server in front would
         client.send(request("/"))
         self.assertIn(b" 200 OK", await client.end())
 
     async def test_no_authority(self) -> None:
-        """Without a CA that can be read nobody has access."""
+        """If the CA file can't be read, all access is denied."""
         for file in ("broken.pem", "missing.pem"):
             self.demand(file)
             found = await self.ask(request("/"), self.showing(CLIENT.fingerprint))

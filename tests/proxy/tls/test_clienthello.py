@@ -17,8 +17,8 @@ from tests.proxy.tls.support import SITE
 
 
 def hello(host: str | None = "site.localhost", *alpn: str) -> bytes:
-    """Return what OpenSSL sends first."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # without all the roots of this machine
+    """Return OpenSSL's ClientHello."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # skips loading the system's roots
     context.check_hostname = host is not None
     if alpn:
         context.set_alpn_protocols(list(alpn))
@@ -30,14 +30,14 @@ def hello(host: str | None = "site.localhost", *alpn: str) -> bytes:
 
 
 def in_records(data: bytes, size: int) -> bytes:
-    """Return a message that came in one record in several ones."""
+    """Split a single-record message into records of ``size`` bytes."""
     message = data[5:]
     pieces = [message[at : at + size] for at in range(0, len(message), size)]
     return b"".join(b"\x16\x03\x01" + len(one).to_bytes(2, "big") + one for one in pieces)
 
 
 def openssl_reads(data: bytes) -> tuple[bytes | None, list[bytes]] | None:
-    """Return the name and the protocols as OpenSSL understands them; None if it refuses."""
+    """Return the server name and ALPN protocols as OpenSSL parses them; None if it refuses."""
     offered: list[bytes] = []
 
     def choose(_: SSL.Connection, protocols: list[bytes]) -> bytes:
@@ -71,20 +71,20 @@ class HelloTests(SynchronousTestCase):
             self.assertIsNone(read_hello(data[:size]))
 
     def test_several_records(self) -> None:
-        """The message may come in any number of records."""
+        """The ClientHello may be split over any number of records."""
         data = hello("site.localhost", "h2")
         for size in (1, 2, 3, 4, 5, 60, 250):
             self.assertEqual(read_hello(data), read_hello(in_records(data, size)))
 
     def test_too_long(self) -> None:
-        """What does not end is refused as soon as it is longer than anybody's."""
+        """A ClientHello is refused as soon as its actual or declared size exceeds the limit."""
         endless = b"\x16\x03\x01\x40\x00\x01\x00\x3f\xfc" + bytes(HELLO_BYTES_MAX)
         self.assertRaises(HelloError, read_hello, endless[:HELLO_BYTES_MAX])
         announced = b"\x16\x03\x01\x00\x04\x01\xff\xff\xff"
         self.assertRaises(HelloError, read_hello, announced)
 
     def test_addresses(self) -> None:
-        """An address as the name is as good as none: clients that are told one send it."""
+        """An IP address as the server name, which some clients send, counts as no name."""
         for address in (b"192.168.10.250", b"2001:db8::ab:1", b"[fe80::ab:cde]"):
             data = hello("site.localhost").replace(b"site.localhost", address)
             read = read_hello(data)
@@ -92,7 +92,7 @@ class HelloTests(SynchronousTestCase):
             self.assertEqual("", read.server_name)
 
     def test_odd_names(self) -> None:
-        """A name that is no host's is refused, however it is odd."""
+        """An invalid host name is refused with the unrecognized_name alert."""
         plain = hello("site.localhost")
         for odd in (
             b"site\0localhost",
@@ -107,13 +107,13 @@ class HelloTests(SynchronousTestCase):
 
     @given(st.binary(max_size=400))
     def test_any_bytes(self, data: bytes) -> None:
-        """Whatever comes, there is an answer, and the only error is that it is malformed."""
+        """Arbitrary input raises nothing but ``HelloError``."""
         with contextlib.suppress(HelloError):
             read_hello(b"\x16\x03\x01" + data)
 
     @given(st.data())
     def test_as_openssl_reads_it(self, data: st.DataObject) -> None:
-        """What both take, both understand the same way, whatever is changed in a real message."""
+        """If ood and OpenSSL both accept a mutated ClientHello, they parse it the same way."""
         message = bytearray(hello("site.localhost", "h2", "http/1.1"))
         for _ in range(data.draw(st.integers(1, 3))):
             at = data.draw(st.integers(5, len(message) - 1))

@@ -20,13 +20,13 @@ from tests.proxy.tls.support import OTHER, SITE
 
 
 def changed(certificate: Certificate, **fields: object) -> Certificate:
-    """Return a certificate with other fields."""
+    """Return a copy of the certificate with some fields replaced."""
     values = {name: getattr(certificate, name) for name in certificate.__dataclass_fields__}
     return Certificate(**{**values, **fields})  # type: ignore[arg-type]
 
 
 def between() -> bytes:
-    """Return a certificate that another one has signed."""
+    """Return an intermediate certificate, which is not self-issued."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject, issuer = (
         x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]) for name in ("between", "root")
@@ -46,7 +46,7 @@ class ContextTests(SynchronousTestCase):
         self.contexts = Contexts(self.clock, (b"http/1.1",))
 
     def test_kept_for_a_while(self) -> None:
-        """A context is used again, for some hours: then its tickets' key goes with it."""
+        """A context is reused for some hours, then replaced along with its ticket key."""
         first = self.contexts.find(SITE)
         self.assertIs(first, self.contexts.find(SITE))
         self.assertIsNot(first, self.contexts.find(OTHER))
@@ -56,14 +56,14 @@ class ContextTests(SynchronousTestCase):
         self.assertIsNot(first, self.contexts.find(SITE))
 
     def test_another_chain(self) -> None:
-        """Who adds what was missing between certificate and root has it shown from then on."""
+        """Adding a missing intermediate to the chain creates a new context."""
         first = self.contexts.find(SITE)
         longer = changed(SITE, chain_pem=SITE.chain_pem + between())
         self.assertIsNot(first, self.contexts.find(longer))
         self.assertIs(self.contexts.find(longer), self.contexts.find(longer))
 
     def test_not_too_many(self) -> None:
-        """The one that was not used for longest makes room."""
+        """The least recently used context is evicted."""
         self.patch(acceptor, "CONTEXTS_MAX", 2)
         first, second = self.contexts.find(SITE), self.contexts.find(OTHER)
         self.contexts.find(SITE)
@@ -72,7 +72,7 @@ class ContextTests(SynchronousTestCase):
         self.assertIsNot(second, self.contexts.find(OTHER))
 
     def test_unusable(self) -> None:
-        """Whatever is wrong with a certificate or its key is one kind of error."""
+        """Any problem with a certificate or its key raises ``ValueError``."""
         for wrong in (
             {"key_pem": OTHER.key_pem},
             {"key_pem": b"-----BEGIN PRIVATE KEY-----\n-----END PRIVATE KEY-----\n"},
@@ -83,7 +83,7 @@ class ContextTests(SynchronousTestCase):
             self.assertRaises(ValueError, self.contexts.find, broken)
 
     def test_no_root_is_sent(self) -> None:
-        """Clients get what leads to a root, not the root: they have it, or don't trust it."""
+        """The root is left out of the chain: clients either have it or don't trust it."""
         root = make_certificate("root.org").chain_pem
         for number, issuers in enumerate((b"", root, between(), between() + root), 1):
             chain = SITE.chain_pem + issuers
@@ -91,7 +91,7 @@ class ContextTests(SynchronousTestCase):
             self.assertEqual((number + 1) // 2, self.certificates_shown(certificate))
 
     def certificates_shown(self, certificate: Certificate) -> int:
-        """Return how many certificates a client is shown."""
+        """Return the number of certificates that a client receives."""
         server = SSL.Connection(self.contexts.find(certificate), None)
         server.set_accept_state()
         client = SSL.Connection(SSL.Context(SSL.TLS_CLIENT_METHOD), None)

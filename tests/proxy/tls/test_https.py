@@ -36,7 +36,7 @@ PATIENCE_SECONDS = 60
 
 class RequestTests(HttpsTestCase):
     async def test_a_request(self) -> None:
-        """TLS 1.3 and 1.2 clients get their answer, and TLS's own end after it."""
+        """TLS 1.3 and 1.2 clients get their response, followed by close_notify."""
         for newest in (ssl.TLSVersion.TLSv1_3, OLD):
             answer = await self.ask(request("/a"), trusting(newest=newest))
             self.assertTrue(answer.endswith(b"\r\n\r\n/a "), answer)
@@ -44,7 +44,7 @@ class RequestTests(HttpsTestCase):
         self.assertEqual({"TLSv1.3": 1, "TLSv1.2": 1}, dict(done))
 
     async def test_many_on_one_connection(self) -> None:
-        """A connection is kept, and pipelined requests are answered in order."""
+        """The connection is kept alive, and pipelined requests are answered in order."""
 
         def run() -> bytes:
             with closing(self.connect(trusting())) as sock:
@@ -57,13 +57,13 @@ class RequestTests(HttpsTestCase):
         self.assertTrue(answer.endswith(b"/last "))
 
     async def test_bodies_of_a_megabyte(self) -> None:
-        """Bodies that are longer than any buffer go through unharmed, both ways."""
+        """Bodies larger than any buffer arrive intact in both directions."""
         body = bytes(range(256)) * 4096
         answer = await self.ask(request("/b", body))
         self.assertEqual(body, answer.partition(b"\r\n\r\n/b ")[2])
 
     async def test_a_slow_reader(self) -> None:
-        """A client that reads late gets all of 4 MB and the end, though the kernel was full."""
+        """A client that reads late gets all 9 MB and close_notify, despite a full socket buffer."""
 
         full = threading.Event()
 
@@ -81,7 +81,7 @@ class RequestTests(HttpsTestCase):
         self.assertEqual(9_000_000 + len("/big/9000000 "), await reading)
 
     async def test_half_closed(self) -> None:
-        """A client that says TLS's end after its request, or just TCP's, still gets its answer."""
+        """A client that half-closes, with or without close_notify, still gets its response."""
 
         def run(*, orderly: bool) -> bytes:
             with BioClient(self.tls_port) as client:
@@ -96,7 +96,7 @@ class RequestTests(HttpsTestCase):
         self.assertIn(b"/half ", await self.blocking(lambda: run(orderly=False)))
 
     async def test_no_host_is_told_what_a_client_claims(self) -> None:
-        """The app learns the client's address and that it came by HTTPS."""
+        """The app gets the real client address and scheme, not those that the client claims."""
         await self.ask(request("/x", fields="X-Forwarded-Proto: http\r\n"))
         (head,) = self.backend.heads
         self.assertRegex(head, rb"X-Ood-Peer: 127\.0\.0\.1 \d+ \d+ https\r?\n?")
@@ -104,7 +104,7 @@ class RequestTests(HttpsTestCase):
 
 
 class LastMessagesTests(HttpsTestCase):
-    """What ends a handshake may come with the first answer, if the client waits for none of it."""
+    """The last handshake messages wait for the first response, unless the client needs them."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -117,10 +117,10 @@ class LastMessagesTests(HttpsTestCase):
         self.patch(handshake, "cork", cork)
 
     async def answered(self, settings: SSL.Context) -> bytes:
-        """Ask; return the answer.
+        """Send a request and return the response.
 
-        The client runs in the server's own thread: so it never answers in the middle of one of
-        the server's steps.
+        The client runs in the server's thread, so it never responds in the middle of one of the
+        server's steps.
         """
         with closing(socket.create_connection((LOOPBACK, self.tls_port))) as raw:
             raw.setblocking(False)
@@ -132,7 +132,7 @@ class LastMessagesTests(HttpsTestCase):
             return await self.sooner_or_later(lambda: client.recv(65536))
 
     async def sooner_or_later(self, function: Callable[[], T]) -> T:
-        """Call until nothing is to be waited for any more."""
+        """Retry ``function`` until it no longer raises ``WantReadError``."""
         while True:
             try:
                 return function()
@@ -145,7 +145,7 @@ class LastMessagesTests(HttpsTestCase):
         self.assertEqual([True], self.held)
 
     async def test_tickets_come_without_an_answer(self) -> None:
-        """A client that asks nothing gets them, too."""
+        """A client that sends no request still gets session tickets."""
 
         def run() -> bytes:
             with BioClient(self.tls_port) as client:
@@ -155,14 +155,14 @@ class LastMessagesTests(HttpsTestCase):
         self.assertEqual(b"\x17\x03\x03", (await self.blocking(run))[:3])
 
     async def test_an_older_client_waits(self) -> None:
-        """In TLS 1.2 the last message is one that the client needs."""
+        """In TLS 1.2 the client needs the server's last message, so it is not held back."""
         settings = SSL.Context(SSL.TLS_CLIENT_METHOD)
         settings.set_max_proto_version(SSL.TLS1_2_VERSION)
         self.assertIn(b"/a ", await self.answered(settings))
         self.assertEqual([True, False], self.held)
 
     async def test_a_second_hello(self) -> None:
-        """A client that has to choose another group waits in the middle of the handshake."""
+        """A HelloRetryRequest for another group is not held back, since the client waits for it."""
         settings = SSL.Context(SSL.TLS_CLIENT_METHOD)
         choose = SSL._lib.SSL_CTX_set1_curves_list  # type: ignore[attr-defined]
         choose(settings._context, b"P-521:P-384")
@@ -172,13 +172,13 @@ class LastMessagesTests(HttpsTestCase):
 
 class NameTests(HttpsTestCase):
     async def test_each_name_its_certificate(self) -> None:
-        """The name decides, then a wildcard; the client checks that it is the right one."""
+        """The certificate is chosen by exact name, then by wildcard, and the client verifies it."""
         for host in ("site.localhost", "other.org", "SITE.localhost", "a.wild.org"):
             settings = trusting()
             await self.ask(request("/"), settings, host)
 
     async def refused(self, host: str | None, *alpn: str, newest: ssl.TLSVersion = OLD) -> str:
-        """Return why a client says that it was refused."""
+        """Return the client's error for a refused handshake."""
         try:
             await self.blocking(lambda: self.connect(trusting(*alpn, newest=newest), host).close())
         except ssl.SSLError as error:
@@ -186,14 +186,14 @@ class NameTests(HttpsTestCase):
         raise AssertionError("not refused")
 
     async def test_an_unknown_name(self) -> None:
-        """There is an alert for it, and nothing but the alert is sent."""
+        """An unknown server name gets the unrecognized_name alert."""
         for newest in (OLD, ssl.TLSVersion.TLSv1_3):
             why = await self.refused("unknown.org", newest=newest)
             self.assertIn("unrecognized name", why.lower().replace("_", " "))
         self.assertEqual(2, self.proxy.context.tls_counters.refused["unknown_name"])
 
     async def test_no_name(self) -> None:
-        """Who names no host gets the default app's certificate."""
+        """A client without SNI gets the default app's certificate, if there is a default app."""
         settings = trusting()
         settings.check_hostname = False
         await self.blocking(lambda: self.connect(settings, None).close())
@@ -204,7 +204,7 @@ class NameTests(HttpsTestCase):
             await self.blocking(lambda: self.connect(settings, None).close())
 
     async def test_a_swap_under_open_connections(self) -> None:
-        """A new certificate is shown at once; connections that stand are not touched."""
+        """A new certificate takes effect at once, and open connections are unaffected."""
         fresh = make_certificate("site.localhost")
         stood = await self.blocking(lambda: self.connect(trusting()))
         self.certificates.put(fresh)
@@ -228,7 +228,7 @@ class NameTests(HttpsTestCase):
         self.assertIn("name", (await self.refused("site.localhost")).lower())
 
     async def test_an_unusable_certificate(self) -> None:
-        """A key that does not belong to it makes one name fail, and nothing else."""
+        """A certificate with a mismatched key breaks only its own name."""
         broken = make_certificate("broken.org")
         object.__setattr__(broken, "key_pem", OTHER.key_pem)
         self.certificates.put(broken)
@@ -237,7 +237,7 @@ class NameTests(HttpsTestCase):
         self.assertEqual(1, self.proxy.context.tls_counters.refused["unusable_certificate"])
 
     async def test_protocols(self) -> None:
-        """HTTP/1.1 is agreed on where it is offered; where nothing fits there is an alert."""
+        """ALPN selects HTTP/1.1 if offered, and fails with an alert if no protocol matches."""
 
         def agreed() -> str | None:
             with closing(self.connect(trusting("spdy/3", "http/1.1"))) as sock:
@@ -248,7 +248,7 @@ class NameTests(HttpsTestCase):
         self.assertIn("no application protocol", why.lower().replace("_", " "))
 
     async def test_a_validation(self) -> None:
-        """acme-tls/1 shows the certificate of the validation, and else is refused."""
+        """acme-tls/1 gets the challenge certificate, or is refused if there is no challenge."""
         why = await self.refused("site.localhost", "acme-tls/1")
         self.assertIn("no application protocol", why.lower().replace("_", " "))
         special = make_certificate("new.org", acme=b"d" * 32)
@@ -266,7 +266,7 @@ class NameTests(HttpsTestCase):
             self.assertEqual(("acme-tls/1", der), found)
 
     async def test_sessions(self) -> None:
-        """A session is resumed for its own host, and not for another one."""
+        """A session can be resumed for the same host, but not for another."""
 
         def again(first: str, second: str, newest: ssl.TLSVersion) -> bool | None:
             settings = trusting(newest=newest)
@@ -290,7 +290,7 @@ class NameTests(HttpsTestCase):
 
 class BoundTests(HttpsTestCase):
     async def test_plain_http(self) -> None:
-        """Who speaks HTTP on this port is told so."""
+        """Plain HTTP on the HTTPS port gets a 400 that explains the mistake."""
         client = await self.client(self.tls_port)
         client.send(request("/"))
         answer = await client.end()
@@ -303,7 +303,7 @@ class BoundTests(HttpsTestCase):
         self.assertEqual(b"\x15\x03\x03\x00\x02\x02\x32", await client.end())
 
     async def test_too_slow(self) -> None:
-        """A first message, a handshake and a first request must come in time."""
+        """An unfinished ClientHello times out, and so does a connection without a request."""
         settings = trusting()
         ready = await self.blocking(lambda: self.connect(settings))
         begun = await self.client(self.tls_port)
@@ -317,7 +317,7 @@ class BoundTests(HttpsTestCase):
         self.assertEqual(1, self.proxy.context.tls_counters.refused["late"])
 
     async def test_when_the_service_ends(self) -> None:
-        """Who is connected already gets a handshake and an answer first."""
+        """During shutdown, an already connected client still gets a handshake and a response."""
         raw = socket.create_connection((LOOPBACK, self.tls_port), SECONDS)
         await self.eventually(lambda: self.proxy.pending_count == 1)
 
@@ -337,7 +337,7 @@ class BoundTests(HttpsTestCase):
         await ended
 
     async def test_in_single_bytes(self) -> None:
-        """A first message may come byte by byte, and is then still unread."""
+        """A ClientHello may arrive byte by byte."""
 
         def run() -> bytes:
             with BioClient(self.tls_port, single_bytes=True) as client:
@@ -348,7 +348,7 @@ class BoundTests(HttpsTestCase):
         self.assertIn(b"/single ", await self.blocking(run))
 
     async def test_steps_per_turn(self) -> None:
-        """Of many handshakes at once only some are worked on before others get their turn."""
+        """Handshake steps per reactor turn are limited, and a failing step affects only its job."""
 
         class Job:
             def step(self) -> None:
@@ -380,7 +380,7 @@ class BoundTests(HttpsTestCase):
         self.assertEqual(1, len(self.flushLoggedErrors(ValueError)))
 
     async def test_stopping_in_the_middle(self) -> None:
-        """A stop ends connections that have no request, and waits for nothing else."""
+        """Shutdown closes connections without a request, including those in mid-handshake."""
         ready = await self.blocking(lambda: self.connect(trusting()))
         begun = await self.client(self.tls_port)
         begun.send(b"\x16\x03\x01\x01")
@@ -396,7 +396,7 @@ class WebSocketTests(HttpsTestCase):
         return Server()
 
     async def test_a_tunnel(self) -> None:
-        """Bytes go both ways as they are, also those that came along with the handshake."""
+        """Data is relayed unchanged both ways, including bytes sent with the upgrade handshake."""
         asked = request("/ws", keep=True, fields="Connection: upgrade\r\nUpgrade: websocket\r\n")
         body = bytes(range(256)) * 1200
 

@@ -40,7 +40,7 @@ def answer(fields: bytes) -> Response:
 
 class ReservedTests(SynchronousTestCase):
     def test_a_later_request_is_as_the_first(self) -> None:
-        """What comes back is what a connection would not have been handed off with."""
+        """Guards return exactly those later requests that would have prevented a hand-off."""
         apps = {
             "plain": App(cwd="/", port=1),
             "secure": App(cwd="/", port=2, domains=("a.example",), https="only"),
@@ -62,7 +62,7 @@ class ReservedTests(SynchronousTestCase):
 
 class PureTests(SynchronousTestCase):
     def test_where_to(self) -> None:
-        """The same path; a port only where the client's own shows that it is needed."""
+        """The redirect keeps the path, and has a port only if the client's URL shows the need."""
         for host, http, https, expected in (
             ("a.org", 80, 443, "https://a.org/x?y"),
             ("A.org:80", 80, 443, "https://a.org/x?y"),
@@ -88,7 +88,7 @@ class PureTests(SynchronousTestCase):
             self.assertIsNone(validation_token(odd))
 
     def test_hsts(self) -> None:
-        """The field is added once; the app's own word counts."""
+        """The HSTS field is added unless the app has set its own."""
         changed, _ = HstsChange(b"Strict-Transport-Security: max-age=9\r\n").change(
             answer(b"A: b\r\n")
         )
@@ -125,7 +125,7 @@ class RedirectTests(HttpsTestCase):
         self.proxy.converge(Document(apps={"site": app}))
 
     async def plain(self, host: str, path: str = "/p?q", port: int | None = None) -> bytes:
-        """Return the answer to a request over plain HTTP, or that a worker got it."""
+        """Return the response to a plain HTTP request, or ``b"handed off"``."""
         client = await self.client(port)
         client.send(request(path, host=host, keep=True))
         await self.eventually(lambda: bool(client.data) or bool(self.workers.taken))
@@ -136,7 +136,7 @@ class RedirectTests(HttpsTestCase):
         return bytes(client.data)
 
     async def test_where_there_is_a_certificate(self) -> None:
-        """Hosts with a certificate that browsers trust are sent to HTTPS, others are served."""
+        """Hosts with a browser-trusted certificate are redirected to HTTPS; others are served."""
         self.configure()
         here = b"Location: https://site.org/p?q\r\n"
         found = await self.plain("site.org")
@@ -148,7 +148,7 @@ class RedirectTests(HttpsTestCase):
         self.assertEqual(b"handed off", await self.plain("site.org", port=self.ports["site"]))
 
     async def test_a_loop(self) -> None:
-        """What an upstream sends back is not redirected: browsers would come again and again."""
+        """A request that loops back from an upstream gets 508, since a redirect would never end."""
         self.configure()
         self.app.backends[0].worker.loop_mark = b"ood-1a2b"
         client = await self.client()
@@ -157,7 +157,7 @@ class RedirectTests(HttpsTestCase):
         self.assertIn(b"508 Loop Detected", await client.end())
 
     async def test_as_soon_as_there_is_one(self) -> None:
-        """Without one the app gets connections whole; that ends when it has one."""
+        """Plain connections are handed off until the app has a certificate, then redirected."""
         self.certificates.remove("site.org")
         self.certificates.remove("*.site.net")
         self.configure()
@@ -173,7 +173,7 @@ class RedirectTests(HttpsTestCase):
         self.assertIn(b"200 OK", await self.plain("site.localhost"))
 
     async def test_validations_come_first(self) -> None:
-        """A token is told over plain HTTP before anything else; without one the app is asked."""
+        """A known ACME token is served before any redirect; an unknown one is handled as usual."""
         path = "/.well-known/acme-challenge/tok"
         self.certificates.tokens["site.org", "tok"] = b"tok.key"
         self.configure(https="only")
@@ -185,7 +185,7 @@ class RedirectTests(HttpsTestCase):
         self.assertIn(b"200 OK", await self.plain("plain.org", path))
 
     async def test_validations_over_https(self) -> None:
-        """A server that has port 80 in our place may have sent the CA here."""
+        """ACME tokens are served over HTTPS too: another server on port 80 may redirect the CA."""
         path = "/.well-known/acme-challenge/tok"
         self.certificates.tokens["site.org", "tok"] = b"tok.key"
         self.configure()
@@ -194,14 +194,14 @@ class RedirectTests(HttpsTestCase):
         self.assertNotIn(b"tok.key", await self.ask(request(f"{path}en", host="site.org")))
 
     async def test_hsts(self) -> None:
-        """Browsers are told over HTTPS, and only there."""
+        """The HSTS field is only sent over HTTPS."""
         self.configure(hsts=600)
         found = await self.ask(request("/s"))
         self.assertIn(b"\r\nStrict-Transport-Security: max-age=600\r\n", found)
         self.assertNotIn(b"Strict", await self.plain("site.localhost", "/"))
 
     async def test_hsts_on_pages(self) -> None:
-        """So they are by what ood answers itself: a browser may see nothing else of a host."""
+        """ood's own responses carry HSTS too, as they may be all that a browser sees of a host."""
         redirects = {"www.site.org": Redirect("site.org", 308), "/old": Redirect("/new")}
         line = b"\r\nStrict-Transport-Security: max-age=600\r\n"
         self.configure(hsts=600, redirects=redirects)

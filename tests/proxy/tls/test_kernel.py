@@ -1,4 +1,4 @@
-"""TLS in the kernel, where it can: elsewhere these tests run in user-mode Linux."""
+"""Kernel TLS. On a kernel without it, these tests run in user-mode Linux."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SUITES = (
 
 
 def settings(version: str, suite: str, *alpn: bytes) -> SSL.Context:
-    """Return a client's settings that allow just one cipher."""
+    """Return a client context that allows only one cipher suite."""
     context = SSL.Context(SSL.TLS_CLIENT_METHOD)
     if version == "TLSv1.2":
         context.set_max_proto_version(SSL.TLS1_2_VERSION)
@@ -37,7 +37,7 @@ def settings(version: str, suite: str, *alpn: bytes) -> SSL.Context:
 
 
 class Client:
-    """A TLS client of OpenSSL's, which blocks."""
+    """A blocking OpenSSL client."""
 
     def __init__(
         self, port: int, context: SSL.Context, host: str, session: SSL.Session | None = None
@@ -52,14 +52,14 @@ class Client:
         self.tls.do_handshake()
 
     def take(self, size: int) -> bytes:
-        """Read so many bytes."""
+        """Read exactly ``size`` bytes."""
         data = b""
         while len(data) < size:
             data += self.tls.recv(size - len(data))
         return data
 
     def ended(self) -> str:
-        """Read to the end; return how it came."""
+        """Read to the end and return how the connection ended."""
         try:
             while True:
                 self.tls.recv(1000)
@@ -73,7 +73,7 @@ class Client:
 
 
 class Holding(BioClient):
-    """Keeps what follows its first message."""
+    """A client that holds back everything after its ClientHello."""
 
     held: bytes | None = b""
     begun = False
@@ -115,7 +115,7 @@ class KernelTests(HttpsTestCase):
         return self.workers.taken.pop()[0]
 
     async def test_every_cipher(self) -> None:
-        """A worker reads and writes plain text, several records of it, whatever was agreed on."""
+        """With every cipher suite, a worker reads and writes plaintext spanning several records."""
         body = bytes(range(256)) * 200
         asked = request("/k", keep=True)  # both hosts are served by the one app
         for version, suite in SUITES:
@@ -133,7 +133,7 @@ class KernelTests(HttpsTestCase):
         self.assertEqual(12, self.proxy.context.tls_counters.ktls)
 
     async def test_resumed(self) -> None:
-        """A resumed session sends other tickets, which are counted, too."""
+        """Kernel TLS works for resumed sessions, whose different tickets must be counted too."""
         for suite in (SUITES[0], SUITES[3]):
             context = settings(*suite)
             first = await self.opened(context)
@@ -151,7 +151,7 @@ class KernelTests(HttpsTestCase):
         sock.close()
 
     async def test_the_end_reads_as_an_error(self) -> None:
-        """What the guard hides from an app: TLS's end reads as an input/output error."""
+        """close_notify reads as EIO on the worker's socket; the guard hides that from the app."""
         client = await self.opened(settings(*SUITES[0]))
         await self.blocking(lambda: client.tls.sendall(request("/", keep=True)))
         sock = await self.handed()
@@ -170,14 +170,14 @@ class KernelTests(HttpsTestCase):
         sock.close()
 
     async def test_what_closes_is_proxied(self) -> None:
-        """Such a connection may still be answered here, and then ends as TLS ends."""
+        """A request with ``Connection: close`` is proxied, and ends with close_notify."""
         client = await self.opened(settings(*SUITES[0], b"http/1.1"))
         await self.blocking(lambda: client.tls.sendall(request("/p")))
         self.assertEqual("close_notify", await self.blocking(client.ended))
         self.assertRegex(self.backend.heads[0], rb"X-Ood-Peer: 127\.0\.0\.1 \d+ \d+ https")
 
     async def test_a_head_in_pieces(self) -> None:
-        """An incomplete head is not waited for in the kernel, where it would be seen for ever."""
+        """An incomplete head is not left in the kernel, where it would stay readable forever."""
         client = await self.opened(settings(*SUITES[0], b"http/1.1"))
         data = request("/pieces", keep=True)
         await self.blocking(lambda: client.tls.sendall(data[:20]))
@@ -186,7 +186,7 @@ class KernelTests(HttpsTestCase):
         self.assertIn(b"200 OK", await self.blocking(lambda: client.take(20)))
 
     async def test_other_protocols_stay(self) -> None:
-        """What only ood can speak is not given to the kernel."""
+        """HTTP/2 connections, which only ood can handle, don't use kernel TLS."""
         client = await self.opened(settings(*SUITES[0], b"h2", b"http/1.1"))
         self.assertEqual(b"h2", client.tls.get_alpn_proto_negotiated())
         self.assertEqual(0, self.proxy.context.tls_counters.ktls)
@@ -195,7 +195,7 @@ class KernelTests(HttpsTestCase):
         self.assertEqual(b"\4", (await self.blocking(lambda: client.take(9)))[3:4])
 
     async def test_unknown_ciphers_stay(self) -> None:
-        """What the kernel does not know OpenSSL does, on the same connection."""
+        """A connection with a cipher that the kernel lacks continues in OpenSSL."""
         client = await self.opened(settings(*SUITES[0], b"http/1.1"))
         self.proxy._tls._kernel = kernel.Support(frozenset({52}))
         for version, suite in SUITES[:2]:
@@ -205,7 +205,7 @@ class KernelTests(HttpsTestCase):
         self.assertEqual(2, self.proxy.context.tls_counters.ktls)
 
     async def test_ended_too_early(self) -> None:
-        """The kernel takes no connection whose client has closed its side: OpenSSL goes on."""
+        """The kernel rejects a half-closed connection, so it continues in OpenSSL."""
 
         def run() -> bytes:
             with Holding(self.tls_port) as client:
@@ -221,7 +221,7 @@ class KernelTests(HttpsTestCase):
         self.assertEqual(0, self.proxy.context.tls_counters.ktls)
 
     async def test_adopted(self) -> None:
-        """A connection that comes back from a worker is handed to the next one."""
+        """A connection that a worker returns is handed off again."""
         client = await self.opened(settings(*SUITES[0], b"http/1.1"))
         await self.blocking(lambda: client.tls.sendall(request("/", keep=True)))
         sock = await self.handed()
@@ -231,7 +231,7 @@ class KernelTests(HttpsTestCase):
 
 
 def read(sock: socket.socket, size: int) -> bytes:
-    """Read so many bytes of a socket that may be in any mode."""
+    """Read exactly ``size`` bytes, switching the socket to blocking mode."""
     sock.setblocking(True)
     data = b""
     while len(data) < size:

@@ -16,7 +16,7 @@ from ood.proxy.core.ktls import (
 
 AES = CIPHERS["TLS_AES_128_GCM_SHA256"]
 CHACHA = CIPHERS["ECDHE-RSA-CHACHA20-POLY1305"]
-# RFC 8448 3: secrets of a simple handshake, and the keys that come of them
+# RFC 8448 3: the secrets of a simple handshake, and the keys derived from them
 SECRETS = {
     CLIENT_SECRET: "9e40646ce79a7f9dc05af8889bce6552875afa0b06df0087f792ebb7c17504a5",
     SERVER_SECRET: "a11af9f05531f856ad47116b45a950328204b4f44bfb6b3a4b4f1f3fcb631643",
@@ -31,7 +31,7 @@ def record(kind: int, content: bytes) -> bytes:
 
 class KeyTests(SynchronousTestCase):
     def test_tls13(self) -> None:
-        """The keys are those of the RFC; what was sent after the handshake counts."""
+        """The keys match the RFC, and records after the handshake advance the sequence number."""
         secrets = {label: bytes.fromhex(one) for label, one in SECRETS.items()}
         tickets = record(23, b"one") + record(20, b"\1") + record(23, b"two")
         keys = tls13_keys(AES, secrets, tickets)
@@ -41,7 +41,7 @@ class KeyTests(SynchronousTestCase):
             self.assertEqual(expected + struct.pack(">Q", number), found)
 
     def test_tls12_nonces(self) -> None:
-        """The nonce that OpenSSL has used is not used again, also not at the end of all numbers."""
+        """The kernel continues after OpenSSL's last explicit nonce, wrapping at the maximum."""
         for used, following in ((b"\0" * 7 + b"\5", b"\0" * 7 + b"\6"), (b"\xff" * 8, b"\0" * 8)):
             sent = record(22, b"hello") + record(20, b"\1") + record(22, used + b"sealed")
             keys = tls12_keys(AES, b"m" * 48, b"s" * 32, b"c" * 32, sent)

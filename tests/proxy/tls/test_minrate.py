@@ -1,4 +1,4 @@
-"""Clients that take long answers over TLS slowly, but steadily: nobody is cut off."""
+"""Clients that download long responses over TLS slowly but steadily are not cut off."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PATH = f"/big/{SIZE}"
 
 
 class PaceTests(HttpsTestCase):
-    """Fourteen minutes of a download on a clock of ours, at 20 KB a second."""
+    """A fourteen-minute download at 20 KB/s, on a fake clock."""
 
     timeout = 120
 
@@ -35,12 +35,12 @@ class PaceTests(HttpsTestCase):
         return trusting(*protocols).wrap_socket(raw, server_hostname="site.localhost")
 
     async def step(self) -> None:
-        """Let the time pass in which a client reads so much."""
+        """Advance the clock by one step of the download."""
         await self.settle()
         self.advance(STEP_SECONDS)
 
     async def test_http1(self) -> None:
-        """Over HTTP/1.1."""
+        """A slow, steady HTTP/1.1 download completes."""
         with closing(await deferToThread(self.slow)) as wire:
             await deferToThread(wire.sendall, request(PATH, keep=True))
             got = 0
@@ -52,7 +52,7 @@ class PaceTests(HttpsTestCase):
                 await self.step()
 
     async def test_a_drip(self) -> None:
-        """Who takes next to nothing is cut off all the same."""
+        """A client that reads far below the minimum rate is still cut off."""
         with closing(await deferToThread(self.slow)) as wire:
             await deferToThread(wire.sendall, request(PATH, keep=True))
             with self.assertRaises((OSError, AssertionError)):
@@ -61,7 +61,7 @@ class PaceTests(HttpsTestCase):
                     await self.step()
 
     async def test_http2(self) -> None:
-        """Over HTTP/2, with windows as the client reads."""
+        """A slow, steady HTTP/2 download completes, with windows opened as the client reads."""
         with closing(await deferToThread(self.slow, "h2")) as wire:
             client = Http2Reader(wire)
             while not client.over:
@@ -71,7 +71,7 @@ class PaceTests(HttpsTestCase):
 
 
 class Http2Reader:
-    """One request by HTTP/2; it blocks, so it is for a thread."""
+    """A single HTTP/2 request. This blocks, so use it in a thread."""
 
     def __init__(self, wire: ssl.SSLSocket) -> None:
         self._wire = wire
@@ -83,7 +83,7 @@ class Http2Reader:
         wire.sendall(self._h2.data_to_send())
 
     def read(self, size: int) -> None:
-        """Read so much of the body, or to its end."""
+        """Read ``size`` bytes of the body, or up to its end."""
         until = self.got + size
         while self.got < until and not self.over:
             data = self._wire.recv(SMALL_BUFFER_BYTES)
@@ -104,7 +104,7 @@ class Http2Reader:
 
 
 def read(wire: ssl.SSLSocket, size: int) -> int:
-    """Read so much, or what comes before the end."""
+    """Read ``size`` bytes, or up to EOF, and return the count."""
     got = 0
     while got < size:
         data = wire.recv(min(size - got, 65_536))

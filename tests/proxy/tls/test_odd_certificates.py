@@ -1,4 +1,4 @@
-"""Servers elsewhere whose certificates nobody would make, but somebody may send."""
+"""External servers that present malformed certificates."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _der(kind: int, body: bytes) -> bytes:
 
 
 def changed(before: bytes, after: bytes) -> Settings:
-    """Return a server whose certificate, signed by the CA, has some bytes changed."""
+    """Return server settings with a CA-signed certificate in which some bytes are replaced."""
     pem, key_pem = CA.pair(NAME.decode())
     signed = x509.load_pem_x509_certificate(pem).tbs_certificate_bytes
     assert signed.count(before) == 1
@@ -45,7 +45,7 @@ def changed(before: bytes, after: bytes) -> Settings:
 
 class OddCertificateTests(OutgoingTestCase):
     async def refused(self, settings: Settings, name: str = NAME.decode()) -> str:
-        """Return why; the client is told at once, and no request may have reached the server."""
+        """Assert an immediate 502 with nothing sent to the server, and return the reason."""
         server, address = self.secure(settings)
         self.upstreams(f"{address} caFile={self.ca} serverName={name}", max_fails=1)
         client = await self.client()
@@ -55,12 +55,12 @@ class OddCertificateTests(OutgoingTestCase):
         return self.external.status().upstreams[0].reason
 
     async def test_a_version_that_does_not_exist(self) -> None:
-        """What OpenSSL takes and the library for certificates does not is a refusal as others."""
+        """A certificate that OpenSSL accepts but ``cryptography`` can't parse is refused."""
         why = await self.refused(changed(_VERSION_3, _VERSION_3[:-1] + b"\4"))
         self.assertIn("its certificate can't be read: 4 is not a valid", why)
 
     async def test_names(self) -> None:
-        """Names that are none, or of another kind, are for nobody."""
+        """Invalid names, or names of the wrong type, match no host."""
         size = bytes([len(NAME)])
         for before, after, reason in (
             (NAME, b"api.exampl\0", "can't be read"),
@@ -72,12 +72,12 @@ class OddCertificateTests(OutgoingTestCase):
             self.assertIn(reason, await self.refused(changed(before, after)))
 
     async def test_an_address_as_a_name(self) -> None:
-        """An address has to be there as one: a name that looks like it is a name."""
+        """An IP address in a DNS name entry doesn't match that address."""
         why = await self.refused(changed(NAME, b"10.0.10.100"), "10.0.10.100")
         self.assertIn("can't be read: Invalid DNS pattern b'10.0.10.100'", why)
 
     async def test_what_nobody_thought_of(self) -> None:
-        """A handshake that fails in any other way is told like all others, and logged."""
+        """An unexpected handshake error is logged and reported like any other failure."""
 
         self.external_apps.tls = Broken(self.clock)
         self.assertEqual("it can't be reached", await self.refused(Settings(CA.pair("x"))))
@@ -85,7 +85,7 @@ class OddCertificateTests(OutgoingTestCase):
 
 
 class Broken(UpstreamTlsContexts):
-    """Breaks each handshake."""
+    """Makes every handshake fail."""
 
     def context(self, tls: Tls) -> SSL.Context:
         raise RuntimeError("it is broken")

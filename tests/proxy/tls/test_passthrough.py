@@ -23,7 +23,7 @@ OWN = make_certificate("own.org")
 
 
 def tls_server(test: HttpsTestCase, certificate: Certificate, factory: Factory) -> tuple[str, int]:
-    """Return where a server with its own TLS listens."""
+    """Start a server that terminates TLS itself and return its address."""
     directory = Path(tempfile.mkdtemp())
     test.addCleanup(shutil.rmtree, directory)
     key, chain = directory / "key", directory / "chain"
@@ -50,7 +50,7 @@ class PassageTests(HttpsTestCase):
         )
 
     async def test_relayed(self) -> None:
-        """The app's own certificate is shown, and bodies go through whole both ways."""
+        """The client sees the app's own certificate, and bodies arrive intact both ways."""
         body = bytes(range(256)) * 4096
         answer = await self.own_answer("/own", body)
         self.assertEqual(body, answer.partition(b"\r\n\r\n/own ")[2])
@@ -60,7 +60,7 @@ class PassageTests(HttpsTestCase):
         self.assertEqual({}, dict(self.proxy.context.tls_counters.handshakes))
 
     async def test_handed_off(self) -> None:
-        """A worker that takes sockets gets the connection whole, from its first byte on."""
+        """A worker that accepts hand-offs gets the connection with the ClientHello unread."""
         workers = Workers()
         self.own.sockets = workers
         client = await self.client(self.tls_port)
@@ -94,20 +94,20 @@ class PassageTests(HttpsTestCase):
         await wire.take(sent)
 
     async def test_no_worker(self) -> None:
-        """Without a worker the connection waits, and is closed when there will be none."""
+        """The connection is closed if no worker is or will become available."""
         self.own.backends[0].worker.accepting = False
         with self.assertRaises((ssl.SSLError, OSError)):
             await self.own_answer()
 
     async def test_a_loop(self) -> None:
-        """A connection to a server that is ood itself is passed on once."""
+        """A connection that loops back to ood itself is closed after one round."""
         self.pool.add("own.org", (LOOPBACK, self.tls_port))
         with self.assertRaises((ssl.SSLError, OSError)):
             await self.own_answer()
         self.assertEqual(2, self.proxy.context.tls_counters.passed_through)
 
     async def test_not_on_anothers_connection(self) -> None:
-        """A request for it on a connection that ood decrypted is refused."""
+        """A request for a passthrough app on a connection that ood decrypted gets 421."""
         answer = await self.ask(request("/", host="own.org"))
         self.assertIn(b"421 Misdirected Request", answer)
 
@@ -120,20 +120,19 @@ class PassageTests(HttpsTestCase):
         self.assertIn(b"/a ", await self.ask(request("/a")))
 
     async def test_drain(self) -> None:
-        """A stop ends what nobody here can look into."""
+        """Shutdown closes passthrough connections, which ood can't inspect."""
 
         def open_one() -> ssl.SSLSocket:
             return self.connect(trusting(trusted=[OWN]), "own.org")
 
         stood = await self.blocking(open_one)
         await self.stop()
-        # whether a TLS library calls it an error is its own affair: it is over
+        # the connection has ended, whether or not the TLS library calls that an error
         with closing(stood), contextlib.suppress(ssl.SSLError, OSError):
             self.assertEqual(b"", await self.blocking(lambda: read_all(stood)))
 
 
 def client_hello(host: str) -> bytes:
-    """Return a client's first message."""
     outgoing = ssl.MemoryBIO()
     tls = trusting().wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=host)
     with contextlib.suppress(ssl.SSLWantReadError):

@@ -1,4 +1,4 @@
-"""TLS sessions are resumed, and only where the same certificate would be shown."""
+"""TLS sessions are resumed, but only while the certificate stays the same."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class ResumptionTests(HttpsTestCase):
     async def asked(
         self, settings: ssl.SSLContext, session: ssl.SSLSession | None = None
     ) -> tuple[ssl.SSLSession, bool]:
-        """Ask once; return the session that came of it, and whether it was resumed."""
+        """Send one request; return the resulting session and whether it was resumed."""
 
         def run() -> tuple[ssl.SSLSession, bool]:
             raw = socket.create_connection((LOOPBACK, self.tls_port), SECONDS)
@@ -29,7 +29,7 @@ class ResumptionTests(HttpsTestCase):
         return await self.blocking(run)
 
     async def test_versions(self) -> None:
-        """With TLS 1.2 and with 1.3; who brings nothing gets a session of his own."""
+        """Sessions are resumed with TLS 1.2 and 1.3, and a client without one gets a new one."""
         for newest in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
             settings = trusting(newest=newest)
             session, reused = await self.asked(settings)
@@ -39,11 +39,11 @@ class ResumptionTests(HttpsTestCase):
             self.assertTrue((await self.asked(settings, session))[1])
 
     async def test_another_certificate(self) -> None:
-        """After a certificate was renewed its new one is shown."""
+        """A session is not resumed after the certificate was renewed."""
         renewed = make_certificate("site.localhost")
         for newest in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
             settings = trusting(newest=newest)
-            # Both have the same name, and OpenSSL would check each by the first that is trusted.
+            # Both have the same name, so OpenSSL would verify each against the first trusted one.
             settings.check_hostname, settings.verify_mode = False, ssl.CERT_NONE
             self.certificates.put(SITE)
             session, _ = await self.asked(settings)

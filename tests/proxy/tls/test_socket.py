@@ -15,7 +15,7 @@ from tests.proxy.tls.support import SITE
 
 
 class SocketTests(SynchronousTestCase):
-    """A TLS socket against OpenSSL as its client, both non-blocking, in one thread."""
+    """A TLS socket with an OpenSSL client, both non-blocking and in one thread."""
 
     def setUp(self) -> None:
         ours, theirs = socket.socketpair()
@@ -34,14 +34,14 @@ class SocketTests(SynchronousTestCase):
         self.tls = TlsSocket(server, ours, self.unsaid.append)
 
     def attempt(self, function: Callable[[], object]) -> object:
-        """Call; None if it would block."""
+        """Call ``function``; return None if it would block."""
         try:
             return function()
         except (SSL.WantReadError, SSL.WantWriteError):
             return None
 
     def read_client(self) -> tuple[bytes, str]:
-        """Return what the client can read, and what comes after it."""
+        """Return the data that the client can read, and how the connection ended, if it did."""
         data = b""
         try:
             while True:
@@ -54,7 +54,7 @@ class SocketTests(SynchronousTestCase):
             return data, "cut"
 
     def fill(self) -> int:
-        """Send until the kernel takes no more; return how much it took."""
+        """Send until the socket buffer is full and return the number of bytes sent."""
         total = 0
         try:
             while True:
@@ -71,7 +71,7 @@ class SocketTests(SynchronousTestCase):
         self.assertEqual((b"answer", ""), self.read_client())
 
     def test_many_records(self) -> None:
-        """What is longer than the kernel takes is sent piece by piece, nothing twice."""
+        """Data larger than the socket buffer is sent in pieces, without duplication."""
         data = bytes(range(251)) * 8000
         rest, got = memoryview(data), self.read_client()[0]
         while rest:
@@ -82,7 +82,7 @@ class SocketTests(SynchronousTestCase):
         self.assertEqual(data, got + self.read_client()[0])
 
     def test_ends(self) -> None:
-        """The peer's end is an empty read; ours is told in TLS before TCP's."""
+        """The peer's close_notify reads as EOF, and ``shutdown`` sends close_notify before FIN."""
         self.client.shutdown()
         self.assertEqual(b"", self.tls.recv(100))
         self.assertEqual(2, self.tls.send(b"ok"), "the other way is open")
@@ -92,13 +92,13 @@ class SocketTests(SynchronousTestCase):
         self.assertEqual(-1, self.ours.fileno())
 
     def test_only_tcp_ends(self) -> None:
-        """An end without TLS's own is an end as well, and an answer can still be sent."""
+        """A FIN without close_notify also reads as EOF, and a response can still be sent."""
         self.theirs.shutdown(socket.SHUT_WR)
         self.assertEqual(b"", self.tls.recv(100))
         self.assertEqual(2, self.tls.send(b"ok"))
 
     def test_a_full_kernel_at_the_end(self) -> None:
-        """The end is told when there is room for it, and not before."""
+        """With a full socket buffer, close_notify is deferred until there is room."""
         self.read_client()  # tickets
         filled = 0
         try:
@@ -115,20 +115,20 @@ class SocketTests(SynchronousTestCase):
         self.assertEqual((b"", "end"), self.read_client())
 
     def test_half_a_record_at_the_end(self) -> None:
-        """Where a record is cut off, nothing says that all has been said."""
+        """No close_notify is sent after a partially written record."""
         self.fill()
         self.tls.close()
         self.assertEqual([], self.unsaid)
         self.assertEqual("cut", self.read_client()[1])
 
     def test_a_reset(self) -> None:
-        """A connection that is to look broken does not end as if all was said."""
+        """A connection that is being reset sends no close_notify."""
         self.tls.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
         self.tls.close()
         self.assertEqual((b"", "cut"), self.read_client())
 
     def test_nonsense(self) -> None:
-        """A record that is none is an error, after which nothing is said."""
+        """An invalid record raises EPROTO."""
         self.theirs.send(b"\x17\x03\x03\x00\x20" + bytes(32))
         with self.assertRaises(OSError) as caught:
             self.tls.recv(100)
@@ -144,7 +144,7 @@ class SocketTests(SynchronousTestCase):
 
 
 class PacketTests(SynchronousTestCase):
-    """What goes in one packet, on TCP."""
+    """Coalescing of TCP packets."""
 
     def setUp(self) -> None:
         with closing(socket.create_server(("127.0.0.1", 0))) as listening:
@@ -165,7 +165,7 @@ class PacketTests(SynchronousTestCase):
         self.tls = TlsSocket(server, self.ours, lambda _: None)
 
     def shake(self, side: SSL.Connection) -> bool:
-        """Go on with the handshake; return whether it is done."""
+        """Continue the handshake and return whether it is complete."""
         try:
             side.do_handshake()
         except SSL.WantReadError:
@@ -173,11 +173,11 @@ class PacketTests(SynchronousTestCase):
         return True
 
     def held(self) -> bool:
-        """Return whether the kernel holds back what fills no packet."""
+        """Return whether the socket is corked."""
         return bool(self.ours.getsockopt(socket.IPPROTO_TCP, socket.TCP_CORK))
 
     def test_the_last_data_and_the_end(self) -> None:
-        """They go together: the last data is held back until the connection is closed."""
+        """The last data is corked until the close, so it is sent together with close_notify."""
         self.tls.send(b"first", socket.MSG_DONTWAIT)
         self.assertFalse(self.held())
         self.tls.send(b"last", socket.MSG_DONTWAIT | socket.MSG_MORE)
@@ -188,7 +188,7 @@ class PacketTests(SynchronousTestCase):
         self.assertRaises(SSL.ZeroReturnError, self.client.recv, 100)
 
     def test_not_the_last_after_all(self) -> None:
-        """Nothing is held back longer than it takes for other data to come."""
+        """The next write without MSG_MORE uncorks the socket."""
         self.tls.send(b"a", socket.MSG_MORE)
         self.tls.send(b"b")
         self.assertFalse(self.held())

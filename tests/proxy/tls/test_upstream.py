@@ -31,7 +31,7 @@ def _set(name: str, value: str | None) -> None:
 
 class TrustTests(OutgoingTestCase):
     async def test_a_request(self) -> None:
-        """Both versions of TLS work; the connection is kept for the next request."""
+        """TLS 1.2 and 1.3 both work, and the connection is reused."""
         for newest in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             settings = Settings(GOOD, newest=newest)
             server, address = self.secure(settings)
@@ -48,7 +48,7 @@ class TrustTests(OutgoingTestCase):
             self.assertEqual([None], settings.names, "an address is no name")
 
     async def test_names(self) -> None:
-        """serverName is who is asked for, and who the certificate has to be for."""
+        """serverName is sent as SNI and must match the certificate."""
         for name in ("api.example", "a.wild.example"):
             settings = Settings(GOOD)
             server, address = self.secure(settings)
@@ -59,7 +59,7 @@ class TrustTests(OutgoingTestCase):
             self.assertEqual([name.encode()], settings.names)
 
     async def test_a_name_to_look_up(self) -> None:
-        """The host of the address is who is asked for, if nothing else is said."""
+        """Without serverName, the host of the address is sent as SNI."""
         settings = Settings(CA.pair("localhost"))
         server, address = self.secure(settings)
         address = address.replace(LOOPBACK, "localhost")
@@ -70,7 +70,7 @@ class TrustTests(OutgoingTestCase):
         self.assertEqual([b"localhost"], settings.names)
 
     async def test_for_others(self) -> None:
-        """A certificate for others is refused, and both names are told."""
+        """A certificate for other names is refused, and the reason lists both sets of names."""
         why = await self.refusal(CA.pair("other.example", "10.0.0.5"))
         self.assertEqual(f"its certificate is for other.example, 10.0.0.5, not for {LOOPBACK}", why)
         why = await self.refusal(GOOD, f"caFile={self.ca} serverName=b.a.wild.example")
@@ -84,14 +84,14 @@ class TrustTests(OutgoingTestCase):
         self.assertRegex(why, r"^its certificate expired on \d{4}-\d\d-\d\d$")
 
     async def test_unknown_authority(self) -> None:
-        """Only the system's CAs are trusted, or those of caFile instead of them."""
+        """Only the system's CAs are trusted or, with caFile, only those in that file."""
         why = await self.refusal(OTHER_CA.pair(LOOPBACK))
         self.assertEqual(f"its certificate is not signed by a CA in {self.ca}", why)
         why = await self.refusal(GOOD, "serverName=api.example")
         self.assertIn("not signed by a CA that this machine knows (caFile)", why)
 
     async def test_the_systems_authorities(self) -> None:
-        """Without caFile the system's CAs are trusted, wherever it says that they are."""
+        """Without caFile the system's CAs are trusted, honouring SSL_CERT_FILE."""
         before = os.environ.get("SSL_CERT_FILE")
         self.addCleanup(_set, "SSL_CERT_FILE", before)
         _set("SSL_CERT_FILE", self.ca)
@@ -106,7 +106,7 @@ class TrustTests(OutgoingTestCase):
         self.assertEqual("its certificate is not meant for servers", why)
 
     async def test_an_intermediate(self) -> None:
-        """A chain is followed; a CA below the highest one can be trusted, too."""
+        """A chain with an intermediate verifies, and the intermediate can be trusted directly."""
         below = Authority("below", CA)
         chain, key = below.pair(LOOPBACK)
         server, address = self.secure(Settings((chain + below.pem, key)))
@@ -118,7 +118,7 @@ class TrustTests(OutgoingTestCase):
         self.assertIn("not signed", await self.refusal((chain, key)))
 
     async def test_unverified(self) -> None:
-        """With verify=false anybody's certificate will do."""
+        """With verify=false any certificate is accepted."""
         server, address = self.secure(Settings(OTHER_CA.pair("x", ends=-timedelta(days=3))))
         self.upstreams(f"{address} verify=false")
         client = await self.client()
@@ -129,13 +129,13 @@ class TrustTests(OutgoingTestCase):
         self.assertIn(b"502", await client.response())
 
     async def test_old(self) -> None:
-        """TLS older than 1.2 is not spoken."""
+        """TLS versions older than 1.2 are refused."""
         old = {"newest": SSL.TLS1_1_VERSION, "oldest": SSL.TLS1_VERSION}
         why = await self.refusal(GOOD, **old)
         self.assertRegex(why, "TLS")
 
     async def test_no_tls(self) -> None:
-        """A server that speaks plain HTTP there is named as such."""
+        """A server that speaks plain HTTP is reported as not speaking TLS."""
         server, address = self.server()
         self.upstreams(f"https://{address} verify=false", max_fails=1)
         client = await self.client()
@@ -148,7 +148,7 @@ class TrustTests(OutgoingTestCase):
         self.assertEqual("it does not speak TLS on that port", status.reason)
 
     async def test_files_that_are_not_there(self) -> None:
-        """The reason names the file, and heals by itself."""
+        """A missing or invalid caFile is named in the reason, and is picked up once it is fixed."""
         server, address = self.secure(Settings(GOOD))
         path = Path(tempfile.mkdtemp()) / "ca.pem"
         self.addCleanup(shutil.rmtree, path.parent)
@@ -168,7 +168,7 @@ class TrustTests(OutgoingTestCase):
         await self.answered(server, client)
 
     async def test_a_client_certificate(self) -> None:
-        """It is shown where it is asked for; without it the reason says what is missing."""
+        """The client certificate is sent on request, and the reason reports a missing one."""
         cert, key = self.file("cert.pem", CLIENT[0]), self.file("key.pem", CLIENT[1])
         for newest in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             settings = Settings(GOOD, newest=newest, ask=CA.pem)
@@ -180,14 +180,14 @@ class TrustTests(OutgoingTestCase):
             await self.answered(server, client)
             self.upstreams(words, max_fails=1)
             why = await self.loses()
-            if newest == SSL.TLS1_3_VERSION:  # older TLS has no word for it
+            if newest == SSL.TLS1_3_VERSION:  # older TLS has no alert for this
                 self.assertEqual("it asks for a certificate (certFile and keyFile)", why)
             self.upstreams(f"{words} certFile={cert} keyFile={cert}", max_fails=1)
             why = await self.loses()
             self.assertIn(f"keyFile {cert}: there is no private key in it, but a certificate", why)
 
     async def loses(self) -> str:
-        """Send a request that gets lost; return why, as the status tells it."""
+        """Send a request that fails and return the reason from the upstream's status."""
         client = await self.client()
         client.send(POST)
         self.assertIn(b"502 Bad Gateway", await client.response())
@@ -195,7 +195,7 @@ class TrustTests(OutgoingTestCase):
 
 
 class SessionTests(SynchronousTestCase):
-    """Handshakes in memory, one thread, both ends non-blocking."""
+    """Handshakes over a socket pair, in one thread, with both ends non-blocking."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -207,7 +207,7 @@ class SessionTests(SynchronousTestCase):
         self.upstream_tls = self.outgoing.upstream_tls(self.tls)
 
     def connect(self, settings: Settings) -> bool:
-        """Connect, exchange a word, keep the session; return whether one was resumed."""
+        """Connect, receive data and save the session; return whether a session was resumed."""
         ours, theirs = socket.socketpair()
         for sock in (ours, theirs):
             sock.setblocking(False)
@@ -224,7 +224,7 @@ class SessionTests(SynchronousTestCase):
         server.send(b"word")
         self.assertEqual(b"word", sock.recv(100))
         handshake.keep()
-        sock.close()  # with TLS's end: a session whose connection broke is not resumed
+        sock.close()  # sends close_notify, without which the session isn't resumable
         return bool(SSL._lib.SSL_session_reused(server._ssl))  # type: ignore[attr-defined]
 
     def attempt(self, function: Callable[[], Any]) -> Any:
@@ -234,7 +234,7 @@ class SessionTests(SynchronousTestCase):
             return None
 
     def test_resumption(self) -> None:
-        """The next connection resumes the session, in both versions, but not for ever."""
+        """Later connections resume the session, with TLS 1.2 and 1.3, until it expires."""
         for newest in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             settings = Settings(GOOD, newest=newest)
             self.upstream_tls = self.outgoing.upstream_tls(self.tls)
@@ -247,7 +247,7 @@ class SessionTests(SynchronousTestCase):
             self.assertTrue(self.connect(settings))
 
     def test_not_for_others(self) -> None:
-        """Another server's session, or one from before its CA was exchanged, is not used."""
+        """A session is not reused for another server, or after the CA file has changed."""
         settings = Settings(GOOD)
         self.connect(settings)
         self.assertTrue(self.connect(settings))
@@ -259,7 +259,7 @@ class SessionTests(SynchronousTestCase):
         self.assertFalse(self.connect(settings))
 
     def test_one_context(self) -> None:
-        """Servers with the same settings share OpenSSL's, which take the most memory."""
+        """Servers with the same settings share an OpenSSL context, the largest memory cost."""
         other = Tls("b.example", ca_file=self.tls.ca_file)
         context = self.outgoing.context(self.tls)
         self.assertIs(context, self.outgoing.context(other))
@@ -268,12 +268,12 @@ class SessionTests(SynchronousTestCase):
 
 class WordTests(SynchronousTestCase):
     def test_many_names(self) -> None:
-        """Of many names some are told."""
+        """A long list of names is truncated."""
         text = trust.mismatch([f"{number}.example" for number in range(9)], "b")
         self.assertIn("0.example, 1.example, 2.example, 3.example and 5 more, not for b", text)
 
     def test_openssl_words(self) -> None:
-        """What OpenSSL says is translated, and told as it is where there are no words for it."""
+        """Known OpenSSL errors are explained, and unknown ones are passed through."""
         text = f"{trust.OPENSSL}tlsv13 alert certificate required"
         self.assertIn("certFile", trust.explain_error(text))
         self.assertIn("odd thing", trust.explain_error(f"{trust.OPENSSL}odd thing"))

@@ -11,7 +11,7 @@ from tests.proxy.tls.upstream import GOOD, OutgoingTestCase, Settings, raw
 
 class ConnectionTests(OutgoingTestCase):
     async def server_and_wire(self, request: bytes = GET, **keys: Any) -> tuple[Wire, Wire]:
-        """Return a client whose request has reached a server, and the server's connection."""
+        """Send a request; return the client and the server's connection once the head arrives."""
         self.tls_server, address = self.secure(Settings(GOOD))
         self.upstreams(f"{address} caFile={self.ca}", **keys)
         client = await self.client()
@@ -24,7 +24,7 @@ class ConnectionTests(OutgoingTestCase):
         return self.external.status().upstreams[0].reason
 
     async def test_an_orderly_end(self) -> None:
-        """A body that ends with the connection is whole when TLS's end came."""
+        """A close-delimited body is complete if it ends with close_notify."""
         client, wire = await self.server_and_wire()
         wire.send(b"HTTP/1.1 200 OK\r\n\r\nall of it")
         wire.close()
@@ -32,7 +32,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual("", self.reason())
 
     async def test_a_cut(self) -> None:
-        """Without it the body is not whole, and the client sees that."""
+        """Without close_notify a close-delimited body is truncated, and the client can tell."""
         client, wire = await self.server_and_wire(max_fails=1)
         wire.send(b"HTTP/1.1 200 OK\r\n\r\na part of it")
         await client.until(b"a part of it")
@@ -42,7 +42,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual(trust.ENDED, self.reason())
 
     async def test_a_kept_connection_that_ends(self) -> None:
-        """A kept connection may end at any time, with TLS's end or without: no request is lost."""
+        """No request is lost when an idle connection closes, with or without close_notify."""
         client, wire = await self.server_and_wire()
         wire.send(OK)
         await client.until(b"ok")
@@ -61,7 +61,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual(0, self.external.status().upstreams[0].failures)
 
     async def test_a_request_on_a_connection_that_is_cut(self) -> None:
-        """A request on a kept connection that ends with it goes once more, on a new one."""
+        """A request is retried on a new connection if a reused one closes without responding."""
         client, wire = await self.server_and_wire()
         wire.send(OK)
         await client.until(b"ok")
@@ -75,7 +75,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual(0, self.external.status().upstreams[0].failures)
 
     async def test_a_slow_handshake(self) -> None:
-        """A server that accepts and says nothing is given up, and another one gets the request."""
+        """If a server's handshake times out, another server gets the request."""
         (silent, first), (server, second) = self.server(), self.secure(Settings(GOOD))
         self.upstreams(
             f"https://{first} weight=1000 verify=false", f"{second} caFile={self.ca}", max_fails=1
@@ -91,7 +91,7 @@ class ConnectionTests(OutgoingTestCase):
         await wire.end()
 
     async def test_a_client_that_leaves_in_the_handshake(self) -> None:
-        """Nothing is left of its request."""
+        """A client that disconnects during the upstream handshake leaves nothing behind."""
         silent, address = self.server()
         self.upstreams(f"https://{address} verify=false")
         client = await self.client()
@@ -104,7 +104,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual(0, self.external.status().upstreams[0].busy)
 
     async def test_bodies(self) -> None:
-        """Bodies of many records come whole, both ways."""
+        """Bodies spanning many records arrive intact in both directions."""
         data = bytes(range(251)) * 20_000
         head = b"POST / HTTP/1.1\r\nHost: site.localhost\r\nContent-Length: %d\r\n\r\n"
         client, wire = await self.server_and_wire(head % len(data) + data)
@@ -114,7 +114,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual(data, await client.take(len(data)))
 
     async def test_a_client_that_does_not_read(self) -> None:
-        """The server is read no further than what is kept for a client."""
+        """The proxy stops reading from the server while the client doesn't read."""
         client, wire = await self.server_and_wire()
         client.transport.pauseProducing()  # type: ignore[union-attr]
         size = 60_000_000
@@ -129,7 +129,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertEqual(size, len(await client.take(size)))
 
     async def test_a_websocket(self) -> None:
-        """A tunnel carries both ways, and its end."""
+        """A tunnel carries data both ways and passes on a clean close."""
         upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
         asked = b"GET /chat HTTP/1.1\r\nHost: site.localhost\r\n" + upgrade
         client, wire = await self.server_and_wire(asked + b"early")
@@ -146,7 +146,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertFalse(client.reset)
 
     async def test_a_websocket_that_is_cut(self) -> None:
-        """The client sees that its tunnel did not end as it should."""
+        """The client is reset if the server's end of the tunnel closes without close_notify."""
         upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
         asked = b"GET /chat HTTP/1.1\r\nHost: site.localhost\r\n" + upgrade
         client, wire = await self.server_and_wire(asked)
@@ -157,7 +157,7 @@ class ConnectionTests(OutgoingTestCase):
         self.assertTrue(client.reset)
 
     async def test_checks(self) -> None:
-        """Checks speak TLS, with a path and without, and say what is wrong."""
+        """Health checks use TLS, with or without a path, and report certificate problems."""
         server, address = self.secure(Settings(GOOD))
         keys: dict[str, Any] = {"health_interval": 1000, "max_fails": 1}
         self.upstreams(f"{address} caFile={self.ca}", health_path="/well", **keys)

@@ -1,4 +1,4 @@
-"""A proxy before servers that speak TLS."""
+"""Test support: a proxy in front of TLS servers."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ CLIENT = CA.pair(client=True)
 class Settings:
     """A TLS server's settings.
 
-    :param newest: the newest TLS that it speaks.
-    :param only: the one protocol that it speaks; any if empty.
-    :param ask: the CA of the certificates that clients have to show.
-    :ivar resumed: for each connection, whether it resumed a session.
+    :param newest: the highest TLS version to allow.
+    :param only: the only ALPN protocol to accept; any if empty.
+    :param ask: the CA that must have signed the client's certificate.
+    :ivar names: the SNI name of each connection.
+    :ivar protocols: the ALPN protocols offered on each connection.
     """
 
     def __init__(
@@ -71,18 +72,18 @@ class Settings:
 
 
 def raw(wire: Wire) -> Any:
-    """Return the TCP connection below a TLS one."""
+    """Return the TCP transport underneath a TLS connection."""
     return wire.transport.transport  # type: ignore[union-attr]
 
 
 class OutgoingTestCase(RemoteTestCase):
-    """A proxy before servers that speak TLS."""
+    """A proxy in front of TLS servers."""
 
     timeout = 60
 
     def setUp(self) -> None:
         super().setUp()
-        # Handshakes wait for the clock's next turn, which here comes with the reactor's.
+        # Handshakes wait for the fake clock's next turn, so drive it from the reactor.
         turns = LoopingCall(self.clock.advance, 0)
         self.addCleanup(turns.stop)
         _ = turns.start(0.001)
@@ -95,14 +96,14 @@ class OutgoingTestCase(RemoteTestCase):
         return str(path)
 
     def secure(self, settings: Settings) -> tuple[Backend, str]:
-        """Return a new server and its address."""
+        """Start a TLS server and return it with its address."""
         server = Backend()
         port = reactor.listenSSL(0, server, settings, interface=LOOPBACK)
         self.addCleanup(port.stopListening)
         return server, f"https://{LOOPBACK}:{port.getHost().port}"
 
     async def refusal(self, pair: tuple[bytes, bytes], words: str = "", **keys: Any) -> str:
-        """Return what is said of a server that is not trusted; nothing may have reached it."""
+        """Assert that an untrusted server gets no data, and return the reported reason."""
         server, address = self.secure(Settings(pair, **keys))
         self.upstreams(f"{address} {words or f'caFile={self.ca}'}", max_fails=1)
         client = await self.client()
