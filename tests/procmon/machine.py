@@ -1,6 +1,6 @@
-"""A machine in memory: processes that never run, descriptors that are read on demand, a Clock.
+"""An in-memory machine: fake processes, descriptors that are read on demand, and a Clock.
 
-Workers on Node's own channel are used: the test speaks for Node on the child's end.
+Workers use Node's cluster channel, and the test plays Node on the child's end.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ from tests.support.pooledge import PoolEdge
 from tests.support.readable import readable
 
 FIRST_PID = 1 << 23
-"""Above the highest process id that Linux gives out: no real process is ever meant."""
+"""Above Linux's highest process id, so that a fake pid never refers to a real process."""
 
 
 class Node:
-    """A process that was started: what it says is what the test says."""
+    """A fake Node process, scripted by the test."""
 
     def __init__(
         self, protocol: Any, pid: int, env: dict[str, str], channel: socket.socket
@@ -63,7 +63,7 @@ class Node:
         self.act("listening", **server)
 
     def hear(self) -> list[dict[str, Any]]:
-        """Read what came; return the messages about connections."""
+        """Read all pending messages; return the connection hand-offs among them."""
         while readable([self.channel]):
             data, descriptors, _, _ = socket.recv_fds(self.channel, 65536, 16)
             if not data:
@@ -74,7 +74,7 @@ class Node:
         return [one for one in messages if one.get("act") == "newconn"]
 
     def exit(self, code: int | None = 0, signal: int | None = None) -> None:
-        """The process ends, as the reactor tells it."""
+        """Report the process's exit, as the reactor would."""
         self.channel.close()
         ended = ProcessTerminated(code, signal) if code or signal else ProcessDone(0)
         self.protocol.processExited(Failure(ended))
@@ -82,7 +82,7 @@ class Node:
 
 
 class Machine:
-    """Stands for the reactor."""
+    """A fake reactor."""
 
     def __init__(self) -> None:
         self.readers: set[Any] = set()
@@ -95,7 +95,7 @@ class Machine:
         self.removeWriter = self.writers.discard
 
     def spawnProcess(self, protocol: Any, *args: Any, **options: Any) -> Any:
-        ipc = options["childFDs"].get(3)  # what ends by itself has none
+        ipc = options["childFDs"].get(3)  # one-off commands have no channel
         channel = socket.socket() if ipc is None else socket.socket(fileno=socket.dup(ipc))
         node = Node(protocol, FIRST_PID + len(self.nodes), options["env"], channel)
         self.nodes.append(node)
@@ -104,10 +104,10 @@ class Machine:
         return self
 
     def loseConnection(self) -> None:
-        """The pipes of a process are closed."""
+        """Do nothing: a fake process has no pipes to close."""
 
     def pump(self) -> None:
-        """Let everything that waits be written, and all that can be read be read."""
+        """Flush pending writes, then read all readable descriptors."""
         for writer in list(self.writers):
             writer.doWrite()
         for _ in range(20):
@@ -121,7 +121,7 @@ class Machine:
 
 
 class Remarks:
-    """A log in memory."""
+    """An in-memory app log."""
 
     def __init__(self) -> None:
         self.texts: list[str] = []
@@ -137,12 +137,12 @@ class Remarks:
 
 
 class MachineTestCase(SynchronousTestCase):
-    """A machine in memory, with a directory for an app."""
+    """An in-memory machine with an app directory."""
 
     def setUp(self) -> None:
         self.home = Path(tempfile.mkdtemp(prefix="ood-app-"))
         self.addCleanup(rmtree, self.home)
-        # beside the app: some watch its directory
+        # Outside the app directory, which some tests watch.
         run = Path(tempfile.mkdtemp(prefix="ood-run-"))
         self.addCleanup(rmtree, run)
         (self.home / "server.js").write_text("")
@@ -167,7 +167,7 @@ class MachineTestCase(SynchronousTestCase):
 
 
 class ContainerTestCase(MachineTestCase):
-    """One app on a machine in memory."""
+    """One app on an in-memory machine."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -175,7 +175,7 @@ class ContainerTestCase(MachineTestCase):
             cwd=str(self.home), port=3000, script="server.js", handoff="cluster", running=True
         )
         document = Document(apps={"app": self.app})
-        self.dependencies: list[str] = []  # those that aren't online
+        self.dependencies: list[str] = []  # those not online yet
         hosts = HostsByApp(document).of("app")
         self.node_app = NodeApp(
             self.context, "app", self.app, hosts, dependencies=self.dependencies.copy
@@ -186,7 +186,7 @@ class ContainerTestCase(MachineTestCase):
         self.addCleanup(self.end)
 
     def end(self) -> None:
-        """Stop the app; nothing may be left of it."""
+        """Stop the app and check that nothing leaked."""
         self.converge(running=False)
         for node in self.machine.nodes:
             if node.channel.fileno() >= 0:
@@ -206,7 +206,7 @@ class ContainerTestCase(MachineTestCase):
         self.node_app.converge(document, HostsByApp(document).of("app"))
 
     def start(self, count: int = 1) -> list[Node]:
-        """Start the app; all its workers listen."""
+        """Start the app and make all its workers listen."""
         self.converge(instances=count)
         nodes = self.machine.nodes[-count:]
         for node in nodes:
@@ -215,7 +215,7 @@ class ContainerTestCase(MachineTestCase):
         return nodes
 
     def available(self) -> Deferred[None]:
-        """Return what a request waits for that comes to an edge now."""
+        """Return the Deferred that a request arriving at an edge now would wait on."""
         if self.edge is None:
             machine: Any = self.machine
             pool = self.container.pool

@@ -1,4 +1,4 @@
-"""What the tests of the process monitor share: a small edge, a client, a monitor to drive."""
+"""Shared fixtures for process monitor tests: a minimal edge, a client and a test case."""
 
 from __future__ import annotations
 
@@ -33,20 +33,18 @@ from tests.support.pooledge import PoolEdge
 from tests.support.ports import free_port
 
 CLIENT_SECONDS = 60.0
-"""How long a client waits for an answer: a connection that is lost must not look like a hang."""
+"""Client timeout, so that a lost connection fails the test instead of hanging it."""
 PATIENCE_SECONDS = 60.0
-"""How long something may take on a machine that is slow and busy with other things."""
+"""Generous timeout for slow, busy machines."""
 
 
 def node_runtimes() -> list[NodeRuntime]:
-    """Return the system's Node, then those of other versions that OOD_TEST_NODES names."""
+    """Return the system's Node, followed by the versions listed in OOD_TEST_NODES."""
     return [NodeRuntime(path) for path in every_node()]
 
 
 class Edge:
-    """The least that the proxy does: every connection, new or returned, is handed off, or else
-    passed on.
-    """
+    """A minimal proxy that hands off every new or returned connection, or else pipes it."""
 
     def __init__(self, monitor: ProcessMonitor, app: str) -> None:
         clock = MonotonicClock(reactor)
@@ -97,7 +95,7 @@ class Edge:
 
     @property
     def unacknowledged(self) -> list[int]:
-        """How many connections each worker has not taken that gets some."""
+        """The number of unacknowledged hand-offs for each worker that has a channel."""
         return [len(one.channel.pending) for one in self.backends.all if one.channel]
 
     def refused(self, app: str, sock: socket.socket) -> None:
@@ -126,7 +124,7 @@ class Edge:
 
 
 def pass_on(source: socket.socket, target: socket.socket) -> None:
-    """Pass on everything until one of both is closed."""
+    """Copy data from ``source`` to ``target`` until either is closed."""
     with suppress(OSError):
         for sock in (source, target):
             sock.settimeout(CLIENT_SECONDS)
@@ -138,7 +136,7 @@ def pass_on(source: socket.socket, target: socket.socket) -> None:
 
 
 class Client:
-    """A client with one keep-alive connection; blocking, so for threads."""
+    """A blocking client with one keep-alive connection. Use it from a thread."""
 
     def __init__(self, port: int, host: str = "app.localhost") -> None:
         self._host = host
@@ -176,7 +174,7 @@ class Client:
 
 
 def get(port: int, path: str = "/") -> str:
-    """Ask once on a connection of its own."""
+    """Make one request on a new connection."""
     client = Client(port)
     try:
         return client.get(path)
@@ -185,14 +183,14 @@ def get(port: int, path: str = "/") -> str:
 
 
 async def wait(seconds: float) -> None:
-    """Let the reactor turn."""
+    """Sleep without blocking the reactor."""
     done: Deferred[None] = Deferred()
     reactor.callLater(seconds, done.callback, None)
     await done
 
 
 async def until(true: Callable[[], Any], seconds: float = PATIENCE_SECONDS) -> None:
-    """Wait until ``true()`` holds; the tests' own patience ends it otherwise."""
+    """Wait until ``true()`` holds; fail after ``seconds``."""
     clock = MonotonicClock(reactor)
     deadline = clock.seconds() + seconds
     while not true():
@@ -202,7 +200,7 @@ async def until(true: Callable[[], Any], seconds: float = PATIENCE_SECONDS) -> N
 
 
 def in_thread(function: Callable[..., Any], *args: Any) -> Deferred[Any]:
-    """Call a blocking function while the reactor turns."""
+    """Call a blocking function without blocking the reactor."""
     return deferToThread(function, *args)
 
 
@@ -218,7 +216,7 @@ http.createServer((request, response) => {
 
 
 class MonitorTestCase(unittest.TestCase):
-    """Runs real workers below a directory that any user may enter."""
+    """Runs real workers in a directory that any user can enter."""
 
     timeout = 240
     runtime: NodeRuntime | None = None
@@ -232,7 +230,7 @@ class MonitorTestCase(unittest.TestCase):
         self.clock = MonotonicClock(reactor)
         self.logs = Logs(self.home / "logs", self.clock, deferToThread)
         self.context = make_context(self.clock, self.home / "run", self.logs, self.runtime)
-        # The kernel's own count is of the whole machine, where another test runs out of memory.
+        # The kernel's OOM count is machine-wide, and another test runs out of memory.
         self.context.oom = OomKills(self.home / "nowhere")
         self.monitor = make_monitor(self.context)
         self.edge = Edge(self.monitor, "app")
@@ -261,18 +259,17 @@ class MonitorTestCase(unittest.TestCase):
         return path
 
     def converge(self, **changes: Any) -> None:
-        """Change the app's settings and let the monitor follow."""
+        """Change the app's settings and converge the monitor."""
         self.app = msgspec.structs.replace(self.app, **changes)
         settings = Settings(http_port=self.edge.port)
         self.monitor.converge(Document(settings=settings, apps={"app": self.app}))
 
     @property
     def node_app(self) -> NodeApp:
-        """The app."""
         return self.monitor.apps["app"]
 
     async def run_app(self, **changes: Any) -> None:
-        """The same, and wait until it is so."""
+        """Change the app's settings and wait until the app has settled."""
         self.converge(**changes)
         await self.node_app.settled()
 
@@ -281,13 +278,13 @@ class MonitorTestCase(unittest.TestCase):
         return "\n".join(self.logs.last("app", 200))
 
     def pids(self) -> list[int]:
-        """Return the root processes that are online."""
+        """Return the root pids of the online workers."""
         workers = self.node_app.status().workers
         return [worker.pid for worker in workers if worker.pid and worker.state == "online"]
 
 
 def alive(pid: int) -> bool:
-    """Tell whether a process runs (a zombie does not)."""
+    """Return whether a process is running. A zombie is not."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
     except OSError:

@@ -1,4 +1,4 @@
-"""An app's workers: started, replaced, restarted, stopped; on a machine in memory."""
+"""Starting, replacing, restarting and stopping an app's workers, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -17,8 +17,6 @@ from tests.procmon.machine import ContainerTestCase, Node
 
 
 class LifeTests(ContainerTestCase):
-    """From start to stop."""
-
     def test_start(self) -> None:
         """An app is settled when every worker listens, not before."""
         self.converge(instances=2)
@@ -35,7 +33,7 @@ class LifeTests(ContainerTestCase):
         self.assertEqual(instances, ["0", "1"])
 
     def test_wait_ready(self) -> None:
-        """With waitReady a worker that listens waits for its own word."""
+        """With waitReady, a listening worker isn't online until it sends "ready"."""
         self.converge(wait_ready=True)
         (node,) = self.machine.nodes
         node.listen()
@@ -46,7 +44,7 @@ class LifeTests(ContainerTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_stop(self) -> None:
-        """A stop asks the workers to disconnect, and fires when they are gone."""
+        """A stop asks the workers to disconnect and settles once they have exited."""
         (node,) = self.start()
         self.converge(running=False)
         settled = self.container.settled()
@@ -73,7 +71,7 @@ class LifeTests(ContainerTestCase):
         self.assertIn("exited with status 3", self.failureResultOf(settled).value.message)
 
     def test_late(self) -> None:
-        """Who does not listen in time is ended, and started again after a pause."""
+        """A worker that doesn't listen in time is stopped, and restarted after a delay."""
         self.converge(listen_timeout=5000)
         settled = self.container.settled()
         self.clock.advance(5)
@@ -84,7 +82,7 @@ class LifeTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_scale(self) -> None:
-        """Fewer workers: the newest drain, the others are not touched."""
+        """Scaling down drains the newest workers and leaves the others alone."""
         nodes = self.start(3)
         self.converge(instances=1)
         self.assertEqual(self.states(), ["online"])
@@ -96,7 +94,7 @@ class LifeTests(ContainerTestCase):
         self.assertEqual(asked, [False, True, True])
 
     def test_depends_on(self) -> None:
-        """The first worker waits for the apps that this one needs; its successors don't."""
+        """The first worker waits for the app's dependencies; its replacements don't."""
         self.dependencies.append("api")
         self.converge()
         self.clock.advance(10)
@@ -114,7 +112,7 @@ class LifeTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_depends_in_vain(self) -> None:
-        """It does not wait for ever, and can be stopped meanwhile."""
+        """The wait for dependencies times out, and stopping the app cancels it."""
         self.dependencies.append("api")
         self.converge()
         self.converge(running=False)
@@ -125,7 +123,7 @@ class LifeTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 1)
 
     def test_changed_settings(self) -> None:
-        """Settings that workers run with make them stale; others don't."""
+        """Only changes to settings that workers run with make them stale."""
         self.start()
         (worker,) = self.container.launcher.workers
         self.converge(domains=("a.example",), kill_timeout=5)
@@ -136,10 +134,8 @@ class LifeTests(ContainerTestCase):
 
 
 class DeathTests(ContainerTestCase):
-    """When workers die."""
-
     def test_replaced_at_once(self) -> None:
-        """A worker that ran long is replaced within the same turn, and its number is kept."""
+        """A long-running worker that dies is replaced at once, with the same number."""
         first, _ = self.start(2)
         self.clock.advance(60)
         first.exit(None, 9)
@@ -149,7 +145,7 @@ class DeathTests(ContainerTestCase):
         self.assertIn("was killed by SIGKILL after 1 min", self.logs.texts[-1])
 
     def test_dies_at_boot(self) -> None:
-        """The start fails at once with the reason and the last lines; it is tried on."""
+        """A crash at boot fails the start at once with the reason and last lines; retries go on."""
         self.converge()
         settled = self.container.settled()
         (node,) = self.machine.nodes
@@ -166,7 +162,7 @@ class DeathTests(ContainerTestCase):
         self.successResultOf(self.container.settled())
 
     def test_errored(self) -> None:
-        """After maxRestarts it is errored, and tried at the longest pause for ever."""
+        """After maxRestarts the worker is errored, and retried forever at the maximum delay."""
         self.converge(max_restarts=3)
         for _ in range(3):
             self.machine.nodes[-1].exit(1)
@@ -181,7 +177,7 @@ class DeathTests(ContainerTestCase):
             self.assertEqual(self.states(), ["errored"])
 
     def test_waiting_in_vain(self) -> None:
-        """Requests wait while an app starts, but not for one that fails again and again."""
+        """Requests wait for a starting app, but not for one that keeps failing to start."""
         self.converge(user="nobody-has-this-name")
         waiting = self.available()
         self.assertNoResult(waiting)
@@ -199,7 +195,7 @@ class DeathTests(ContainerTestCase):
         self.successResultOf(waiting)
 
     def test_waiting_for_one_that_answers(self) -> None:
-        """They do wait for an app that answers each time before it dies."""
+        """Requests do wait for an app that comes online each time before it crashes."""
         self.converge()
         for _ in range(FAILED_STARTS + 1):
             self.machine.nodes[-1].listen()
@@ -213,7 +209,7 @@ class DeathTests(ContainerTestCase):
         self.successResultOf(waiting)
 
     def test_long_pauses(self) -> None:
-        """Nor do they wait when the next start is far off, or there is none."""
+        """Requests don't wait when the next start is far off or will never happen."""
         (node,) = self.start()
         self.converge(restart_delay=60_000)
         self.clock.advance(60)
@@ -227,7 +223,7 @@ class DeathTests(ContainerTestCase):
         self.assertEqual(refused.retry_seconds, 0)
 
     def test_reason(self) -> None:
-        """How the last one died is said until somebody answers, also while the next one boots."""
+        """The last exit reason is shown until a worker is online, even while the next one boots."""
         self.converge()
         self.machine.nodes[-1].exit(3)
         said = []
@@ -244,7 +240,7 @@ class DeathTests(ContainerTestCase):
         self.assertEqual((worker.state, worker.reason), ("online", ""))
 
     def test_restart_delay(self) -> None:
-        """With restartDelay even one that ran long is replaced only after that pause."""
+        """With restartDelay, even a long-running worker is replaced only after the delay."""
         (node,) = self.start()
         self.converge(restart_delay=3000)
         self.clock.advance(60)
@@ -265,7 +261,7 @@ class DeathTests(ContainerTestCase):
         self.failureResultOf(self.container.settled(), WorkerError)
 
     def test_retry(self) -> None:
-        """Who asks for a start does not hear of the last failure, but of a new try."""
+        """An explicit start reports the result of a new attempt, not the previous failure."""
         self.converge()
         self.machine.nodes[-1].exit(3)
         self.assertEqual(self.states(), ["waiting-restart"])
@@ -297,7 +293,7 @@ class DeathTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 3)
 
     def test_retry_left_stopped(self) -> None:
-        """A worker that was left stopped is started again, too; a bad one fails anew."""
+        """An explicit start retries a worker left stopped, and reports its new failure."""
         (node,) = self.start()
         self.converge(autorestart=False)
         node.exit(0)
@@ -308,7 +304,7 @@ class DeathTests(ContainerTestCase):
         self.assertIn("status 4", str(error))
 
     def test_stop_while_waiting(self) -> None:
-        """A stop ends the waiting for the next try."""
+        """Stopping the app cancels the pending restart."""
         self.converge()
         self.machine.nodes[-1].exit(1)
         self.converge(running=False)
@@ -316,7 +312,7 @@ class DeathTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 1)
 
     def test_cwd_missing(self) -> None:
-        """What can't even be started fails the same way, and says what to do."""
+        """A missing cwd fails the start with an error that says what to do."""
         self.converge(cwd="/nowhere")
         error = self.failureResultOf(self.container.settled(), WorkerError).value
         self.assertIn("/nowhere: No such file or directory", str(error))
@@ -324,10 +320,10 @@ class DeathTests(ContainerTestCase):
 
 
 class WaitingTests(ContainerTestCase):
-    """Those who wait for a worker."""
+    """Requests that wait for a worker."""
 
     def test_available(self) -> None:
-        """A request waits until a worker answers."""
+        """A request waits until a worker is online."""
         self.converge()
         available = self.available()
         self.assertNoResult(available)
@@ -336,7 +332,7 @@ class WaitingTests(ContainerTestCase):
         self.successResultOf(available)
 
     def test_patience(self) -> None:
-        """It does not wait for ever, and may leave earlier."""
+        """A waiting request times out, and can be cancelled before that."""
         self.converge()
         late, gone = (
             self.available(),
@@ -348,16 +344,16 @@ class WaitingTests(ContainerTestCase):
         self.failureResultOf(late, UnavailableError)
 
     def test_stopped(self) -> None:
-        """Nobody waits for an app that is stopped."""
+        """Requests don't wait for a stopped app."""
         self.converge(running=False)
         self.failureResultOf(self.available(), UnavailableError)
 
 
 class RefusalTests(ContainerTestCase):
-    """Connections that the service gives to workers on Node's channel."""
+    """Connections that the service hands to workers over Node's cluster channel."""
 
     def give(self) -> socket.socket:
-        """Give one of them a connection."""
+        """Hand a connection to the workers; return the client's end."""
         ours, theirs = socket.socketpair()
         self.addCleanup(ours.close)
         self.assertTrue(self.container.pool.sockets[0].give(theirs))
@@ -365,7 +361,7 @@ class RefusalTests(ContainerTestCase):
         return ours
 
     def refuse(self, node: Node) -> int:
-        """Refuse what a process has got; return how many connections that was."""
+        """Refuse all connections handed to ``node``; return their number."""
         messages = node.hear()
         for message in messages:
             node.say({"cmd": "NODE_CLUSTER", "ack": message["seq"], "accepted": False})
@@ -374,7 +370,7 @@ class RefusalTests(ContainerTestCase):
         return len(messages)
 
     def test_refusal(self) -> None:
-        """One that a worker refuses goes to another; if all do, it is closed."""
+        """A refused connection goes to another worker, and is closed if all keep refusing it."""
         first, second = self.start(2)
         self.give()
         for node in (first, second, first, second, first, second):
@@ -382,7 +378,7 @@ class RefusalTests(ContainerTestCase):
         self.assertEqual(self.sent.fileno(), -1)
 
     def test_death(self) -> None:
-        """One that a worker had not taken when it died is closed."""
+        """A connection is closed if its worker dies before acknowledging it."""
         first, second = self.start(2)
         self.give()
         first.exit(None, 9)

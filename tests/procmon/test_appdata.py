@@ -1,4 +1,4 @@
-"""An app's data over its releases, on real files; its user, by real commands."""
+"""App data across releases, and app users, tested with real files and commands."""
 
 from __future__ import annotations
 
@@ -49,15 +49,14 @@ class AppDataCase(TestCase):
 
 
 class DataTests(AppDataCase):
-    """What is in the data directory, and where releases find it."""
+    """The data directory and the releases' links into it."""
 
     def test_interface(self) -> None:
-        """The contract is kept."""
         verifyObject(IAppData, self.keeper)
 
     @run
     async def test_moves_along(self) -> None:
-        """What the first release wrote is where the second looks for it; both write to it."""
+        """The second release sees the first one's files, and both can write there."""
         first = self.release(self.app, "server.js", "db.json", "public/logo.png")
         await self.keeper.share("shop", self.app, None, ())
         (first / "uploads").mkdir()
@@ -77,7 +76,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_beside_its_directory(self) -> None:
-        """What one of several packages writes outside of its own directory is kept, too."""
+        """Files that a monorepo package writes outside its own directory are kept too."""
         app = msgspec.structs.replace(self.app, directory="src")
         first = self.release(app, "package.json", "src/server.js", "var/.gitignore")
         await self.keeper.share("shop", app, None, ())
@@ -95,7 +94,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_alone_beside_its_directory(self) -> None:
-        """The same where the release had nothing there."""
+        """A file outside the package's directory is kept even if the release shipped none there."""
         app = msgspec.structs.replace(self.app, directory="src")
         first = self.release(app, "src/server.js")
         await self.keeper.share("shop", app, None, ())
@@ -107,7 +106,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_first_is_missing(self) -> None:
-        """A machine that never had the release before has nothing to take from it."""
+        """Sharing works on a machine that never had the previous release."""
         second = self.release(self.next, "server.js")
         self.assertEqual((await self.keeper.written("shop", self.app)).shared, ())
         wanted = msgspec.structs.replace(self.next, shared=("uploads",))
@@ -116,7 +115,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_replaced_by_the_app(self) -> None:
-        """A file that the app writes by renaming takes the link's place; nothing is lost."""
+        """A shared file is not lost when the app renames a new file over its link."""
         first = self.release(self.app, "db.json")
         shared = msgspec.structs.replace(self.app, shared=("db.json",))
         await self.keeper.share("shop", shared, None, ())
@@ -130,7 +129,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_open_database(self) -> None:
-        """A data base that is open stays whole: both releases see what either writes."""
+        """An open database stays intact, and both releases see each other's writes."""
         first = self.release(self.app, "server.js")
         await self.keeper.share("shop", self.app, None, ())
         old = sqlite3.connect(first / "site.db", isolation_level=None)
@@ -152,7 +151,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_not_there_yet(self) -> None:
-        """A shared directory is made; a file is made by the app, through its link."""
+        """A missing shared directory is created; a missing file is left to the app."""
         first = self.release(self.app, "server.js")
         shared = ("uploads", "data.db", "var/spool.d/")
         await self.keeper.share("shop", msgspec.structs.replace(self.app, shared=shared), None, ())
@@ -163,7 +162,7 @@ class DataTests(AppDataCase):
 
     @run
     async def test_links_lead_nowhere(self) -> None:
-        """An app that puts a link on the way can't have ood change files elsewhere."""
+        """A symlink in a shared path can't make ood change files outside the app."""
         outside = self.apps.parent / "outside"
         outside.mkdir()
         (outside / "secret").write_text("s")
@@ -178,11 +177,11 @@ class DataTests(AppDataCase):
 
 @skipUnless(os.geteuid() == 0, "only root can create users")
 class UserTests(AppDataCase):
-    """Users of the machine."""
+    """System users for apps."""
 
     @run
     async def test_made_and_removed(self) -> None:
-        """The user can't log in, owns the data, is found again, and goes when it should."""
+        """The app's user can't log in, owns the data, is reused, and goes with its app."""
         app = f"t{os.getpid()}.example"
         user = await self.keeper.make_user(app)
         self.addCleanup(lambda: self.keeper.remove_user(app, user))
@@ -195,7 +194,7 @@ class UserTests(AppDataCase):
 
         other = await self.keeper.make_user(f"t{os.getpid()}.test")
         self.assertEqual(other, f"ood-t{os.getpid()}-test")
-        await self.keeper.remove_user(app, other)  # not this app's
+        await self.keeper.remove_user(app, other)  # belongs to another app
         self.assertTrue(pwd.getpwnam(other))
         left = subprocess.Popen(["sleep", "999"], user=other, env={})
         self.addCleanup(left.kill)
@@ -208,7 +207,7 @@ class UserTests(AppDataCase):
 
     @run
     async def test_restored(self) -> None:
-        """On a machine without the user, a backup's app gets it again, with all its files."""
+        """A restored app gets its missing user recreated and its files chowned."""
         name, user = f"r{os.getpid()}", f"ood-r{os.getpid()}"
         app = msgspec.structs.replace(self.app, user=user)
         self.addCleanup(lambda: self.keeper.remove_user(name, user))
@@ -226,7 +225,7 @@ class UserTests(AppDataCase):
 
     @run
     async def test_another_user(self) -> None:
-        """While workers of the old user run, its group reads what the new user owns."""
+        """During a change of user, the new user owns the files and the old one's group is kept."""
         app = msgspec.structs.replace(self.app, user="nobody")
         release, nobody = self.release(app, "server.js"), pwd.getpwnam("nobody")
         for path in (release, release / "server.js"):
@@ -248,7 +247,7 @@ class UserTests(AppDataCase):
 
     @run
     async def test_refused(self) -> None:
-        """What the command says reaches the person, with a way out."""
+        """A failure to create the user is reported with a hint to use --user."""
         keeper = AppData(reactor, MonotonicClock(reactor), Path("/no:colon"), maybeDeferred)
         with self.assertRaises(WorkerError) as caught:
             await keeper.make_user(f"u{os.getpid()}.example")

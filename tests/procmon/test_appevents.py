@@ -1,4 +1,4 @@
-"""What happens to workers becomes events; on a machine in memory."""
+"""Events published for workers, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.procmon.test_rolling import RollTestCase
 
 
 class TellingTests(RollTestCase):
-    """Each thing that happens is told once."""
+    """Each occurrence is published once."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -23,7 +23,7 @@ class TellingTests(RollTestCase):
         return [tuple(event.data[key] for key in keys) for event in events]
 
     def test_life(self) -> None:
-        """A worker's states, in their order, with its process id."""
+        """A worker's state changes are published in order, with its pid."""
         (node,) = self.start()
         self.converge(running=False)
         node.exit()
@@ -34,7 +34,7 @@ class TellingTests(RollTestCase):
         self.assertEqual(self.data("death"), [])
 
     def test_death(self) -> None:
-        """A death tells how, and after how long."""
+        """A death event has the exit status or signal, and the uptime."""
         (node,) = self.start()
         self.clock.advance(2.5)
         node.exit(None, 9)
@@ -45,7 +45,7 @@ class TellingTests(RollTestCase):
         self.assertEqual(self.data("death", "code", "signal")[-1], (3, None))
 
     def test_errored_and_recovered(self) -> None:
-        """Both are told once, however many workers there are."""
+        """ "errored" and "recovered" are published once per app, not per worker."""
         self.converge(instances=2, max_restarts=2)
         for _ in range(3):
             for node in self.machine.nodes[-2:]:
@@ -61,7 +61,7 @@ class TellingTests(RollTestCase):
         self.assertIn((None, "errored"), self.data("worker", "pid", "state"))
 
     def test_stopped_is_not_recovered(self) -> None:
-        """An errored app that is stopped does not answer again."""
+        """Stopping an errored app doesn't publish "recovered"."""
         self.converge(max_restarts=1)
         self.machine.nodes[-1].exit(1)
         self.converge(running=False)
@@ -69,7 +69,7 @@ class TellingTests(RollTestCase):
         self.assertEqual((len(self.data("errored")), self.data("recovered")), (1, []))
 
     def test_restart(self) -> None:
-        """A restart begins, goes on, and ends or fails."""
+        """A restart publishes "begun", "progress", and then "ended" or "failed"."""
         old = self.start(2)
         done = self.node_app.roll()
         for number in range(2):

@@ -1,4 +1,4 @@
-"""Archives as people make and name them: each with what comes of it, or why it is refused."""
+"""Unpacking real-world archives, and refusing bad ones with a reason."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.procmon.test_releases import ReleasesCase, run
 SAMPLES = Path(__file__).parents[1] / "samples/archives"
 SITE = {"bin/run.sh": True, "package.json": False, "public/Grüße aus Köln.txt": False,
         "server.js": False}  # fmt: skip
-"""The files of most samples, and whether each is a program."""
+"""The files in most samples, and whether each is executable."""
 PAGE = {"index.html": False}
 OTHERS = {
     "latin1-name.tar.gz": {"Grüße.txt": False, "package.json": False, "server.js": False},
@@ -49,7 +49,7 @@ NO_ARCHIVES = (
 def tar(
     *members: tuple[str, bytes, str], compress: bool = False, modified: int = 1_700_000_000
 ) -> bytes:
-    """Return an archive of members: name, type, and content or where it leads."""
+    """Return a tar archive of ``members``: (name, type, content or link target)."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w:gz" if compress else "w") as file:
         for name, kind, text in members:
@@ -89,14 +89,14 @@ DANGEROUS = (
 
 
 class ArchiveCase(TestCase):
-    """A directory that is filled."""
+    """Unpacks archives into a temporary directory."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-"))
         self.addCleanup(shutil.rmtree, self.directory)
 
     def unpack(self, data: bytes, keep: str = "") -> Path:
-        """Return the directory into which ``data`` was unpacked."""
+        """Unpack ``data`` into a new directory and return it."""
         root = Path(tempfile.mkdtemp(dir=self.directory))
         path = self.directory / "archive"
         path.write_bytes(data)
@@ -111,26 +111,24 @@ class ArchiveCase(TestCase):
 
 
 def found(root: Path) -> dict[str, bool]:
-    """Return every file, and whether it is a program."""
+    """Map every file under ``root`` to whether it is executable."""
     files = (path for path in root.rglob("*") if path.is_file())
     return {str(one.relative_to(root)): bool(one.stat().st_mode & stat.S_IXUSR) for one in files}
 
 
 class SampleTests(ArchiveCase):
-    """What people bring."""
-
     def test_samples(self) -> None:
-        """The same site, whatever packed, compressed, wrapped or named it."""
+        """Samples unpack to the same site regardless of tool, compression, wrapper or name."""
         for path in sorted(SAMPLES.iterdir()):
             with self.subTest(path.name):
                 self.assertEqual(found(self.unpack(path.read_bytes())), OTHERS.get(path.name, SITE))
 
     def test_compressed_twice(self) -> None:
-        """A server that compresses what is compressed does no harm."""
+        """An archive that the server compressed a second time is unpacked."""
         self.assertEqual(found(self.unpack(gzip.compress(tar(page(), compress=True)))), PAGE)
 
     def test_archive_within(self) -> None:
-        """What a workflow of GitHub's made is an archive within a zip; a PDF there is a file."""
+        """An archive inside a zip (a GitHub workflow artifact) is unpacked; a PDF stays a file."""
         for name, content, wanted in (
             ("site-1.0.0.tgz", tar(page(), compress=True), PAGE),
             ("menu.pdf", b"%PDF-1.7", {"menu.pdf": False}),
@@ -141,13 +139,13 @@ class SampleTests(ArchiveCase):
             self.assertEqual(found(self.unpack(outer.getvalue())), wanted)
 
     def test_no_archives(self) -> None:
-        """What is none is called what it is."""
+        """The error for a non-archive says what the file is instead."""
         for data, words in NO_ARCHIVES:
             with self.subTest(words):
                 self.assertIsInstance(self.refused(data, words), NoArchiveError)
 
     def test_cut_off(self) -> None:
-        """A download that broke off is not deployed as far as it came."""
+        """A truncated download is refused, not partly deployed."""
         for name in ("github.tar.gz", "y.txz", "y.tbz", "flat.zip"):
             data = (SAMPLES / name).read_bytes()
             with self.subTest(name):
@@ -155,10 +153,10 @@ class SampleTests(ArchiveCase):
 
 
 class NameTests(ArchiveCase):
-    """Names in zip archives."""
+    """File name encodings."""
 
     def zipped(self, raw: bytes, system: int) -> bytes:
-        """Return an archive with one name as bytes of an old code page."""
+        """Return a zip archive with one file whose name is the bytes ``raw``."""
         buffer = io.BytesIO()
         info = zipfile.ZipInfo("x" * len(raw))
         info.create_system, info.external_attr = system, 0x20
@@ -167,7 +165,7 @@ class NameTests(ArchiveCase):
         return buffer.getvalue().replace(b"x" * len(raw), raw)
 
     def test_code_pages(self) -> None:
-        """Windows writes names as DOS did, old Unix tools as Latin-1, new ones as UTF-8."""
+        """Names are decoded from DOS code pages (Windows), Latin-1 (old Unix tools) and UTF-8."""
         for raw, system in (
             ("Grüße.sh".encode("cp850"), 0),
             ("Grüße.sh".encode("latin-1"), 3),
@@ -177,7 +175,7 @@ class NameTests(ArchiveCase):
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
     def test_as_user(self) -> None:
-        """The app's user needs none of Python's files that only ood's user can read."""
+        """Unpacking as the app's user needs no Python files that only ood's user can read."""
         archive, root = self.directory / "site.zip", self.directory / "site"
         with zipfile.ZipFile(archive, "w") as file:
             file.writestr("index.html", "page")
@@ -191,27 +189,27 @@ class NameTests(ArchiveCase):
         self.assertEqual((root / "index.html").stat().st_uid, 65534)
 
     def test_unknown(self) -> None:
-        """A name that nobody can tell is not guessed."""
+        """A name in an unrecognized encoding is refused, not guessed."""
         self.refused(self.zipped("Привет.txt".encode("cp866"), 0), "the encoding of the name")
 
     def test_taken_apart(self) -> None:
-        """A Mac's ü is found by everybody who asks for ü."""
+        """Decomposed names from macOS are normalized to NFC."""
         root = self.unpack(tar(page("a/u\u0308.html")))
         self.assertEqual(os.listdir(root), ["\u00fc.html"])
 
 
 class TreeTests(ArchiveCase):
-    """What is written, and where."""
+    """The unpacked file tree."""
 
     def test_dangerous(self) -> None:
-        """Nothing leads out of the release."""
+        """Members that escape the release, special files and conflicting entries are refused."""
         for members, words in DANGEROUS:
             with self.subTest(words):
                 self.refused(tar(*members), words)
         self.assertEqual(set(os.listdir("/etc")) & {"x"}, set())
 
     def test_links(self) -> None:
-        """Links within it stay, as node_modules/.bin has them."""
+        """Links within the archive are kept, such as those in node_modules/.bin."""
         root = self.unpack(
             tar(
                 page("a/m/x/run.js"),
@@ -224,23 +222,23 @@ class TreeTests(ArchiveCase):
         self.assertEqual((root / "same").read_text(), "page")
 
     def test_absolute(self) -> None:
-        """An absolute name is one below the release, as for tar."""
+        """Absolute names are taken as relative to the release, as tar does."""
         self.assertEqual(found(self.unpack(tar(page("/srv/site/index.html")))), PAGE)
 
     def test_kept(self) -> None:
-        """What holds the path that the caller wants is no wrapper."""
+        """A directory that is part of the requested path is not stripped as a wrapper."""
         root = self.unpack(tar(page("repository/apps/web/index.html")), "apps/web")
         self.assertEqual(os.listdir(root), ["apps"])
 
     def test_times(self) -> None:
-        """Browsers compare times; those that all archives share say nothing."""
+        """Modification times are kept for browser caches, unless they are a fixed placeholder."""
         (path,) = self.unpack(tar(page())).iterdir()
         self.assertEqual(path.stat().st_mtime, 1_700_000_000)
         (path,) = self.unpack(tar(page(), modified=499_162_500)).iterdir()
         self.assertGreater(path.stat().st_mtime, 1_700_000_000)
 
     def test_bounds(self) -> None:
-        """A bomb ends at the limit."""
+        """An archive bomb is stopped by the limits on files, size and free disk space."""
         data = tar(page(), page("a/b"), page("a/c"))
         for name, most, words in (
             ("ENTRIES_MAX", 2, "more than 2 files"),
@@ -252,10 +250,9 @@ class TreeTests(ArchiveCase):
 
 
 class Forge(BaseHTTPRequestHandler):
-    """Answers with an archive, with a redirect to another name of itself, or with a page."""
+    """Serves archives, redirects to itself, or a web page."""
 
     def do_GET(self) -> None:
-        """Answer."""
         where = {"/same.tgz": "/site.tgz", "/inside.tgz": f"https://127.0.0.1:{self.port}/site.tgz",
                  "/plain.tgz": f"http://localhost:{self.port}/site.tgz"}.get(self.path)  # fmt: skip
         archives = {"/site.tgz": "github.tar.gz", "/download?id=5": "flat.zip"}
@@ -281,7 +278,7 @@ class Forge(BaseHTTPRequestHandler):
 
 
 class DownloadTests(ReleasesCase):
-    """Archives by their address: fetched as the app's user, by the program itself."""
+    """Archives from a URL, which the unpack program downloads as the app's user."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -304,14 +301,14 @@ class DownloadTests(ReleasesCase):
 
     @run
     async def test_fetched(self) -> None:
-        """The archive is unpacked, whatever its address looks like."""
+        """The archive is unpacked whatever its URL looks like."""
         for path in ("site.tgz", "same.tgz", "download?id=5"):
             release = await self.made(source=f"{self.url}/{path}")
             self.assertLessEqual(SITE.items(), found(release).items())
 
     @run
     async def test_refused(self) -> None:
-        """No redirect leads inside or off TLS; what is no archive is said to be none."""
+        """Redirects to a private address or plain HTTP, errors and non-archives are refused."""
         for path, words in (
             ("inside.tgz", "it redirects to 127.0.0.1, whose address 127.0.0.1 is in a private"),
             ("plain.tgz", "it redirects to localhost without encryption"),

@@ -1,4 +1,4 @@
-"""What is made of a death: its cause in plain words, its requests, what deaths have in common."""
+"""Crash diagnosis: the cause, the requests in flight, and patterns across crashes."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ def cause(**facts: object) -> Cause:
 
 
 class CauseTests(SynchronousTestCase):
-    """Exit status, signal and last words."""
+    """Causes derived from the exit status, the signal and the last output."""
 
     def test_unsupported_node(self) -> None:
-        """Native code that fails is built anew for another line of Node, if there is one."""
+        """After a native crash the advice is to rebuild, with another Node if possible."""
         site = SiteFacts(
             unavailable_node="engines.node: ^22.23.1 is not available", other_node="22"
         )
@@ -49,7 +49,7 @@ class CauseTests(SynchronousTestCase):
         self.assertIn("rebuild them: ood deploy shop", cause(signal="SIGSEGV").advice)
 
     def test_marked_as_error(self) -> None:
-        """What an app's logger calls an error is why it ended itself, whatever the logger."""
+        """A line logged at error level is taken as the reason for the exit, in any log format."""
         for line in (
             "[2026-12-23 19:32:19.878] [ERROR] paths - no base path",
             "2026-12-23T19:32:19Z error: no base path",
@@ -68,7 +68,7 @@ class CauseTests(SynchronousTestCase):
             self.assertIn("process.exit()", cause(code=1, err=(line,)).text, line)
 
     def test_tables(self) -> None:
-        """A database that is in disorder lacks no variables."""
+        """A database schema error is not blamed on unset variables."""
         site = SiteFacts(unset=("PORT_OF_SMTP",))
         for error in (
             "Error: CREATE INDEX a - SQLITE_ERROR: index a already exists",
@@ -79,7 +79,7 @@ class CauseTests(SynchronousTestCase):
             self.assertNotIn("PORT_OF_SMTP", found.advice)
 
     def test_unseen(self) -> None:
-        """An exception is told also where nobody saw the exit status."""
+        """An exception is reported even when the exit status is unknown."""
         reason = describe_exit(None, None)
         facts = ExitFacts(app="shop", cwd="/srv/shop", reason=reason)
         self.assertEqual(explain(facts).kind, "unseen")
@@ -93,13 +93,13 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(found.error, "TypeError: no price at /srv/shop/server.js:3:11")
 
     def test_the_guard_knows_better(self) -> None:
-        """What the guard has seen counts more than what was logged."""
+        """The exception that the guard reported takes precedence over stderr."""
         thrown = Thrown("Error", "really\nthis", "", "Error: really\n    at /srv/shop/a.js:1:2")
         found = cause(code=1, err=UNCAUGHT.splitlines(), thrown=thrown)
         self.assertEqual(found.error, "Error: really this at /srv/shop/a.js:1:2")
 
     def test_elsewhere(self) -> None:
-        """``serve`` takes any port if its own answers, as it does while ood listens there."""
+        """``serve`` picks another port when ood holds its own, so the advice is "handoff never"."""
         reason = "did not listen on a port within 30 s"
         log = (" INFO  Accepting connections at http://localhost:42649",)
         facts = ExitFacts("a", "/", reason, log=log)
@@ -108,7 +108,7 @@ class CauseTests(SynchronousTestCase):
         self.assertNotIn("handoff", explain(own).advice)
 
     def test_refused(self) -> None:
-        """A release that did not come up is gone: a restart would run the old one."""
+        """For a failed release the advice is to redeploy, since a restart would run the old one."""
         unset = ["DATABASE_URL is not set"]
         self.assertIn("VALUE && ood restart shop", cause(code=1, err=unset).advice)
         told = cause(code=1, err=unset, refused=True).advice
@@ -118,13 +118,13 @@ class CauseTests(SynchronousTestCase):
         self.assertNotIn("/srv/shop", cause(code=1, err=missing, refused=True).advice)
 
     def test_logged(self) -> None:
-        """An error that was only logged is not why a worker was killed, or ended well."""
+        """A logged error is not blamed when the worker was killed or exited with status 0."""
         self.assertEqual(cause(code=0, err=UNCAUGHT.splitlines()).error, "")
         killed = cause(signal="SIGTERM", err=UNCAUGHT.splitlines())
         self.assertEqual((killed.kind, killed.error), ("killed", ""))
 
     def test_codes(self) -> None:
-        """Errors that are known are explained, with what to do in this app."""
+        """Known error codes are explained, with advice specific to the app."""
         for message, code, kind, about in (
             ("listen EADDRINUSE: address already in use :::80", "", "address-in-use", ":::80"),
             ("listen EADDRNOTAVAIL: address not available 10.1.2.3", "", "no-address", "10.1.2.3"),
@@ -146,7 +146,7 @@ class CauseTests(SynchronousTestCase):
         self.assertIn("MongoDB: start it, or install it", cause(code=1, thrown=refused).advice)
 
     def test_database(self) -> None:
-        """What the database's own user has to type, with the names that the error has."""
+        """Advice for a database error has the command to run, with the names from the error."""
         for line, kind, command in (
             ('error: password authentication failed for user "wiki js"', "database-login",
              "createuser --pwprompt 'wiki js'"),
@@ -163,7 +163,7 @@ class CauseTests(SynchronousTestCase):
             self.assertIn(command, found.advice)
 
     def test_unreadable(self) -> None:
-        """Where Node can't read a file is told with the error; data that is broken is no code."""
+        """A syntax error is reported with its location, and distinguished from invalid JSON."""
         lines = ("/srv/shop/app.js:3", "res.send('ok') );", "", "SyntaxError: Unexpected token ')'")
         found = cause(code=1, err=lines)
         self.assertEqual(found.kind, "syntax")
@@ -172,14 +172,14 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(data.kind, "json")
 
     def test_news(self) -> None:
-        """An error's one line says what its cause adds to the exit status, if anything."""
+        """The detail is what the cause adds to the exit status, if anything."""
         missing = cause(code=1, err=["Error: Cannot find module 'moment'"])
         self.assertEqual(missing.detail, "a file or package that it loads is missing: moment")
         self.assertEqual(cause(code=1, err=["Error: no price"]).detail, "Error: no price")
         self.assertEqual((cause(code=1).detail, cause(signal="SIGKILL").detail), ("", ""))
 
     def test_signals(self) -> None:
-        """Signals are told apart: ood's own never come here."""
+        """Fatal signals map to distinct causes. Signals that ood sends never get here."""
         heap = "FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory"
         for signal, oom, err, kind in (
             ("SIGKILL", True, (), "oom-kill"),
@@ -192,13 +192,13 @@ class CauseTests(SynchronousTestCase):
             self.assertEqual(cause(signal=signal, oom_killed=oom, err=err).kind, kind, signal)
 
     def test_statuses(self) -> None:
-        """Statuses that mean something are explained, others are as they are."""
+        """Exit statuses with a known meaning are explained; others are reported as they are."""
         kinds = {code: cause(code=code).kind for code in (0, 13, 42, 127, 137)}
         expected = {0: "ended", 13: "unsettled", 42: "exit", 127: "no-command", 137: "killed"}
         self.assertEqual(kinds, expected)
 
     def test_logged_by_itself(self) -> None:
-        """Apps often log why they end in words of their own, and then end as if all were well."""
+        """A cause is found in the app's own log messages, even if it then exits with status 0."""
         site = SiteFacts(unset=("MONGO_URI", "SECRET"))
         refused = "No database: ConnectionError [SqlError]: connect ECONNREFUSED 127.0.0.1:3306"
         for code, line, kind, advice in (
@@ -214,7 +214,7 @@ class CauseTests(SynchronousTestCase):
             self.assertIn(advice, found.advice)
 
     def test_usage(self) -> None:
-        """A program that shows its help wants arguments, and no schedule."""
+        """A program that prints its usage is advised to get arguments, not a schedule."""
         for line in (
             "Usage: serve [options]",
             "USAGE",
@@ -238,7 +238,7 @@ class CauseTests(SynchronousTestCase):
             self.assertEqual(cause(code=0, log=[line]).kind, "ended", line)
 
     def test_by_ood(self) -> None:
-        """So is what ood itself had against a worker."""
+        """Failures that ood detects itself (hung, not listening, not ready) are explained."""
         self.assertEqual(cause(hung=True).kind, "hang")
         silent = ExitFacts("a", "/", "did not listen on a port within 3 s")
         self.assertEqual(explain(silent).kind, "silent")
@@ -267,39 +267,39 @@ class CauseTests(SynchronousTestCase):
 
     @given(st.integers(0, 255), st.lists(st.text()), st.text(), st.text())
     def test_anything(self, code: int, err: list[str], name: str, stack: str) -> None:
-        """Whatever a process writes, there is an answer of bounded length."""
+        """Arbitrary output yields an error text of bounded length."""
         found = cause(code=code, err=err, thrown=Thrown(name, name * 100, name, stack))
         self.assertLess(len(found.error), 500 + 2 * len(stack) + len(name) + 100)
 
 
 class LastWordsTests(SynchronousTestCase):
-    """The file that a process leaves."""
+    """The report file that a dying process leaves."""
 
     def test_object(self) -> None:
-        """An object with the exception and the requests."""
+        """The JSON format has the exception and the requests."""
         content = {"error": {"name": "E", "more": 1}, "requests": [["GET", "/a?b=c", 12.5]]}
         words = parse(json.dumps(content).encode())
         self.assertEqual(words.thrown, Thrown("E"))
         self.assertEqual(words.requests, (RequestInFlight(method="GET", path="/a", age_ms=12),))
 
     def test_slots(self) -> None:
-        """Places of a fixed size, some of them free."""
+        """The slot format has requests in fixed-size slots; free slots are skipped."""
         slots = [b"GET /a\n", b"\0ET /gone\n", b"", b"POST /b\nrest of an older one\n"]
         words = parse(b"".join(one.ljust(SLOT_BYTES, b"\0") for one in slots))
         self.assertEqual([one.path for one in words.requests], ["/a", "/b"])
 
     @given(st.binary(max_size=2000))
     def test_nonsense(self, content: bytes) -> None:
-        """An app can write there what it likes."""
+        """Arbitrary content parses without error, since the app can write to the file."""
         parse(b"{" + content)
         self.assertLessEqual(len(parse(content).requests), 32)
 
     def test_wrong_values(self) -> None:
-        """A value of the wrong kind spoils all of it, and nothing else."""
+        """A value of the wrong type discards the whole report without raising."""
         self.assertEqual(parse(b'{"requests":[["GET",1,2]]}'), NOTHING)
 
     def test_masked(self) -> None:
-        """A path keeps what says where it leads, and loses what may be a secret."""
+        """Masking keeps the route and removes anything that may be a secret."""
         for path, shown in (
             ("/reports/2026?key=1", "/reports/2026"),
             ("/reset/9f86d081884c7d659a2feaa0c55ad015", "/reset/*"),
@@ -316,10 +316,10 @@ def death(*paths: str, age: int | None = 5, cause: str = "exception") -> DeathRe
 
 
 class PatternTests(SynchronousTestCase):
-    """What several deaths have in common, newest first."""
+    """Patterns across deaths, which are listed newest first."""
 
     def test_in_a_row(self) -> None:
-        """The longest row that ends with the newest death counts."""
+        """Only the unbroken run that ends with the newest death counts."""
         row = [death("/a", "/b"), death("/b", "/c"), death("/b"), death("/x"), death("/b")]
         self.assertEqual(pattern(row), "GET /b was in progress in the last 3 crashes")
         self.assertEqual(pattern([death("/b"), death(), death("/b")]), "")
@@ -327,31 +327,31 @@ class PatternTests(SynchronousTestCase):
         self.assertEqual(pattern([]), "")
 
     def test_numbers(self) -> None:
-        """The same page of different users is the same code."""
+        """Paths that differ only in a numeric id count as the same route."""
         row = [death("/user/1"), death("/user/22"), death("/user/1")]
         self.assertEqual(pattern(row), "GET /user/* was in progress in the last 3 crashes")
 
     def test_exact(self) -> None:
-        """Where one page was always there it is named, not its kind."""
+        """An exact path common to all deaths is preferred to a wildcard."""
         self.assertIn("GET /user/1 was", pattern([death("/user/1"), death("/user/1", "/user/2")]))
 
     def test_streams(self) -> None:
-        """A stream of events is always open: it says nothing, unless the worker hung."""
+        """A long-lived request such as an event stream is suspected only if the worker hung."""
         row = [death("/events", age=60_000)] * 3
         self.assertEqual(pattern(row), "")
         hung = [death("/regex", age=60_000, cause="hang")] * 2
         self.assertIn("GET /regex", pattern(hung))
 
     def test_too_many(self) -> None:
-        """Where much is always in flight nothing of it is suspected."""
+        """No request is suspected when too many are common to all deaths."""
         self.assertEqual(pattern([death("/a", "/b", "/c", "/d")] * 5), "")
 
 
 class GrowthTests(SynchronousTestCase):
-    """A worker's memory."""
+    """A worker's memory growth."""
 
     def test_line(self) -> None:
-        """The slope is that of the straight line, whatever the noise."""
+        """The growth rate is the slope of a line fitted through noisy samples."""
         growth = Growth()
         for second in range(0, 100, 5):
             growth.add(second, 1000 + 7 * second + (second % 2) * 0.001)
@@ -359,7 +359,7 @@ class GrowthTests(SynchronousTestCase):
         self.assertEqual(growth.last, 1000 + 7 * 95)
 
     def test_short(self) -> None:
-        """A short life says nothing."""
+        """Too short a history gives no growth rate."""
         growth = Growth()
         self.assertEqual((growth.last, growth.per_minute()), (0, None))
         for at in (0, 1, 2):
@@ -367,7 +367,7 @@ class GrowthTests(SynchronousTestCase):
         self.assertIsNone(growth.per_minute())
 
     def test_bounded(self) -> None:
-        """Only the last minutes count: what a start takes is forgotten."""
+        """Only the last few minutes count, so growth during startup is forgotten."""
         growth = Growth()
         for look in range(1000):
             growth.add(look * 5, min(look, 500))

@@ -1,4 +1,4 @@
-"""Whether an app's files have changed."""
+"""Detecting changes to an app's files."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.procmon.rolling.trust import changed_since
 
 class ChangedFilesTests(SynchronousTestCase):
     def test_changes(self) -> None:
-        """Code and packages count, whatever time a file claims; logs and data don't."""
+        """A change to code counts regardless of its mtime; changes to logs and .git don't."""
         top = Path(self.mktemp())
         for name in ("lib/a.js", "node_modules/express/index.js", ".git/HEAD", "logs/app.log"):
             (top / name).parent.mkdir(parents=True, exist_ok=True)
@@ -27,7 +27,7 @@ class ChangedFilesTests(SynchronousTestCase):
         begun = max(one.stat().st_ctime for one in top.rglob("*"))
         self.assertFalse(changed_since(str(top), begun, clock))
         for name, counts in (("logs/app.log", False), (".git/HEAD", False), ("lib/a.js", True)):
-            while latest(name) <= begun:  # the kernel's clock for files is coarse
+            while latest(name) <= begun:  # file timestamps are coarse
                 os.utime(top / name, (0, 0))
             self.assertEqual(changed_since(str(top), begun, clock), counts, name)
         self.assertTrue(changed_since(str(top / "missing"), begun, clock))

@@ -1,4 +1,4 @@
-"""What is made of the words of commands that fail while a release is made."""
+"""Diagnosing a failed build command from its output."""
 
 from __future__ import annotations
 
@@ -17,10 +17,8 @@ def heard(lines: Iterable[str]) -> CommandErrors:
 
 
 class CommandErrorsTests(SynchronousTestCase):
-    """The reason, and the lines that go with it."""
-
     def test_reasons(self) -> None:
-        """Known words give a reason; unknown ones lead to the lines themselves."""
+        """Known error messages map to a reason."""
         for line, reason in (
             ("npm error code ENOSPC", "the disk is full"),
             ("fatal: couldn't find remote ref v9", "no such branch"),
@@ -58,20 +56,20 @@ class CommandErrorsTests(SynchronousTestCase):
             self.assertIn(reason, heard(["first", line]).explain()[0])
 
     def test_stack(self) -> None:
-        """A long stack hides no error."""
+        """A long stack trace doesn't push out the error line."""
         told = heard(
             ["Error: no fonts", *["    at async load (a.js:1:2)"] * 2 * LINES_KEPT, "done"]
         )
         self.assertEqual((told.lines[0], told.explain()[0]), ("Error: no fonts",) * 2)
 
     def test_older_node(self) -> None:
-        """What doesn't compile for this Node may do so for the one before."""
+        """When an addon doesn't compile, the hint suggests the previous Node version."""
         error = "npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'"
         for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
             self.assertIn(f"--node {older},", heard([error, line]).explain()[1])
 
     def test_other_node(self) -> None:
-        """The version that a package asks for stands in the command that helps, for any manager."""
+        """The hint has the Node version that a package requires, for npm, yarn and pnpm."""
         for lines in (
             (
                 'error cookie@2.0.2: The engine "node" is incompatible with this module. '
@@ -83,7 +81,7 @@ class CommandErrorsTests(SynchronousTestCase):
             self.assertIn("ood config -a APP -s node '>=22'", heard(lines).explain()[1])
 
     def test_variable(self) -> None:
-        """A variable that a build misses stands in the command that sets it."""
+        """The hint has the command that sets the variable the build is missing."""
         for lines in (
             ("error Error: Failed to replace env in config: ${NPM_TOKEN}",),
             ("The following environment variables are not defined:", " -  NPM_TOKEN"),
@@ -97,13 +95,13 @@ class CommandErrorsTests(SynchronousTestCase):
         self.assertIn("_authToken", heard(["npm error code E401"]).explain()[1])
 
     def test_conflict(self) -> None:
-        """What npm refuses stands first, however much it says of it."""
+        """npm's error code stays the first line, however much output follows."""
         result = heard(["npm error code ERESOLVE", *["npm error   peer x"] * 50])
         self.assertEqual(result.lines[0], "npm error code ERESOLVE")
         self.assertIn("don't fit together", result.explain()[0])
 
     def test_options(self) -> None:
-        """npm's page of options, which follows what was wrong, hides neither it nor the reason."""
+        """The usage text that npm prints after an error hides neither the error nor the reason."""
         missing = [f"npm error Missing: p{number}@1.0.0 from lock file" for number in range(50)]
         options = [f"npm error   --option-{number}" for number in range(80)]
         result = heard(
@@ -122,7 +120,7 @@ class CommandErrorsTests(SynchronousTestCase):
         self.assertEqual(len(result.lines), LINES_KEPT + 1)
 
     def test_last_lines_first(self) -> None:
-        """What stands far above counts only if it was an error, and nothing below says more."""
+        """Early lines count only if they are errors and no later line gives a reason."""
         rest = ["x"] * LINES_KEPT
         self.assertEqual(heard(["warning: EACCES", *rest]).explain()[0], "")
         result = heard(["npm error code EUSAGE", *rest, "npm error ENOSPC"])

@@ -1,4 +1,4 @@
-"""Releases as archives: what one machine packs, another one has just so, or not at all."""
+"""Copying releases between machines as archives: the copy is exact or absent."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MOMENT_NS = 1_700_000_000_123_456_789
 
 
 class CopiesTests(TestCase):
-    """Two machines: two directories of apps."""
+    """Two app directories stand in for two machines."""
 
     def setUp(self) -> None:
         self.here, self.there = self.machine(), self.machine()
@@ -64,7 +64,7 @@ class CopiesTests(TestCase):
                     os.lchown(os.path.join(place, one), owner.uid, owner.gid)
 
     async def copied(self) -> Path:
-        """Copy the release as another machine gets it."""
+        """Pack the release, unpack it on the other machine, and return the copy."""
         self.packed = await self.here.pack("shop", NAME)
         self.there.files.make_passages("shop")
         archive = self.there.files.archive("shop", NAME)
@@ -96,7 +96,7 @@ class CopiesTests(TestCase):
 
     @run
     async def test_what_is_told(self) -> None:
-        """The archive is told by its hash; programs for one kind of machine are noticed."""
+        """Packing reports the archive's hash and size, and the platform if there is native code."""
         self.fill()
         packed = await self.here.pack("shop", NAME)
         archive = self.here.files.archive("shop", NAME)
@@ -109,7 +109,7 @@ class CopiesTests(TestCase):
 
     @run
     async def test_damaged(self) -> None:
-        """Of an archive that is cut off nothing is left."""
+        """A truncated archive leaves no release behind."""
         self.fill()
         await self.here.pack("shop", NAME)
         self.there.files.make_passages("shop")
@@ -122,7 +122,7 @@ class CopiesTests(TestCase):
 
     @run
     async def test_removed(self) -> None:
-        """Release, record and archive go together."""
+        """Removing a release also removes its record and archive."""
         self.fill()
         await self.copied()
         await self.there.remove("shop", NAME)

@@ -14,11 +14,11 @@ from ood.procmon.core import join, node_ipc, restart
 
 
 class LinesTests(SynchronousTestCase):
-    """Cutting a stream into lines."""
+    """Splitting a stream into lines."""
 
     @given(st.lists(st.binary(max_size=9).filter(lambda line: b"\n" not in line)), st.data())
     def test_any_cut(self, lines: list[bytes], data: st.DataObject) -> None:
-        """However the stream is cut, the same lines come out."""
+        """The lines are the same however the stream is chunked."""
         stream = b"".join(line + b"\n" for line in lines)
         found: list[bytes] = []
         splitter = Lines(100)
@@ -30,14 +30,14 @@ class LinesTests(SynchronousTestCase):
         self.assertFalse(splitter.partial)
 
     def test_too_long(self) -> None:
-        """A line without an end is refused when it passes the limit, not when memory ends."""
+        """An unterminated line is refused as soon as it exceeds the limit."""
         splitter = Lines(10)
         splitter.feed(b"x" * 10)
         self.assertRaises(TooLongError, splitter.feed, b"x")
 
     @given(st.binary(max_size=100))
     def test_pieces_lose_nothing(self, data: bytes) -> None:
-        """Cutting long lines loses and invents no byte, and no piece is too long."""
+        """Splitting long lines preserves every byte, and no piece exceeds the limit."""
         splitter = Lines(7)
         pieces = splitter.feed_pieces(data)
         self.assertTrue(all(len(piece) <= 7 for piece in pieces))
@@ -50,7 +50,7 @@ class JoinTests(SynchronousTestCase):
     """The messages of the join protocol."""
 
     def test_kinds(self) -> None:
-        """Each kind of message is read with its values."""
+        """Each message type is decoded with its values."""
         said = {
             b'{"ood":"hello","v":1,"token":"t","pid":5,"node":"v20"}': join.Hello(1, "t", 5, "v20"),
             b'{"ood":"listening","id":63,"port":80,"host":null,"tls":true,"http":false}': (
@@ -70,11 +70,11 @@ class JoinTests(SynchronousTestCase):
             self.assertEqual(join.decode(line), message)
 
     def test_unknown_kind(self) -> None:
-        """A kind of a later version is passed over."""
+        """An unknown message type, as from a later version, is ignored."""
         self.assertIsNone(join.decode(b'{"ood":"poem","text":"..."}'))
 
     def test_values_out_of_range(self) -> None:
-        """Values that could do harm are refused."""
+        """Malformed messages and out-of-range values are refused."""
         for line in (
             b'{"ood":"listening","id":64,"port":80}',
             b'{"ood":"listening","id":-1,"port":80}',
@@ -96,21 +96,21 @@ class JoinTests(SynchronousTestCase):
 
     @given(st.binary(max_size=200) | st.text(max_size=200).map(lambda text: text.encode()))
     def test_anything(self, line: bytes) -> None:
-        """Whatever comes, it is a message, nothing, or refused; nothing else is raised."""
+        """Decoding arbitrary bytes raises nothing but InvalidMessageError."""
         try:
             join.decode(line)
         except InvalidMessageError:
             return
 
     def test_hosts(self) -> None:
-        """The guard reads the keys it knows from the protocol."""
+        """The hosts message uses the keys that the protocol defines."""
         line = join.encode_hosts(join.Hosts(("a.b",), ("c.d",), default=True, port=3001))
         self.assertTrue(line.endswith(b"\n"))
         expected = {"ood": "hosts", "own": ["a.b"], "foreign": ["c.d"], "default": True}
         self.assertEqual(json.loads(line), {**expected, "port": 3001})
 
     def test_too_many_hosts(self) -> None:
-        """If the names don't fit, the default gives way: never a message that is too long."""
+        """A hosts message that would be too long drops the default flag or the proxy list."""
         foreign = tuple(f"host{number}.example.com" for number in range(10_000))
         line = join.encode_hosts(join.Hosts(("a.b",), foreign, default=True, port=3001))
         self.assertLess(len(line), MESSAGE_BYTES_MAX)
@@ -128,7 +128,7 @@ class JoinTests(SynchronousTestCase):
 
 
 class ClusterTests(SynchronousTestCase):
-    """The messages of Node's own channel."""
+    """The messages of Node's cluster channel."""
 
     QUERY = (
         b'{"cmd":"NODE_CLUSTER","act":"queryServer","index":0,"data":null,"address":null,'
@@ -141,17 +141,17 @@ class ClusterTests(SynchronousTestCase):
         return message
 
     def test_listen(self) -> None:
-        """The answer to listen() says the port that was asked for: else it is EADDRINUSE."""
+        """The reply to listen() has the requested port; otherwise Node reports EADDRINUSE."""
         answer = json.loads(node_ipc.listen_reply(self.query(), 9, None))
         self.assertEqual((answer["ack"], answer["errno"], answer["seq"]), (1, 0, 9))
         self.assertEqual(answer["sockname"], {"address": "::", "family": "IPv6", "port": 3000})
 
     def test_error(self) -> None:
-        """Errors are negative on the channel."""
+        """An errno is sent as a negative number."""
         self.assertEqual(json.loads(node_ipc.error_reply(self.query(), 1, 98))["errno"], -98)
 
     def test_user_messages(self) -> None:
-        """What the app says itself is told from the protocol."""
+        """The app's own messages are distinguished from protocol messages."""
         self.assertEqual(node_ipc.decode(b'"ready"'), node_ipc.User("ready"))
         self.assertEqual(node_ipc.decode(b'{"cmd":"mine"}'), node_ipc.User({"cmd": "mine"}))
         self.assertEqual(
@@ -166,7 +166,7 @@ class ClusterTests(SynchronousTestCase):
         )
     )
     def test_strange_values(self, values: dict[str, object]) -> None:
-        """Values of any type make no trouble."""
+        """Fields of any type are decoded without error."""
         for act in ("queryServer", "listening", "close", "exitedAfterDisconnect"):
             plain = {"act": act, **values, "cmd": "NODE_CLUSTER"}
             message = node_ipc.decode(json.dumps(plain).encode())
@@ -176,7 +176,7 @@ class ClusterTests(SynchronousTestCase):
 
 
 class RestartTests(SynchronousTestCase):
-    """When a worker that died is started again."""
+    """The restart policy."""
 
     LIMITS = restart.Limits(min_uptime=1, max_restarts=4, first_delay=0.1)
 
@@ -185,14 +185,14 @@ class RestartTests(SynchronousTestCase):
         return restart.decide(history, death, 100 + uptime, self.LIMITS, 0.5)
 
     def test_ran_long(self) -> None:
-        """Who ran longer than minUptime is replaced at once, whatever was before."""
+        """A worker that ran longer than minUptime is replaced at once, whatever its history."""
         decision = self.die(restart.RestartHistory(early_deaths=3), 1.0)
         self.assertEqual((decision.delay, decision.history.early_deaths), (0, 0))
         decision = self.die(restart.RestartHistory(early_deaths=3, short_runs=3), 20.0)
         self.assertEqual((decision.delay, decision.history), (0, restart.RestartHistory()))
 
     def test_loop(self) -> None:
-        """Who always dies after some seconds is errored, too, until it runs for longer."""
+        """A worker that keeps dying after a few seconds is errored until it runs for longer."""
         history = restart.RestartHistory()
         seen = []
         for uptime in (3, 3, 3, 3, 3, 20):
@@ -202,12 +202,12 @@ class RestartTests(SynchronousTestCase):
         self.assertEqual(seen, [*["launching"] * 3, "errored", "errored", "launching"])
 
     def test_never_answered(self) -> None:
-        """Who never answered died young, however long it took."""
+        """A worker that never came online counts as an early death, however long it ran."""
         decision = self.die(restart.RestartHistory(), 500, was_online=False)
         self.assertEqual(decision.history.early_deaths, 1)
 
     def test_series(self) -> None:
-        """The pause doubles; then the state is errored, and it is tried on at the cap."""
+        """The delay doubles until the worker is errored; retries then continue at the cap."""
         history = restart.RestartHistory()
         seen = []
         for _ in range(6):
@@ -218,7 +218,7 @@ class RestartTests(SynchronousTestCase):
         self.assertEqual(seen, [*waiting, *[("errored", 15.0)] * 3])
 
     def test_left_stopped(self) -> None:
-        """Without autorestart it stays down."""
+        """Without autorestart the worker stays down."""
         death = restart.Exit(0, was_online=True)
         limits = restart.Limits(autorestart=False)
         decision = restart.decide(restart.RestartHistory(), death, 99, limits, 0.5)
@@ -226,7 +226,7 @@ class RestartTests(SynchronousTestCase):
 
     @given(st.integers(0, 10_000), st.floats(0, 1), st.floats(0, 604_800))
     def test_bounds(self, early_deaths: int, jitter: float, first: float) -> None:
-        """The pause after a young death is never nothing and never above the cap."""
+        """The delay after an early death is positive and never exceeds the cap."""
         limits = restart.Limits(first_delay=first, max_restarts=20_000)
         death = restart.Exit(0, was_online=False)
         decision = restart.decide(restart.RestartHistory(early_deaths), death, 0, limits, jitter)

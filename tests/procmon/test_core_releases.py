@@ -1,4 +1,4 @@
-"""Releases, the pure part: names, sources, commands, reasons."""
+"""The pure parts of releases: names, sources, commands and reasons."""
 
 import os
 import subprocess
@@ -21,7 +21,7 @@ class NameTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(moments, chances)))
     def test_sorted(self, made):
-        """The release that is made later has the greater name, whatever the clock says."""
+        """A later release has a greater name, even if the clock goes back."""
         names = []
         for moment, chance in made:
             names.append(releases.release_id(moment, chance, names))
@@ -29,7 +29,7 @@ class NameTests(SynchronousTestCase):
         self.assertEqual(names, sorted(set(names)))
 
     def test_same_second(self):
-        """Within a second the number counts on, and then the second."""
+        """Within a second the suffix is incremented, and overflows into the seconds."""
         moment = datetime(2026, 12, 31, 23, 59, 59, tzinfo=timezone.utc)
         one = releases.release_id(moment, 0xFFFE, ())
         two = releases.release_id(moment, 3, (one,))
@@ -37,7 +37,7 @@ class NameTests(SynchronousTestCase):
         self.assertEqual((two, three), ("20261231-235959-ffff", "20270101-000000-0000"))
 
     def test_no_names(self):
-        """What could lead elsewhere is no name."""
+        """Path traversals and near misses are not valid release ids."""
         name = releases.release_id(datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc), 0x1A2B, ())
         self.assertEqual(name, "20260102-030405-1a2b")
         for text in (
@@ -53,7 +53,7 @@ class NameTests(SynchronousTestCase):
 
     @given(st.sets(st.builds(releases.release_id, moments, chances, st.just(()))), st.data())
     def test_superfluous(self, names, data):
-        """The newest five stay, the current one among them, however old."""
+        """Five releases are kept: the current one, however old, and the newest others."""
         current = data.draw(st.sampled_from(sorted(names))) if names else None
         gone = set(releases.superfluous({*names, "x.json"}, current))
         kept = names - gone
@@ -67,10 +67,10 @@ FORGE = "https://forge.example/me"
 
 
 class SourceTests(SynchronousTestCase):
-    """What a source is told by its look."""
+    """Parsing a source string."""
 
     def test_kinds(self):
-        """URLs, archives, repositories by ref or name, directories."""
+        """A source is recognized as a directory, a repository or an archive URL."""
         for text, ref, source in (
             ("/srv/site", None, DirectorySource("/srv/site")),
             ("/srv/site", "v1", GitSource("/srv/site", "v1")),
@@ -82,7 +82,7 @@ class SourceTests(SynchronousTestCase):
             ),
             ("git+ssh://git@example.com/x", None, GitSource("ssh://git@example.com/x", None)),
             ("git@example.com:me/x", "a/b", GitSource("git@example.com:me/x", "a/b")),
-            ("/srv/site.tgz", None, DirectorySource("/srv/site.tgz")),  # the disk knows better
+            ("/srv/site.tgz", None, DirectorySource("/srv/site.tgz")),  # file type is checked later
             (f"{FORGE}/site.git", None, GitSource(f"{FORGE}/site.git", None)),
             (f"{FORGE}/site", "v2", GitSource(f"{FORGE}/site", "v2")),
             (f"{FORGE}/site", None, ArchiveSource(f"{FORGE}/site", certain=False)),
@@ -95,7 +95,7 @@ class SourceTests(SynchronousTestCase):
             self.assertEqual(releases.parse_source(text, ref), source)
 
     def test_refused(self):
-        """What could be an option, a command or nothing at all."""
+        """Sources and refs that are empty, malformed, or could inject an option are refused."""
         for text, ref in (
             ("site", None), ("", None), ("ext::sh -c x", None), ("--upload-pack=x", None),
             ("/srv/x", "--upload-pack=x"), ("/srv/x", ""), ("/srv/x\n", None),
@@ -106,7 +106,9 @@ class SourceTests(SynchronousTestCase):
 
     @given(st.text(), st.none() | st.text(max_size=9))
     def test_anything(self, text, ref):
-        """Anything gives a source or a reason, and no argument that git takes for an option."""
+        """Any input gives a source or a ValueError, and never an argument that looks like an
+        option.
+        """
         try:
             source = releases.parse_source(text, ref)
         except ValueError:
@@ -117,7 +119,7 @@ class SourceTests(SynchronousTestCase):
             self.assertFalse(fetch[-1].startswith("-"))
 
     def test_secret(self):
-        """A login in a URL is not shown."""
+        """Credentials in a URL are masked in errors."""
         for text, shown in (
             (
                 "fetching https://me:secret@example.com/x now",
@@ -132,7 +134,7 @@ class SourceTests(SynchronousTestCase):
             self.assertEqual(str(OodError(text)), shown)
 
     def test_secret_for_git(self):
-        """git gets a login by variables only, and knows the address without it."""
+        """git gets credentials only through the environment, never in the URL."""
         url = "https://me:s=cret%5Cn@example.com:81/a/x.git"
         commands = releases.fetch_commands(GitSource(url, None), "/t")
         self.assertIn("https://example.com:81/a/x.git", commands[1])
@@ -143,7 +145,7 @@ class SourceTests(SynchronousTestCase):
         self.assertEqual(releases.git_environment("https://example.com/x:y@z"), {})
 
     def test_packages(self):
-        """An app of npm's is named with or without its version."""
+        """An npm package can be named with or without a version."""
         for text, ref, name, version in (
             ("npm:node-red", None, "node-red", ""),
             ("npm:node-red@4.0.2", None, "node-red", "4.0.2"),
@@ -156,10 +158,10 @@ class SourceTests(SynchronousTestCase):
 
 
 class InstallTests(SynchronousTestCase):
-    """What the commands get that install dependencies."""
+    """The environment of install commands."""
 
     def test_environment(self):
-        """The app's own variables count, those of a worker do not."""
+        """A build gets the app's own variables, but not those that only apply to workers."""
         worker = {"NODE_OPTIONS": "--require x", "PORT": "1", "NPM_TOKEN": "t", "CI": "0"}
         env = releases.build_environment(worker, "/cache")
         self.assertEqual((env["NPM_TOKEN"], env["CI"]), ("t", "0"))

@@ -1,4 +1,4 @@
-"""Private repositories, on a real sshd of this test's own."""
+"""Private repositories, served by a real sshd that the test starts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _answers(port: int) -> bool:
 @skipUnless(SSHD and shutil.which("ssh-keygen"), "there is no sshd")
 class DeployKeyTests(ReleasesCase):
     async def serve(self) -> str:
-        """Start a server that knows no key yet; return the repository's address."""
+        """Start an sshd with no authorized keys; return the repository's URL."""
         port = free_port()
         host_key, self.known = self.directory / "host", self.directory / "authorized"
         command = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(host_key))
@@ -48,9 +48,9 @@ class DeployKeyTests(ReleasesCase):
 
     @run
     async def test_key(self) -> None:
-        """A repository that refuses gets a key of its own; once it knows that, it is deployed.
+        """A private repository gets a deploy key, and deploys once that key is authorized.
 
-        The key is made by the system's program, whatever the app calls so.
+        The system's ssh-keygen generates the key, even if the app's PATH has another.
         """
         own = self.write("bin/ssh-keygen", "#!/bin/sh\nexit 9\n")
         own.chmod(0o755)

@@ -1,4 +1,4 @@
-"""The talk with a process's inspector: what it sends is other people's."""
+"""The client for a process's inspector, whose messages are untrusted."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ def flight(value: object) -> bytes:
 
 
 class TalkTests(SynchronousTestCase):
-    """One talk."""
+    """One inspector session."""
 
     def session(self) -> InspectorSession:
         return InspectorSession(4711, UUID)
 
     @given(st.integers(1, 200))
     def test_pieces(self, size: int) -> None:
-        """The stack is read with the files' names, however the bytes come."""
+        """The stack is read with its file names, however the bytes are chunked."""
         session = self.session()
         self.assertIn(f"GET /{UUID} HTTP/1.1\r\nHost: 127.0.0.1:4711\r\n".encode(), session.begin())
         data = UPGRADED + script("7", "file:///srv/a.js") + frame({"id": 1, "result": {}})
@@ -71,20 +71,20 @@ class TalkTests(SynchronousTestCase):
         self.assertTrue(session.finished)
 
     def test_no_guard(self) -> None:
-        """Where nobody answers for the requests the stack is enough."""
+        """Without a guard to report the requests, the session finishes with just the stack."""
         session = self.session()
         session.feed(UPGRADED + paused(call("f", "1", 0)) + flight(None))
         self.assertTrue(session.finished)
         self.assertEqual(session.requests, ())
 
     def test_deep(self) -> None:
-        """Of an endless recursion the innermost calls are kept."""
+        """A very deep stack is cut to FRAMES_MAX frames."""
         session = self.session()
         session.feed(UPGRADED + paused(*(call("f", "1", line) for line in range(900))))
         self.assertEqual(len(session.stack), FRAMES_MAX)
 
     def test_refused(self) -> None:
-        """What is no inspector's is not listened to."""
+        """Anything that isn't the inspector protocol raises DevtoolsError."""
         for data in (
             b"HTTP/1.1 400 Bad Request\r\n\r\n",
             UPGRADED + b"\x88\x00",
@@ -99,14 +99,14 @@ class TalkTests(SynchronousTestCase):
 
     @given(st.lists(st.binary(max_size=300)))
     def test_nonsense(self, pieces: list[bytes]) -> None:
-        """Nothing that is sent does more harm than that."""
+        """Arbitrary bytes raise nothing but DevtoolsError."""
         session = self.session()
         with contextlib.suppress(DevtoolsError):
             for piece in (UPGRADED, *pieces):
                 session.feed(piece)
 
     def test_listening(self) -> None:
-        """The address stands on stderr; the last one counts."""
+        """The inspector's address is read from stderr; the last loopback one wins."""
         lines = [f"Debugger listening on ws://127.0.0.1:{port}/{UUID}" for port in (1, 2)]
         self.assertEqual(listening(["x", *lines, "For help, see"]), (2, UUID))
         self.assertIsNone(listening([f"Debugger listening on ws://10.0.0.1:1/{UUID}"]))
@@ -133,13 +133,13 @@ class SilentInspectorTests(SynchronousTestCase):
 
 
 class OptionTests(SynchronousTestCase):
-    """What the environment says of the inspector."""
+    """Inspector options in NODE_OPTIONS."""
 
     def options(self, own: str = "", *, debugged: bool = False) -> str:
         return environment.with_guard(own, "/guard.cjs", debugged=debugged)
 
     def test_quiet(self) -> None:
-        """Its address is told on stderr only, unless a person debugs the app."""
+        """The inspector's address is published only on stderr, unless the app is being debugged."""
         self.assertIn("--inspect-publish-uid=stderr", self.options("--max-old-space-size=99"))
         self.assertNotIn("publish", self.options("--inspect=9300"))
         self.assertNotIn("publish", self.options(debugged=True))

@@ -1,4 +1,4 @@
-"""What is found of a worker that died: its file, the kernel's count, the record on the disk."""
+"""Evidence about a dead worker: its report file, the kernel's OOM count, the crash history."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ LEFT = b'{"requests":[["GET","/left",1]]}'
 
 
 class CrashEvidenceTestCase(SynchronousTestCase):
-    """A directory of one app's sockets."""
+    """Provides an app's socket directory."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-witness-"))
@@ -40,17 +40,17 @@ class CrashEvidenceTestCase(SynchronousTestCase):
 
 
 class TakeTests(CrashEvidenceTestCase):
-    """The file of a process."""
+    """Reading a process's report file."""
 
     def test_taken(self) -> None:
-        """It is read once."""
+        """The report is deleted once it has been read."""
         path = self.leave(7)
         self.assertEqual([one.path for one in take_report(self.directory, 7).requests], ["/left"])
         self.assertFalse(path.exists())
         self.assertEqual(take_report(self.directory, 7), NOTHING)
 
     def test_links(self) -> None:
-        """A link in its place leads to no file of somebody else's."""
+        """A symlink or hard link in place of the report is not read."""
         secret = self.leave(1)
         (self.directory / "last-2").symlink_to(secret)
         os.link(secret, self.directory / "last-3")
@@ -58,7 +58,7 @@ class TakeTests(CrashEvidenceTestCase):
         self.assertEqual(take_report(self.directory, 3), NOTHING)
 
     def test_no_file(self) -> None:
-        """A pipe or a directory in its place holds nothing up."""
+        """A FIFO or directory in place of the report is ignored without blocking."""
         os.mkfifo(self.directory / "last-4")
         (self.directory / "last-5").mkdir()
         self.assertEqual(take_report(self.directory, 4), NOTHING)
@@ -66,7 +66,7 @@ class TakeTests(CrashEvidenceTestCase):
 
 
 class Member:
-    """A process that joined."""
+    """A fake process that has joined."""
 
     def __init__(self, pid: int, **stats: object) -> None:
         self.pid = pid
@@ -77,7 +77,7 @@ class Member:
 
 
 class EvidenceTests(CrashEvidenceTestCase):
-    """What is put together at the end."""
+    """The evidence collected when a worker dies."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -89,7 +89,7 @@ class EvidenceTests(CrashEvidenceTestCase):
         self.app = App(cwd="/srv", port=3000, release="r1")
 
     def test_gone_before(self) -> None:
-        """What a process left counts if its worker dies then, not much later."""
+        """A process's report counts only if its worker dies soon afterwards."""
         self.leave(7)
         self.evidence.gone(Member(7))
         self.assertEqual(len(self.evidence.evidence(self.app, []).requests), 1)
@@ -97,13 +97,13 @@ class EvidenceTests(CrashEvidenceTestCase):
         self.assertEqual(self.evidence.evidence(self.app, []).requests, ())
 
     def test_slow(self) -> None:
-        """Requests of which it told are the next best; they are older by now."""
+        """Without a report, the slow requests from the last stats are used, with updated ages."""
         endpoint = Member(7, slow=(("GET", "/slow?x", 1500),))
         (request,) = self.evidence.evidence(self.app, [endpoint]).requests
         self.assertEqual((request.path, request.age_ms), ("/slow", 3500))
 
     def test_rest(self) -> None:
-        """Memory, its growth, the release and the last lines."""
+        """The evidence includes memory use and growth, the release and the last log lines."""
         for second in range(0, 60, 5):
             self.clock.advance(5)
             self.evidence.sample_memory(1000 * second)
@@ -119,12 +119,12 @@ class EvidenceTests(CrashEvidenceTestCase):
 
 
 class TailTests(SynchronousTestCase):
-    """What is kept of an exception on which a driver hangs all that it knows."""
+    """The output tail after an exception to which a driver attached a huge object."""
 
     REASON = "MongoServerSelectionError: connect ECONNREFUSED 127.0.0.1:27017"
 
     def test_long_exception(self) -> None:
-        """What it says is kept, and is the first that a person sees."""
+        """The exception's message is kept and shown first."""
         tail = Tail()
         dump = [f"      servers: {number}," for number in range(200)]
         tail.add("err", ["/srv/driver.js:3", self.REASON, "    at a (/srv/a.js:1:2) {", *dump])
@@ -135,7 +135,7 @@ class TailTests(SynchronousTestCase):
         self.assertEqual(explain(facts).kind, "refused")
 
     def test_forgotten(self) -> None:
-        """An exception that was only logged is not what ends a worker much later."""
+        """An exception that was only logged is not blamed for a much later exit."""
         tail = Tail()
         tail.add("err", [self.REASON, "    at a (/srv/a.js:1:2)"])
         tail.add("err", ["going on"])
@@ -144,7 +144,7 @@ class TailTests(SynchronousTestCase):
 
 
 class OomTests(CrashEvidenceTestCase):
-    """The kernel's count of what it killed for memory."""
+    """The kernel's count of OOM kills."""
 
     def write(self, name: str, text: str) -> Path:
         path = self.directory / name
@@ -170,12 +170,12 @@ class OomTests(CrashEvidenceTestCase):
         self.write("system/ood/memory.events", "oom 3\noom_kill 2\n")
         self.assertTrue(kills.rose())
         kills.poll()
-        self.assertTrue(kills.rose())  # of a worker whose death was not noticed yet
+        self.assertTrue(kills.rose())  # the death may not have been noticed yet
         kills.poll()
         self.assertFalse(kills.rose())
 
     def test_machine(self) -> None:
-        """Else that of the machine, or none."""
+        """Without cgroup v2, the machine-wide count is used if there is one."""
         own = self.write("own", "3:memory:/x\n")
         vmstat = self.write("vmstat", "pgfault 1\noom_kill 5\npgpgin 3\n")
         self.use(vmstat, own)
@@ -187,7 +187,7 @@ class OomTests(CrashEvidenceTestCase):
 
 
 class CrashHistoryTests(CrashEvidenceTestCase):
-    """The record on the disk."""
+    """The crash history on disk."""
 
     def kept(self) -> CrashHistory:
         return CrashHistory("shop", self.directory / "deaths" / "shop.json")
@@ -197,7 +197,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
         return Death(now, number, 1, "exited with status 1", 2.5, code=1)
 
     def test_bounded(self) -> None:
-        """The last ones are kept, over a restart, and listed newest first."""
+        """The most recent deaths survive a restart and are listed newest first."""
         deaths = self.kept()
         for number in range(DEATHS_KEPT + 5):
             deaths.append(self.death(number))
@@ -207,7 +207,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
         self.assertEqual([one.name for one in self.directory.rglob("*.json")], ["shop.json"])
 
     def test_damaged(self) -> None:
-        """A damaged file is said to be so, and replaced by the next death."""
+        """A damaged file reads as empty and is replaced at the next death."""
         self.kept().append(self.death())
         path = self.directory / "deaths" / "shop.json"
         for damage in (b"", b"[{}]", b"\xff", b"[" * 5000):
@@ -218,7 +218,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
             self.assertEqual(len(self.kept().listed().deaths), 1)
 
     def test_no_room(self) -> None:
-        """Where nothing can be written they are kept in memory."""
+        """Deaths are kept in memory if the file can't be written."""
         (self.directory / "deaths").write_text("in the way")
         deaths = self.kept()
         deaths.append(self.death())

@@ -15,7 +15,7 @@ from tests.support.descriptors import open_descriptors
 
 
 class Reactor:
-    """Remembers what is watched."""
+    """A fake reactor that records its readers and writers."""
 
     def __init__(self) -> None:
         self.readers: set[object] = set()
@@ -27,7 +27,7 @@ class Reactor:
 
 
 class FdChannelTests(SynchronousTestCase):
-    """One end of a stream, the other a bare socket."""
+    """An FdChannel whose peer is a plain socket."""
 
     def setUp(self) -> None:
         ours, self.peer = socket.socketpair()
@@ -60,7 +60,7 @@ class FdChannelTests(SynchronousTestCase):
         return data, count
 
     def test_both_ways(self) -> None:
-        """Bytes and a descriptor go out and come in."""
+        """Bytes and a descriptor can be sent and received."""
         self.assertTrue(self.channel.send(b"ab", self.peer.fileno()))
         self.assertEqual(self.take(), (b"ab", 1))
         rights = array.array("i", [self.peer.fileno()])
@@ -77,7 +77,7 @@ class FdChannelTests(SynchronousTestCase):
         return count
 
     def test_descriptors_do_not_block(self) -> None:
-        """A process that gets a socket must not stand still when its client does not read."""
+        """A sent socket is made non-blocking, so a slow client can't stall the receiver."""
         one, other = socket.socketpair()
         self.addCleanup(one.close)
         self.addCleanup(other.close)
@@ -86,7 +86,7 @@ class FdChannelTests(SynchronousTestCase):
         self.assertFalse(os.get_blocking(one.fileno()))
 
     def test_blocked(self) -> None:
-        """With a peer that does not read, messages wait, in order, and are bounded."""
+        """While the peer isn't reading, messages are queued in order, up to a limit."""
         if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < QUEUE_MESSAGES_MAX * 2:
             self.skipTest("this user may not open enough files (ulimit -Hn)")
         count = filled = self.fill()
@@ -107,7 +107,7 @@ class FdChannelTests(SynchronousTestCase):
         self.assertNotIn(self.channel, self.reactor.writers)
 
     def test_close_forgets(self) -> None:
-        """Closing with messages that wait closes their descriptors, and tells nobody."""
+        """Closing the channel closes queued descriptors and doesn't report a lost connection."""
         before = open_descriptors()
         self.fill()
         self.assertGreater(open_descriptors(), before)
@@ -117,14 +117,14 @@ class FdChannelTests(SynchronousTestCase):
         self.assertFalse(self.channel.send(b"x"))
 
     def test_end(self) -> None:
-        """The end of the stream is told once."""
+        """The end of the stream is reported once."""
         self.peer.close()
         self.channel.doRead()
         self.channel.connectionLost(None)  # type: ignore[arg-type]
         self.assertEqual(self.lost, 1)
 
     def test_too_many_descriptors(self) -> None:
-        """More descriptors than a message may have end the stream, and none stays open."""
+        """A message with too many descriptors closes the channel and leaks none."""
         before = open_descriptors()
         rights = array.array("i", [self.peer.fileno()] * 40)
         self.peer.sendmsg([b"x"], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)])

@@ -1,4 +1,4 @@
-"""The descriptor store: what it keeps of a service that is gone, and what if none comes."""
+"""The descriptor store, which holds a dead service's workers until the next service starts."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ while True:
 
 
 def saved(pid: int, output: int, channel: int) -> SavedWorker:
-    """Return a worker with one output, and one process that joined."""
+    """Return a saved worker with one output and one joined process."""
     endpoint = SavedEndpoint(channel, pid, b"", UNKNOWN, (), Stats())
     return SavedWorker(
         name="site",
@@ -54,27 +54,27 @@ def saved(pid: int, output: int, channel: int) -> SavedWorker:
 
 
 def started() -> FdStore:
-    """Start a helper that has no edges; return its store."""
+    """Start a helper without edges and return its store."""
     launch, store = start_helper()
     launch.close()
     return store
 
 
 def lose(store: FdStore) -> None:
-    """Let a store believe that its service is gone."""
+    """Make a store believe that its service has died."""
     with socket.socket(fileno=os.dup(store.fileno())) as sock:
         sock.shutdown(socket.SHUT_RDWR)
 
 
 class FdStoreTests(SynchronousTestCase):
-    """The process itself, with a service in this one."""
+    """A real store process, with the test acting as the service."""
 
     def setUp(self) -> None:
         self.run_directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(rmtree, self.run_directory)
 
     def test_next_services(self) -> None:
-        """They find a worker with an open channel, and what it wrote while there was none."""
+        """Each new service gets the worker's open channel and the output written in between."""
         reader, writer = os.pipe()
         ours, theirs = socket.socketpair()
         worker = saved(os.getpid(), reader, ours.fileno())
@@ -102,7 +102,7 @@ class FdStoreTests(SynchronousTestCase):
             store.keep(worker)
             store.keep_joining("/run/site.0", left.joining["/run/site.0"])
             store.lead(self.run_directory)
-            os.waitpid(before.pid, 0)  # it has nothing to do any more
+            os.waitpid(before.pid, 0)  # the old store is done
             for descriptor in (*worker.descriptors(), *worker.unread.values()):
                 os.close(descriptor)
         store.forget(worker.token)
@@ -112,7 +112,7 @@ class FdStoreTests(SynchronousTestCase):
         os.close(writer)
 
     def test_next_is_killed_too(self) -> None:
-        """Nothing is lost if it did not come to take over what it found."""
+        """Nothing is lost if the next service dies before it has taken over."""
         reader, writer = os.pipe()
         store = started()
         store.keep(saved(os.getpid(), reader, writer))
@@ -138,7 +138,7 @@ class FdStoreTests(SynchronousTestCase):
         os.close(writer)
 
     def test_no_workers(self) -> None:
-        """Ports are not held for nothing."""
+        """A store without workers exits and releases its ports."""
         store = started()
         with socket.create_server(("127.0.0.1", 0)) as sock:
             store.keep_listening([sock.fileno()])
@@ -150,7 +150,7 @@ class FdStoreTests(SynchronousTestCase):
             pass
 
     def test_nobody_comes(self) -> None:
-        """The worker is ended by its stop signal, not just cut off, with all that it started."""
+        """If no service comes, the worker gets its stop signal and its children are ended too."""
         self.patch(process, "ORPHAN_SECONDS", 0.0)
         with subprocess.Popen(
             [sys.executable, "-c", POLITE],

@@ -1,4 +1,4 @@
-"""The guard's files: there for everybody, and written only where they are not."""
+"""Installing the guard's files: world-readable, and written only when needed."""
 
 import stat
 from pathlib import Path
@@ -20,23 +20,23 @@ class Installing(SynchronousTestCase):
         return Path(install_guard(self.run_directory))
 
     def test_everybody_can_read_them(self):
-        """The entry is a file that other users may read."""
+        """The entry point is readable by other users."""
         entry = self.install()
         self.assertEqual(entry.name, GUARD_ENTRY)
         self.assertEqual(stat.S_IMODE(entry.stat().st_mode), 0o644)
         self.assertEqual(stat.S_IMODE(entry.parent.stat().st_mode), 0o755)
 
     def test_a_full_disk_does_not_keep_a_service_from_starting_again(self):
-        """Files that are there are not written: what would be written first can't be."""
+        """Intact files are not rewritten."""
         entry = self.install()
         before = {path: path.stat().st_ino for path in entry.parent.iterdir()}
         for path in before:
-            (entry.parent / f".{path.name}.new").mkdir()  # whatever writes fails
+            (entry.parent / f".{path.name}.new").mkdir()  # makes any write fail
         self.assertEqual(self.install(), entry)
         self.assertEqual({path: path.stat().st_ino for path in before}, before)
 
     def test_older_versions(self):
-        """Their files stay for as long as workers may load them."""
+        """Older versions' files are kept while workers may still load them."""
         old = self.run_directory / "guard-0123456789ab"
         old.mkdir()
         install_guard(self.run_directory, in_use=True)
@@ -45,7 +45,7 @@ class Installing(SynchronousTestCase):
         self.assertFalse(old.exists())
 
     def test_damaged_files_are_made_anew(self):
-        """Content, mode and kind are put right, and nothing is written through a link."""
+        """Wrong content, mode or file type is repaired, and nothing is written through a link."""
         entry = self.install()
         content = entry.read_bytes()
         elsewhere = self.run_directory / "elsewhere"
@@ -64,7 +64,7 @@ class Installing(SynchronousTestCase):
             self.assertFalse(entry.is_symlink())
 
     def test_what_can_not_be_written_is_an_error(self):
-        """It names the place, and says what to do."""
+        """The error names the directory and has a hint."""
         entry = self.install()
         entry.unlink()
         (entry.parent / f".{entry.name}.new").mkdir()

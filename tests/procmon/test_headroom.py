@@ -1,4 +1,4 @@
-"""How many new workers there is room for: on what machine, and in which control group."""
+"""How many extra workers fit on the machine and in its control group."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ MIB = 1 << 20
 
 
 class HeadroomTests(SynchronousTestCase):
-    """Processors limit the starts, memory limits them all."""
+    """Cores limit concurrent starts; memory limits extra workers."""
 
     def test_limits(self) -> None:
-        """A start for each processor; workers as large as the largest in half of what is free."""
+        """One start is allowed per core, and extra workers may fill half the free memory."""
         for free, worker, extra in ((2000, 100, 10), (2000, 0, 15), (150, 100, 1), (0, 500, 1)):
             room = headroom(Machine(4, free * MIB), worker * MIB)
             self.assertEqual(room, Headroom(starting=4, extra=extra))
 
     @given(st.integers(0, 64), st.integers(0, 1 << 40), st.integers(0, 1 << 36))
     def test_never_none(self, count: int, free: int, worker: int) -> None:
-        """One may always come, and more than one only into free memory."""
+        """One extra worker is always allowed; more only if they fit in free memory."""
         room = headroom(Machine(count, free), worker)
         self.assertGreaterEqual(min(room.starting, room.extra), 1)
         if room.extra > ONE_MORE.extra:
@@ -42,7 +42,7 @@ class HeadroomTests(SynchronousTestCase):
 
 
 class MachineTests(TemporaryTestCase):
-    """What control groups leave of the machine."""
+    """The machine's resources as limited by control groups."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -54,14 +54,14 @@ class MachineTests(TemporaryTestCase):
         self.patch(machine, "OWN_CGROUP", own)
 
     def test_no_limits(self) -> None:
-        """Without any, the machine's own."""
+        """Without limits, the machine's own resources count."""
         (self.ood / "memory.max").write_text("max\n")
         (self.ood / "cpu.max").write_text("max 100000\n")
         self.assertEqual(cores(), len(os.sched_getaffinity(0)))
         self.assertGreater(machine.machine().free_bytes, 0)
 
     def test_the_tightest_counts(self) -> None:
-        """Each group above limits, too; the cache of files gives way."""
+        """Parent groups' limits apply too, and inactive file cache counts as free."""
         (self.ood / "cpu.max").write_text("max 100000\n")
         (self.ood.parent / "cpu.max").write_text("150000 100000\n")
         self.assertEqual(cores(), 1)
@@ -74,7 +74,7 @@ class MachineTests(TemporaryTestCase):
         self.assertEqual(free_bytes(), 0)
 
     def test_no_groups(self) -> None:
-        """Where there is no cgroup v2, nothing is limited."""
+        """Without cgroup v2, no limits apply."""
         self.patch(machine, "OWN_CGROUP", self.directory / "none")
         self.assertEqual(cores(), len(os.sched_getaffinity(0)))
         self.assertGreater(machine.machine().free_bytes, 0)

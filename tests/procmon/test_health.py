@@ -1,4 +1,4 @@
-"""Health checks of new workers; on a machine in memory."""
+"""Health checks of new workers, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.procmon.machine import ContainerTestCase, Node
 
 
 class CheckupTests(ContainerTestCase):
-    """A worker with healthPath counts when it has answered well."""
+    """With healthPath, a worker is online only after a successful response."""
 
     def begin(self) -> Node:
         self.converge(health_path="/up?x=1", health_timeout=5000)
@@ -20,7 +20,7 @@ class CheckupTests(ContainerTestCase):
         return node
 
     def question(self, node: Node) -> socket.socket:
-        """Return the connection that the worker got."""
+        """Return the health check connection that the worker received."""
         for message in node.hear():
             node.say({"cmd": "NODE_CLUSTER", "ack": message["seq"], "accepted": True})
         node.heard.clear()
@@ -32,7 +32,7 @@ class CheckupTests(ContainerTestCase):
         return pipe
 
     def answer(self, node: Node, data: bytes) -> bytes:
-        """Answer the question that the worker was asked; return it."""
+        """Respond to the pending health check with ``data``; return the request."""
         self.machine.pump()
         pipe = self.question(node)
         asked = pipe.recv(1000)
@@ -42,7 +42,7 @@ class CheckupTests(ContainerTestCase):
         return asked
 
     def test_healthy(self) -> None:
-        """It is asked over a connection of its own, and is online with the answer."""
+        """The check uses its own connection, and a good response puts the worker online."""
         node = self.begin()
         self.assertEqual(self.states(), ["launching"])
         self.assertFalse(self.container.pool.accepting)
@@ -51,7 +51,7 @@ class CheckupTests(ContainerTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_settled(self) -> None:
-        """The answer is enough for whoever waits for the app: nothing else has to happen."""
+        """A good response settles the app without any further event."""
         node = self.begin()
         settled = self.container.settled()
         self.machine.pump()
@@ -63,7 +63,7 @@ class CheckupTests(ContainerTestCase):
         self.successResultOf(settled)
 
     def test_warming_up(self) -> None:
-        """A bad answer, or none, is asked for again."""
+        """The check is retried after a bad or empty response."""
         node = self.begin()
         for bad in (b"HTTP/1.1 503 Later\r\n\r\n", b"", b"ssh\r\n"):
             self.answer(node, bad)
@@ -73,7 +73,7 @@ class CheckupTests(ContainerTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_never_healthy(self) -> None:
-        """Who is not healthy in time failed to start, and the error says what it answered."""
+        """A worker that isn't healthy in time fails to start, and the error has its last status."""
         node = self.begin()
         settled = self.container.settled()
         self.answer(node, b"HTTP/1.1 500 Oh\r\n\r\n")
@@ -82,7 +82,7 @@ class CheckupTests(ContainerTestCase):
         self.assertIn("GET /up?x=1 returned 500 for 5 s", error.message)
 
     def test_hangs(self) -> None:
-        """Who takes the question and says nothing fails, too."""
+        """A worker that accepts the check but never responds fails to start."""
         node = self.begin()
         settled = self.container.settled()
         self.question(node)
@@ -91,7 +91,7 @@ class CheckupTests(ContainerTestCase):
         self.assertIn("got no response", error.message)
 
     def test_dies_meanwhile(self) -> None:
-        """A death ends the check."""
+        """The worker's death cancels the check."""
         node = self.begin()
         node.exit(1)
         self.machine.pump()

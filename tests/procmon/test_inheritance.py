@@ -1,4 +1,4 @@
-"""Which workers of an earlier ood go on, and which have to end."""
+"""Which of the previous service's workers are kept and which are stopped."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SERVING = SavedWorker(
 
 class InheritedWorkersTests(SynchronousTestCase):
     def test_restart_under_way(self) -> None:
-        """Whoever serves goes on, the last one that came into a place; all others leave."""
+        """The newest serving worker of each instance is kept; all others are stopped."""
         leaving = [
             replace(SERVING, serial=2, state="draining"),
             replace(SERVING, serial=3, instance=1),

@@ -1,4 +1,4 @@
-"""Jobs: programs that run at their times, to their end; on a machine in memory."""
+"""Jobs, which run to completion on a schedule, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ STEP_SECONDS = 360
 
 class TimeTests(SynchronousTestCase):
     def test_clock_changes(self) -> None:
-        """Four o'clock is four o'clock, also in the night when clocks are put forward."""
+        """A 04:00 schedule stays at 04:00 local time when daylight saving time begins."""
         before = datetime(2026, 3, 28, 12, tzinfo=ZoneInfo("Europe/Vienna"))
         moments = [next_time("0 4 * * *", before + timedelta(days=day)) for day in range(2)]
         self.assertEqual([one.hour for one in moments], [4, 4])
@@ -47,7 +47,7 @@ class JobTests(MachineTestCase):
         self.addCleanup(self.end)
 
     def begin(self) -> JobApp:
-        """Return the job as a service that starts now has it."""
+        """Return the job as a freshly started service would create it."""
         document = Document(apps={"report": self.app})
         job = JobApp(
             self.context,
@@ -85,7 +85,7 @@ class JobTests(MachineTestCase):
         return told.last_run.outcome
 
     def test_at_its_time(self) -> None:
-        """It runs once at its time; an end with status 0 is a success and no death."""
+        """A job runs once when due, and exit status 0 counts as a success, not a death."""
         self.pass_hours(5.9)
         self.assertEqual(self.nodes, [])
         told = self.job.status()
@@ -101,7 +101,7 @@ class JobTests(MachineTestCase):
         self.assertEqual((self.outcome(), self.job.deaths().deaths), ("succeeded", ()))
 
     def test_one_at_a_time(self) -> None:
-        """What is due while it still runs is left out, and said."""
+        """A run that is due while the previous one is active is skipped and reported."""
         self.pass_hours(6.1)
         self.pass_hours(24)
         self.job.run_now()
@@ -112,7 +112,7 @@ class JobTests(MachineTestCase):
         self.assertEqual((len(self.nodes), self.job.status().trouble), (2, ()))
 
     def test_late(self) -> None:
-        """What was due while ood did not run is done once when it starts."""
+        """Runs missed while ood was down are made up with a single run at startup."""
         self.job.end()
         self.clock.advance(3 * 24 * HOUR)
         self.job = self.begin()
@@ -123,14 +123,14 @@ class JobTests(MachineTestCase):
         self.assertEqual(len(self.nodes), 1)
 
     def test_new_times(self) -> None:
-        """Other times hold from now on; those that have passed today are not made up for."""
+        """A new schedule applies from now on; its times earlier today are not made up."""
         self.pass_hours(1)
         self.converge(schedule="30 22 * * *")
         self.converge(timezone="Europe/Vienna")
         self.assertEqual(self.nodes, [])
 
     def test_by_hand(self) -> None:
-        """Who starts it hears how it went, or after a while that it runs."""
+        """A manual run settles when the job exits, or after WATCHED_SECONDS at the latest."""
         self.job.run_now()
         done = self.job.settled()
         self.assertNoResult(done)
@@ -143,7 +143,9 @@ class JobTests(MachineTestCase):
         self.assertEqual(self.job.status().state, "online")
 
     def test_failure(self) -> None:
-        """Another status is a failure, with its last words; it is tried again at its time."""
+        """A nonzero status is a failure with the last output, and isn't retried before the next
+        run.
+        """
         self.job.run_now()
         done = self.job.settled()
         self.nodes[0].protocol.errReceived(b"no data base\n")
@@ -155,7 +157,7 @@ class JobTests(MachineTestCase):
         self.assertEqual((self.outcome(), len(self.job.deaths().deaths)), ("failed", 1))
 
     def test_stopped(self) -> None:
-        """A run that somebody stops is neither a success nor a death, and none follows."""
+        """A stopped run is neither a success nor a death, and no further run follows."""
         self.job.run_now()
         self.converge(running=False)
         done = self.job.settled()

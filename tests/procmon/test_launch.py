@@ -1,4 +1,4 @@
-"""How a worker is to be run: mode, command, account, port; and the system's processes."""
+"""Launching a worker (mode, command, account, port), and reading the process table."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ from tests.procmon.test_parts import TemporaryTestCase
 
 
 class ModeTests(SynchronousTestCase):
-    """How connections get into workers."""
+    """Choosing how connections reach workers."""
 
     def test_modes(self) -> None:
-        """The setting decides, and where Node forbids the guard, Node's channel."""
+        """The handoff setting decides; without the guard, Node's channel or a port is used."""
         app = App(cwd="/", port=1)
         for changes, guard_unsupported, expected in (
             ({}, False, "guard"),
@@ -70,7 +70,7 @@ class EnvironmentTests(ContainerTestCase):
         self.assertEqual((env["USER"], env["LOGNAME"]), (account.name, account.name))
 
     def test_own_values(self) -> None:
-        """The app's values win, except those by which it finds ood."""
+        """The app's variables win, except those that the worker needs to find ood."""
         (self.home / "package.json").write_text('{"name": "shop", "version": "1.2.0"}')
         own = {"NODE_ENV": "test", "PORT": "9", "HOME": "/x", "npm_package_name": "mine"}
         env = self.environment(env={**own, "NODE_APP_INSTANCE": "", "OOD_APP": "b", "PATH": "/x"})
@@ -104,7 +104,7 @@ class EnvironmentTests(ContainerTestCase):
 
 
 class ControlGroupTests(ContainerTestCase):
-    """A worker's control group, for which a plain directory stands in."""
+    """A worker's control group, faked with a plain directory."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -130,10 +130,10 @@ class ControlGroupTests(ContainerTestCase):
 
 
 class PermissionTests(TemporaryTestCase):
-    """Node's permission model below npm: the guard can't tell in time that it can't work."""
+    """Node's permission model in npm scripts, which the guard would detect too late."""
 
     def test_scripts(self) -> None:
-        """The script that is run decides."""
+        """The mode depends on the script that is run."""
         scripts = {"start": "node --permission --allow-fs-read=* a.js", "other": "node a.js"}
         (self.directory / "package.json").write_text(json.dumps({"scripts": scripts}))
         app = App(cwd=str(self.directory), port=1, interpreter="npm")
@@ -144,7 +144,7 @@ class PermissionTests(TemporaryTestCase):
 
 
 class PreflightTests(TemporaryTestCase):
-    """What is checked before anything is started."""
+    """Checks made before a worker is started."""
 
     def app(self, **changes: Any) -> App:
         return App(**{"cwd": str(self.directory), "port": 1, "script": "a.js", **changes})
@@ -155,7 +155,7 @@ class PreflightTests(TemporaryTestCase):
         return str(raised)
 
     def test_missing(self) -> None:
-        """Whatever is missing is named with its key."""
+        """The error names the setting whose value is missing."""
         self.assertIn("a.js: No such file or directory", self.error())
         self.assertIn("script: none is set", self.error(script=None))
         self.assertIn("cwd: /nowhere", self.error(cwd="/nowhere"))
@@ -167,7 +167,7 @@ class PreflightTests(TemporaryTestCase):
         self.assertIn("there are: serve", error)
 
     def test_odd_package(self) -> None:
-        """A package.json that is none, or a pipe, is no trouble."""
+        """A malformed package.json, or a FIFO in its place, counts as having no scripts."""
         for content in ("[]", "{", '{"scripts":7}', "\x00"):
             (self.directory / "package.json").write_text(content)
             self.assertIn("no script", self.error(interpreter="npm", script="x"))
@@ -182,7 +182,7 @@ class PreflightTests(TemporaryTestCase):
         self.assertIn("can't run", self.error(interpreter="none"))
 
     def test_groups_count(self) -> None:
-        """A directory of a group is open to its members, closed to others."""
+        """A directory's group permissions apply to members only."""
         inner = self.directory / "inner"
         inner.mkdir(mode=0o750)
         group = inner.stat().st_gid
@@ -191,7 +191,7 @@ class PreflightTests(TemporaryTestCase):
             self.assertEqual(accounts.obstacle(account, inner, os.X_OK), wall)
 
     def test_node_out_of_reach(self) -> None:
-        """A Node in somebody's closed home is refused by name, with what to do."""
+        """A Node binary in a directory that the user can't enter is refused with a hint."""
         closed = self.directory / "home"
         closed.mkdir(mode=0o700)
         node = closed / "node"
@@ -206,7 +206,7 @@ class PreflightTests(TemporaryTestCase):
         return accounts.SystemUser("x", "/", 99_999, 99_999, frozenset({99_999}), other=True)
 
     def test_command(self) -> None:
-        """Links are resolved, arguments in their places."""
+        """The script's symlink is resolved, with Node's arguments before it and the app's after."""
         (self.directory / "b.js").write_text("")
         (self.directory / "a.js").symlink_to("b.js")
         app = self.app(node_args=("--inspect",), args=("x",))
@@ -216,10 +216,10 @@ class PreflightTests(TemporaryTestCase):
 
 
 class PortTests(SynchronousTestCase):
-    """Ports of workers and further ports of apps."""
+    """Worker ports and extra app ports."""
 
     def test_free_port(self) -> None:
-        """A free port is below those that the kernel gives out, and nobody listens there."""
+        """A free port is below the ephemeral range and has no listener."""
         port = free_port(frozenset(), random.Random(1))
         self.assertTrue(20_000 <= port < 32_768)
         self.assertFalse(accepts(port))
@@ -229,7 +229,7 @@ class PortTests(SynchronousTestCase):
             self.assertTrue(accepts(port))
 
     def test_occupied(self) -> None:
-        """A further port that is taken is told once, and others are served all the same."""
+        """An extra port that is in use is reported once, and the other ports are still served."""
         machine: Any = Machine()
         remarks: list[str] = []
         extras = ExtraPorts(machine, Clock(), lambda _port, _sock: False, remarks.append)
@@ -247,10 +247,10 @@ class PortTests(SynchronousTestCase):
 
 
 class ProcessTests(SynchronousTestCase):
-    """The system's processes."""
+    """The process table."""
 
     def test_myself(self) -> None:
-        """This process is found, with its parent, and belongs to itself only."""
+        """The current process is found with its parent, and belongs to it but not the reverse."""
         me = processes.read(os.getpid())
         assert me is not None
         self.assertEqual(me.parent, os.getppid())
@@ -260,7 +260,7 @@ class ProcessTests(SynchronousTestCase):
         self.assertFalse(processes.belongs(1 << 23, me.pid))
 
     def test_family(self) -> None:
-        """A family is the session, and whoever descends from it, whatever its session."""
+        """A family is the session's processes plus their descendants in any session."""
 
         def process(pid: int, parent: int, session: int, zombie: bool = False) -> processes.Process:
             return processes.Process(pid, parent, session, 1, 0.0, 0, zombie)

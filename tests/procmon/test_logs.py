@@ -1,4 +1,4 @@
-"""The apps' logs: what happens to lines, above all when the disk has no room."""
+"""App logs, including their behaviour on a full disk."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from ood.procmon.workers.output import BURST_BYTES_MAX, LINE_BYTES_MAX, QUIET_SE
 
 
 class LogsTestCase(SynchronousTestCase):
-    """Logs below a directory of their own."""
+    """Provides logs in a temporary directory."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-logs-"))
@@ -45,7 +45,7 @@ class LogsTestCase(SynchronousTestCase):
 
 
 class LineTests(SynchronousTestCase):
-    """A line in the file."""
+    """The encoding of a log line."""
 
     @given(
         st.integers(-1, 511),
@@ -53,7 +53,7 @@ class LineTests(SynchronousTestCase):
         st.text(st.characters(exclude_characters="\n", exclude_categories=["Cs"])),
     )
     def test_round_trip(self, instance: int, stream: str, text: str) -> None:
-        """What was written is read again, whatever the text holds."""
+        """Encoding and decoding preserve any text."""
         time = "2026-01-02T03:04:05.000Z"
         line = LogLine(time=time, instance=instance, stream=stream, text=text)
         self.assertEqual(
@@ -62,10 +62,10 @@ class LineTests(SynchronousTestCase):
 
 
 class WritingTests(LogsTestCase):
-    """Lines on their way to the file and back."""
+    """Writing lines to the log and reading them back."""
 
     def test_format(self) -> None:
-        """A line has time stamp, worker, stream and text; ood's remarks are worker -1."""
+        """A line has a timestamp, worker, stream and text; ood's own notices use worker -1."""
         self.logs.lines("app", 3, "err", ["what?"])
         self.logs.notice("app", "worker 3 died")
         self.assertEqual(
@@ -74,7 +74,7 @@ class WritingTests(LogsTestCase):
         )
 
     def test_tail(self) -> None:
-        """The last lines are found, of one stream if asked."""
+        """tail returns the last lines, optionally of one stream only."""
         for number in range(5):
             self.logs.lines("app", 0, "out" if number % 2 else "err", [str(number)])
         self.assertEqual(self.texts(2), ["3", "4"])
@@ -83,7 +83,7 @@ class WritingTests(LogsTestCase):
 
     @given(st.lists(st.tuples(st.sampled_from(["out", "err"]), st.text(" er\xfc", max_size=30))))
     def test_rare_stream(self, lines: list[tuple[str, str]]) -> None:
-        """No line is missed where only some pieces of the file are looked into."""
+        """Filtering by stream misses no line, although only some chunks of the file are parsed."""
         rmtree(self.directory / "app", ignore_errors=True)
         for stream, text in lines:
             self.logs.lines("app", 0, stream, [text])
@@ -93,7 +93,7 @@ class WritingTests(LogsTestCase):
             self.assertEqual(self.texts(stream=stream), expected)
 
     def test_read_aside(self) -> None:
-        """Reading holds nobody up, and what is written meanwhile is not part of it."""
+        """tail reads in a thread and leaves out lines written after the call."""
         thread: Deferred[None] = Deferred()
 
         def in_thread(function: Callable[..., object], *arguments: object) -> Deferred[object]:
@@ -109,7 +109,7 @@ class WritingTests(LogsTestCase):
         self.assertEqual([line.text for line in self.successResultOf(tail)], ["before"])
 
     def test_removed(self) -> None:
-        """After somebody removed the file, or moved it away, the next line makes a new one."""
+        """If the file is removed or renamed, the next line creates a new one."""
         self.logs.lines("app", 0, "out", ["first"])
         self.current.unlink()
         self.logs.lines("app", 0, "out", ["second"])
@@ -122,14 +122,14 @@ class WritingTests(LogsTestCase):
         self.assertEqual(self.texts(), ["fourth"])
 
     def test_emptied(self) -> None:
-        """A file that somebody emptied counts as empty: it is not put aside before it is full."""
+        """A file that was truncated externally isn't rotated until it is full again."""
         self.logs.lines("app", 0, "out", ["x" * 60_000] * 150)
         os.truncate(self.current, 0)
         self.logs.lines("app", 0, "out", ["x" * 60_000] * 150)
         self.assertEqual([path.name for path in self.current.parent.iterdir()], ["current.log"])
 
     def test_rotation(self) -> None:
-        """Full files are put aside, compressed, found by tail, and pruned."""
+        """Full files are rotated, compressed, read by tail, and pruned."""
         text = "x" * 60_000
         for _ in range(13):
             for _ in range(180):
@@ -147,7 +147,7 @@ class WritingTests(LogsTestCase):
         self.assertEqual(len(self.texts(400)), 400)
 
     def test_clock_set_back(self) -> None:
-        """The oldest files are removed, not those since then."""
+        """Pruning removes the oldest files even after the clock was set back."""
         self.patch(logfile, "ROTATE_BYTES", 100)
         for number in range(2 * logfile.KEPT_FILES):
             if number == logfile.KEPT_FILES:
@@ -158,7 +158,7 @@ class WritingTests(LogsTestCase):
         self.assertEqual(kept, list(range(2 * logfile.KEPT_FILES))[-logfile.KEPT_FILES - 1 :])
 
     def test_compression_elsewhere(self) -> None:
-        """A full file is compressed off the reactor; the end of the service waits for it."""
+        """A rotated file is compressed in a thread, and stopService waits for it."""
         held: Deferred[None] = Deferred()
         work: list[Path] = []
 
@@ -177,7 +177,7 @@ class WritingTests(LogsTestCase):
         self.successResultOf(stopped)
 
     def test_follow(self) -> None:
-        """Followers get each new line, also while one of them fails, until they end it."""
+        """A follower gets each new line until it unsubscribes, even if another follower raises."""
         seen: list[str] = []
         self.logs.follow("app", self.fail_at)
         end = self.logs.follow("app", lambda line: seen.append(line.text))
@@ -192,7 +192,7 @@ class WritingTests(LogsTestCase):
         raise IndexError(line.text)
 
     def test_full_disk(self) -> None:
-        """A full disk stops nothing; when there is room again the log says what was lost."""
+        """Lines are dropped while the disk is full, and the log later says how many."""
         self.current.parent.mkdir()
         self.current.symlink_to("/dev/full")
         self.logs.lines("app", 0, "out", ["one", "two"])
@@ -212,7 +212,7 @@ class WritingTests(LogsTestCase):
         self.assertEqual(self.texts(), ["whole", "next"])
 
     def test_directory_can_not_be_made(self) -> None:
-        """Where nothing can be written at all, lines are counted, no more."""
+        """Logging survives a directory that can't be created, and resumes once it can."""
         (self.directory / "app").write_text("a file in the way")
         self.logs.lines("app", 0, "out", ["one"])
         os.unlink(self.directory / "app")
@@ -222,14 +222,14 @@ class WritingTests(LogsTestCase):
 
 
 class OutputTests(LogsTestCase):
-    """What a worker writes."""
+    """A worker's output."""
 
     def setUp(self) -> None:
         super().setUp()
         self.output = WorkerOutput(self.clock, self.logs, "app", 1)
 
     def test_pieces(self) -> None:
-        """Lines are joined from pieces, the streams kept apart, bytes that are no text replaced."""
+        """Chunks are joined into lines per stream, and invalid UTF-8 is replaced."""
         self.output.write("out", b"hel")
         self.output.write("err", b"oops\r\n")
         self.output.write("out", b"lo\n\xff\n\x1b[31mred")
@@ -237,7 +237,7 @@ class OutputTests(LogsTestCase):
         self.assertEqual(self.texts(), ["oops", "hello", "\ufffd", "\x1b[31mred"])
 
     def test_long_lines(self) -> None:
-        """A long line stays one; one that is far too long, or has no end, tells that it is cut."""
+        """A long line stays whole; an oversized or unterminated one is truncated with a marker."""
         self.output.write("out", b'{"a":"' + b"x" * 200_000)
         self.output.write("out", b'"}\n' + b"y" * (LINE_BYTES_MAX + 7) + b"\nnext\n")
         for _ in range(3):
@@ -250,7 +250,7 @@ class OutputTests(LogsTestCase):
         self.assertTrue(endless.endswith(f"z ... ({2 * LINE_BYTES_MAX} more bytes)"))
 
     def flood(self) -> int:
-        """Write more than is kept; return how many lines that were."""
+        """Write more than the burst limit; return the number of lines."""
         lines = 2 * BURST_BYTES_MAX // 8000 * 8
         for first in range(0, lines, 8):
             numbers = range(first, first + 8)
@@ -258,7 +258,7 @@ class OutputTests(LogsTestCase):
         return lines
 
     def check_flood(self, lines: int, after: list[str]) -> None:
-        """Each line is in the log, or counted; the last ones are there."""
+        """Check that every line was logged or counted as dropped, and that the last were kept."""
         texts = self.texts(10_000)
         self.assertLess(sum(map(len, texts)), BURST_BYTES_MAX * 1.1)
         (remark,) = (text for text in texts if "logged too much" in text)
@@ -271,14 +271,14 @@ class OutputTests(LogsTestCase):
         self.assertEqual(after, texts[len(texts) - len(after) :])
 
     def test_flood(self) -> None:
-        """A flood is counted instead of kept, and the log says so when it is over."""
+        """Excess output is dropped and counted, and the log says so when the flood is over."""
         lines = self.flood()
         self.clock.advance(QUIET_SECONDS)
         self.check_flood(lines, [])
         self.assertEqual([], self.clock.getDelayedCalls())
 
     def test_junk(self) -> None:
-        """Of what is no text less is kept."""
+        """Binary output has a lower limit than text."""
         for _ in range(BURST_BYTES_MAX >> 13):
             self.output.write("out", bytes(range(256)) * 32)
         self.output.end()
@@ -286,7 +286,7 @@ class OutputTests(LogsTestCase):
         self.assertIn("logged too much", "".join(self.texts(stream="ood")))
 
     def test_last_words(self) -> None:
-        """What was written before an end is there, on both streams."""
+        """The last lines of both streams before an exit survive a flood."""
         lines = self.flood()
         self.output.write("err", b"Error: the reason\n")
         lines += self.flood()

@@ -1,4 +1,4 @@
-"""The service as its neighbours see it."""
+"""The process monitor's public interface."""
 
 from __future__ import annotations
 
@@ -21,10 +21,7 @@ from tests.support.ports import free_port
 
 
 class MonitorTests(MonitorTestCase):
-    """A monitor without an app that runs."""
-
     def test_interfaces(self) -> None:
-        """It keeps the contracts."""
         self.converge(running=False)
         verifyObject(IApp, self.monitor.apps["app"])
         verifyObject(ILogs, self.logs)
@@ -39,14 +36,14 @@ class MonitorTests(MonitorTestCase):
         self.successResultOf(self.monitor.apps["app"].settled())
 
     def test_deleted_app(self) -> None:
-        """An app that is deleted is forgotten, with its sockets."""
+        """A deleted app is forgotten and its sockets are removed."""
         self.converge(running=False)
         self.monitor.converge(Document())
         self.assertEqual(self.monitor.apps, {})
         self.assertEqual(list((self.home / "run").glob("app*")), [])
 
     def test_run_directory(self) -> None:
-        """Everyone may pass through the directory and read the guard; nobody may look around."""
+        """Other users can traverse the run directory and read the guard, but can't list it."""
         run = self.home / "run"
         self.assertEqual(run.stat().st_mode & 0o777, 0o711)
         (guard,) = run.glob("guard-*")
@@ -55,7 +52,7 @@ class MonitorTests(MonitorTestCase):
         self.assertTrue(all(one.stat().st_mode & 0o777 == 0o644 for one in guard.iterdir()))
 
     def test_detached(self) -> Deferred[None]:
-        """What a worker started in a session of its own ends with it, however it ends."""
+        """A worker's detached child is ended when the worker is killed."""
         options = "{detached: true, stdio: 'ignore'}"
         child = f"require('child_process').spawn('sleep', ['999'], {options}).pid"
         self.write("server.js", f"console.log('child', {child}); {SERVER}")
@@ -71,7 +68,7 @@ class MonitorTests(MonitorTestCase):
         return Deferred.fromCoroutine(play())
 
     def test_cluster_worker(self) -> Deferred[None]:
-        """An app that has to be a worker of Node's cluster becomes one."""
+        """An app that needs ``cluster.worker`` is switched to Node's cluster channel."""
         self.write("server.js", f"process.title = require('cluster').worker.id; {SERVER}")
 
         async def play() -> None:
@@ -113,7 +110,7 @@ class MonitorTests(MonitorTestCase):
         return Deferred.fromCoroutine(play())
 
     def test_settles_before(self) -> Deferred[None]:
-        """What an app lacks here is made before it starts; if that fails, its log says why."""
+        """The settle hook runs before an app starts, and its failure goes to the app's log."""
         seen: list[int] = []
 
         async def settle(name: str, _: App) -> None:
@@ -133,7 +130,7 @@ class MonitorTests(MonitorTestCase):
         return Deferred.fromCoroutine(play())
 
     def test_one_after_the_other(self) -> Deferred[None]:
-        """The service begins with its first app; each other one follows in a turn of its own."""
+        """The first app starts with the service; each other app starts in a later reactor turn."""
 
         async def play() -> None:
             await self.monitor.stopService()
@@ -150,7 +147,7 @@ class MonitorTests(MonitorTestCase):
         return Deferred.fromCoroutine(play())
 
     def test_depends_on(self) -> Deferred[None]:
-        """An app is started when those that it needs answer, whatever their order."""
+        """An app starts once its dependencies are online, whatever their order in the document."""
 
         async def play() -> None:
             self.write("slow.js", f"setTimeout(() => {{ {SERVER} }}, 700);")

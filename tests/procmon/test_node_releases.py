@@ -1,4 +1,4 @@
-"""Node.js as released: from a mirror of nodejs.org, or with npm's packages."""
+"""Installing Node.js releases from a nodejs.org mirror or from the npm registry."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NPM = "lib/node_modules/npm/bin/npm-cli.js"
 
 
 def archive(files: Mapping[str, str], kind: str) -> bytes:
-    """Return a tar file of programs, in the one directory that releases have."""
+    """Return a tar archive of executables in one top-level directory, as releases have."""
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode=f"w:{kind}") as tar:
         for name, text in files.items():
@@ -48,7 +48,7 @@ def node(version: str) -> str:
 
 class Quiet(SimpleHTTPRequestHandler):
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 class ReleasesTests(unittest.TestCase):
@@ -80,7 +80,7 @@ class ReleasesTests(unittest.TestCase):
 
     @run
     async def test_mirror(self) -> None:
-        """What a mirror has is checked, and ready to run, with npm."""
+        """A release from a mirror is verified against its checksum and installed with npm."""
         kinds = ["linux-x64", "linux-arm64"]
         index = [
             {"version": "v99.2.0", "files": kinds, "security": True},
@@ -108,7 +108,7 @@ class ReleasesTests(unittest.TestCase):
         versions.startService()
         self.addCleanup(versions.stopService)
         self.assertEqual(versions.shortcoming("99.1.0"), "")
-        with self.assertRaises(InvalidError):  # but it has fetched the list of versions
+        with self.assertRaises(InvalidError):  # fails, but fetches the version list
             await versions.choose(App(cwd=str(self.home), node="98"))
         self.assertIn("which 99.2.0 doesn't have", versions.shortcoming("99.1.0"))
         self.assertEqual(versions.shortcoming("99.2.0"), "")
@@ -125,7 +125,7 @@ class ReleasesTests(unittest.TestCase):
 
     @run
     async def test_registry(self) -> None:
-        """npm's packages have no npm, which comes from its own: the major of that time."""
+        """Node's npm packages lack npm, so a contemporary npm major is installed separately."""
         kept = {}
         for name, files in (
             ("node", {"bin/node": node("10.1.0")}),

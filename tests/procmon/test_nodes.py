@@ -1,4 +1,4 @@
-"""The Node that an app runs on: asked for by its files, fetched from a package index."""
+"""Choosing an app's Node version from its files, and fetching it from a package index."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ from tests.support.nodewheel import only_wheels, tiny_wheel, write_wheel
 
 
 class RequirementTests(unittest.SynchronousTestCase):
-    """What a site's files ask for."""
+    """Node version requirements in a site's files."""
 
     def asked(self, package: dict[str, Any], **files: str) -> list[str]:
         names = {name.replace("_", ".", 1).replace("_", "-"): text for name, text in files.items()}
         return [*map(str, requirements.requirements(package, names.get))]
 
     def test_files(self) -> None:
-        """Every place where it can stand is known, the most exact first."""
+        """Requirements are read from all known places, most specific first."""
         package = {
             "volta": {"node": "20.11.1"},
             "engines": {"node": ">=18"},
@@ -62,7 +62,7 @@ class RequirementTests(unittest.SynchronousTestCase):
         )
 
     def test_old(self) -> None:
-        """What was made for an old Node needs that; from 12 on newer ones will do."""
+        """An old image, gulp or node-sass pins an old Node; images from 12 on allow newer."""
         image = "# ours\nFROM --platform=linux/amd64 docker.io/library/{} AS x\nRUN true\n"
         for name, text in (("node:6-onbuild", "6"), ("node:20.1-alpine", ">=20")):
             self.assertEqual(self.asked({}, Dockerfile=image.format(name)), [f"Dockerfile: {text}"])
@@ -74,13 +74,13 @@ class RequirementTests(unittest.SynchronousTestCase):
             self.assertTrue(asked[0].endswith(f": {wanted}"), asked)
 
     def test_odd(self) -> None:
-        """What is of another kind than it should be asks for nothing."""
+        """Empty values and values of the wrong type are ignored."""
         for package in ({"engines": "20"}, {"engines": {"node": 20}}, {"volta": None}):
             self.assertEqual(self.asked(package, _nvmrc="\n"), [])
 
 
 class NeedTests(unittest.SynchronousTestCase):
-    """What the packages of a site need, by its lock file."""
+    """Node requirements of a site's packages, read from its lock file."""
 
     def asked(self, lock: Any, file: str = "package-lock.json", **package: Any) -> list[str]:
         text = lock if isinstance(lock, str) else json.dumps(lock)
@@ -88,7 +88,7 @@ class NeedTests(unittest.SynchronousTestCase):
         return [*map(str, found.direct), "others:", *map(str, found.indirect)]
 
     def test_npm(self) -> None:
-        """What the site or a member of its workspace names, and what it can't run without."""
+        """Direct dependencies (also in workspaces) and required indirect ones count."""
         packages = {
             "": {"dependencies": {"next": "^16"}, "devDependencies": {"old": "1", "plain": "1"}},
             "apps/web": {"dependencies": {"vite": "^7"}, "engines": {"node": "1"}},
@@ -110,7 +110,7 @@ class NeedTests(unittest.SynchronousTestCase):
             self.assertEqual(self.asked(lock), ["others:"])
 
     def test_pnpm(self) -> None:
-        """pnpm's lock files, old and new ones."""
+        """Both old and new pnpm lock file formats are read."""
         lock = """lockfileVersion: '9.0'
 
 packages:
@@ -143,10 +143,10 @@ snapshots:
 
 
 class AdviceTests(unittest.SynchronousTestCase):
-    """Which other Node is named where native code fails."""
+    """The Node version to suggest when native code fails."""
 
     def test_to_be_had(self) -> None:
-        """One that is supported, if possible one that the site asks for."""
+        """The suggestion is a supported version, if possible one that the site asks for."""
         lines = [low[0] for low, _ in supported_lts(wall_time().date()).intervals]
         for asked, wanted in (("^16", min(lines)), (f"^16 || ^{max(lines)}.1", max(lines))):
             choice = NodeChoice(version="system", lacking=f"engines.node: {asked} is not available")
@@ -154,7 +154,7 @@ class AdviceTests(unittest.SynchronousTestCase):
             self.assertEqual(site_facts(app, []).other_node, str(wanted))
 
     def test_not_the_same(self) -> None:
-        """The one that it runs on would change nothing, and for a newer one only newer ones do."""
+        """The running version is never suggested, and ``newer_node`` is always newer."""
         oldest, *newer = sorted(low[0] for low, _ in supported_lts(wall_time().date()).intervals)
         app = App(port=3001, cwd=self.mktemp(), script="server.js")
         for node, other, next_one in (
@@ -171,7 +171,7 @@ class WheelTests(unittest.SynchronousTestCase):
     """Unpacking a wheel."""
 
     def test_damaged(self) -> None:
-        """A file that is not what the record says is refused, and so is one outside."""
+        """A wheel is refused if a file is corrupt or would land outside the target."""
         directory = Path(self.mktemp())
         directory.mkdir()
         wheel = tiny_wheel(directory, "22.1.0")
@@ -193,7 +193,7 @@ class WheelTests(unittest.SynchronousTestCase):
         self.assertFalse(outside.exists())
 
     def test_readable(self) -> None:
-        """Apps' users can run what a service unpacks whose own files are nobody else's."""
+        """The unpacked Node is executable by app users despite the service's restrictive umask."""
         directory = Path(self.mktemp())
         directory.mkdir()
         self.addCleanup(os.umask, os.umask(0o077))
@@ -203,7 +203,7 @@ class WheelTests(unittest.SynchronousTestCase):
 
 
 class VersionsTests(unittest.TestCase):
-    """Choosing and fetching, with the real pip and an index that is a directory."""
+    """Choosing and fetching versions with real pip and a local directory as the index."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
@@ -245,7 +245,7 @@ class VersionsTests(unittest.TestCase):
         return versions
 
     def settle(self, app: str) -> Deferred[None]:
-        """Choose for an app that has no Node; fail as often as told."""
+        """Count an attempt to choose a Node for an app; fail the first ``failures`` attempts."""
         self.attempts += 1
         return (
             fail(UnavailableError("no network"))
@@ -264,7 +264,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_packages(self) -> None:
-        """What is to be installed may need a newer one than the machine's, or know no newer one."""
+        """When installing, a dependency's minimum Node version counts, but not its maximum."""
         npm = self.directory / "npm"
         npm.write_text("#!/bin/sh\n")
         npm.chmod(0o755)
@@ -279,7 +279,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_packages_of_packages(self) -> None:
-        """What others bring may need a newer one, too, as far as the site's own files let it."""
+        """An indirect dependency can require a newer Node, within the site's own range."""
         (self.directory / "npm").write_text("#!/bin/sh\n")
         (self.directory / "npm").chmod(0o755)
         old = {"engines": {"node": "^18.17 || >=20.3"}}
@@ -295,7 +295,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_choice(self) -> None:
-        """The machine's own, one that is there, or the oldest LTS that fits, in this order."""
+        """The system's Node is preferred, then an installed one, then the oldest matching LTS."""
         seen = [await self.choose(self.app(one)) for one in (None, ">=18", ">=20.6 <23", "^22")]
         self.assertEqual(seen, ["system", "system", "22.3.0", "22.3.0"])
         self.assertEqual(self.versions.present(), ["22.3.0"])
@@ -309,7 +309,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_not_to_be_had(self) -> None:
-        """The next best runs a site by itself; a setting is refused with what there is."""
+        """An unavailable version falls back to the closest, unless it was set explicitly."""
         near = await self.versions.choose(self.app("20.7.1"))
         assert near is not None
         self.assertEqual((near.version, near.lacking), ("20.9.0", ""))
@@ -324,7 +324,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_no_index(self) -> None:
-        """Without a way to fetch one, the error says what helps."""
+        """When no version can be fetched, the error says how to fix that."""
         for wheel in self.index.iterdir():
             wheel.unlink()
         with self.assertRaisesRegex(UnavailableError, "pip says.*find-links"):
@@ -336,7 +336,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_no_machine_node(self) -> None:
-        """It gets an LTS version, or what comes closest to the site's wish."""
+        """Without a system Node, a site gets an LTS version or the closest to its requirement."""
         self.versions = self.service(str(self.directory / "none"))
         self.assertEqual(await self.choose(self.app()), "22.3.0")
         choice = await self.versions.choose(self.app("^18"))
@@ -347,7 +347,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_open_choice(self) -> None:
-        """A neighbour's newer Node isn't forced on a site; a line that is about to end isn't."""
+        """An open range gets the oldest LTS not about to end, not another app's newer Node."""
         self.versions = self.service(None)
         self.assertEqual(await self.choose(self.app(node=">=20")), "24.2.0")
         self.assertEqual(await self.choose(self.app(">=14")), "22.3.0")
@@ -366,14 +366,14 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_failed_download(self) -> None:
-        """The closest version takes the place of one that is listed, but can't be had."""
+        """The closest version replaces one that is listed but fails to download."""
         wheel = tiny_wheel(self.index, "22.1.0")
         wheel.write_bytes(wheel.read_bytes().replace(b"echo v22", b"echo v23"))
         self.assertEqual(await self.choose(self.app("22.1.0")), "22.3.0")
 
     @run
     async def test_missing_library(self) -> None:
-        """A version that doesn't run here is replaced by an older one, or refused by its cause."""
+        """A Node that lacks a library falls back to an older one, or is refused with a hint."""
         said = "error while loading shared libraries: libatomic.so.1: cannot open shared object"
         node = f"#!/bin/sh\necho $0: {said} >&2; exit 127\n".encode()
         for version in ("25.1.0", "26.1.0", "26.2.0"):
@@ -391,7 +391,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_no_machine_npm(self) -> None:
-        """Debian has npm in a package of its own; the machine's Node may be too old to be had."""
+        """If the system's Node has no npm, as on Debian, the closest version is fetched."""
         for machine, wanted in (("20.5.0", "20.9.0"), ("18.19.1", "22.3.0")):
             self.machine.write_text(f"#!/bin/sh\necho v{machine}\n")
             self.versions = self.service(str(self.machine))
@@ -400,7 +400,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_newest(self) -> None:
-        """An update stays within the major, and what nobody uses goes."""
+        """An update stays within the major version, and pruning removes unused versions."""
         app = self.app("^22", node_choice=NodeChoice(version="22.1.0", because="x"))
         choice = await self.versions.newest(app)
         self.assertEqual(choice, NodeChoice(version="22.3.0", because="x"))
@@ -410,7 +410,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_missing(self) -> None:
-        """What apps run on comes back when it is gone, as on a new machine."""
+        """A missing version that an app uses is fetched again, as on a new machine."""
         choice = NodeChoice(version="22.1.0")
         apps = {"shop": self.app(running=True, node_choice=choice)}
         self.versions.converge(Document(apps=apps))
@@ -419,7 +419,7 @@ class VersionsTests(unittest.TestCase):
 
     @run
     async def test_no_node(self) -> None:
-        """Apps that run without a choice get one where the machine has no Node; others don't."""
+        """Without a system Node, only running Node apps with no version get one, with retries."""
         self.patch(versions, "RETRY_PAUSES_SECONDS", (0.0, 0.0))
         apps = {
             "shop": self.app(running=True),

@@ -1,4 +1,4 @@
-"""The addresses of an API in the built front end of the same site."""
+"""Rewriting the API's address in the built front end of the same site."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ApiAddressTests(SynchronousTestCase):
         self.address = ApiAddress.read(str(ApiAddress.of(SITE, 3001)))
 
     def test_variables(self) -> None:
-        """What a server passes on to browsers has the site's address."""
+        """Variables that are exposed to browsers get the site's address."""
         files = {
             ".env.example": "API=http://localhost:5000/v1\nPUBLIC_API=http://localhost:5000\n",
             "nuxt.config.ts": "runtimeConfig: { public: { apiBase: 'http://localhost:5000/v1' } }",
@@ -47,7 +47,7 @@ class ApiAddressTests(SynchronousTestCase):
         self.assertIn("'http://127.0.0.1:3001' + event.path.slice(\"/api\".length)", text)
 
     def test_files(self) -> None:
-        """Built files get it, with their compressed forms; Nitro's keep their size."""
+        """Built files and their compressed copies are rewritten; Nitro's files keep their size."""
         node = shutil.which("node")
         if node is None:
             raise SkipTest("there is no node")

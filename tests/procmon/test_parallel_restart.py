@@ -1,4 +1,4 @@
-"""Rolling restarts of many workers: the first is watched, the others follow together; in memory."""
+"""Rolling restarts of many workers: the first is on probation, the rest start in parallel."""
 
 from __future__ import annotations
 
@@ -26,30 +26,30 @@ class TogetherTestCase(RollTestCase):
         self.old = self.start(MANY)
 
     def roll(self, **changes: Any) -> Deferred[None]:
-        """Begin a restart; the first new worker stays up, and serves."""
+        """Begin a restart and get the first new worker through its probation."""
         done = self.node_app.roll(msgspec.structs.replace(self.app, **(changes or {"env": NEW})))
         self.answer(self.machine.nodes[-1])
         self.clock.advance(FIRST_PROBATION_SECONDS)
         return done
 
     def answer(self, *nodes: Node) -> None:
-        """New processes listen."""
+        """Make ``nodes`` listen."""
         for node in nodes:
             node.listen()
         self.machine.pump()
 
     def fresh(self) -> list[Node]:
-        """Return the processes since the app was started."""
+        """Return the processes spawned after the initial workers."""
         return self.machine.nodes[MANY:]
 
     def runs(self) -> str:
-        """Return for each place whether an old or a new worker serves there."""
+        """Return one character per slot: "o" for an old worker, "n" for a new one, "-" for none."""
         slots = self.container.slots.values()
         workers = [slot.worker for slot in slots]
         return "".join(one.settings.env.get("R", "o") if one else "-" for one in workers)
 
     def finish(self) -> None:
-        """All processes that are to end do so, and all others answer."""
+        """Let all leaving workers exit and all starting workers listen."""
         for _ in range(MANY * 2):
             leaving = {one.pid for one in self.container.launcher.leaving}
             for node in self.machine.nodes:
@@ -64,10 +64,10 @@ NEW = {"R": "n"}
 
 
 class TogetherTests(TogetherTestCase):
-    """How many start at once, and when they serve."""
+    """How many workers start at once, and when they begin to serve."""
 
     def test_a_start_for_each_processor(self) -> None:
-        """While the first is watched nobody else starts; then two do, others as these answer."""
+        """No other worker starts during the first one's probation; then one per core at a time."""
         done = self.node_app.roll()
         self.answer(self.machine.nodes[-1])
         self.clock.advance(FIRST_PROBATION_SECONDS - 0.1)
@@ -89,7 +89,7 @@ class TogetherTests(TogetherTestCase):
         self.assertEqual(len(self.fresh()), MANY)
 
     def test_little_memory(self) -> None:
-        """Never more than there is memory for; an old one counts until it is gone, or for 5 s."""
+        """Free memory limits the extra workers; an old one counts until it exits, or for 5 s."""
         self.room = Room(cores=8, free_bytes=4 * WORKER_BYTES_MIN)
         done = self.roll()
         self.assertEqual(len(self.fresh()), 2, "the old one still takes its place")
@@ -105,7 +105,7 @@ class TogetherTests(TogetherTestCase):
         self.successResultOf(done)
 
     def test_no_memory(self) -> None:
-        """There is always room for one."""
+        """One extra worker is allowed even with no free memory."""
         self.room = Room(cores=8, free_bytes=0)
         done = self.roll()
         self.assertEqual(len(self.fresh()), 1)
@@ -117,7 +117,7 @@ class TogetherTests(TogetherTestCase):
         self.assertEqual(self.runs(), "n" * MANY)
 
     def test_way_back(self) -> None:
-        """What ran well before needs no trial: all are replaced at once."""
+        """A rollback to settings that ran well skips probation."""
         done = self.roll()
         self.finish()
         self.successResultOf(done)
@@ -131,7 +131,7 @@ class TogetherTests(TogetherTestCase):
         self.successResultOf(back)
 
     def test_scaled_and_stopped(self) -> None:
-        """Who has no place any more when it answers goes; and the end of the app ends it all."""
+        """A new worker whose slot is gone is stopped; stopping the app fails the restart."""
         done = self.roll()
         self.converge(instances=2)
         self.answer(*self.fresh()[1:])
@@ -149,10 +149,10 @@ class TogetherTests(TogetherTestCase):
 
 
 class FailureTests(TogetherTestCase):
-    """Half-way something goes wrong."""
+    """Failures in the middle of a restart."""
 
     def test_two_die(self) -> None:
-        """They are tried once more, alone; then all run what they ran before."""
+        """Failed workers get one more try, alone; if that fails, all workers are rolled back."""
         done = self.roll()
         self.answer(self.fresh()[1])
         for node in self.fresh()[2:]:
@@ -173,7 +173,7 @@ class FailureTests(TogetherTestCase):
         self.assertEqual(self.container.settings, self.app)
 
     def test_died_of_the_others(self) -> None:
-        """One that can't start while others do gets its turn after them."""
+        """A worker that fails to start alongside others is retried after them."""
         done = self.roll()
         self.fresh()[2].exit(1)
         self.answer(self.fresh()[1])
@@ -183,7 +183,7 @@ class FailureTests(TogetherTestCase):
         self.assertIn("going on with one worker at a time", self.logs.texts)
 
     def test_dies_of_a_request(self) -> None:
-        """If the first dies while it serves, no other one gets to serve, and it is put back."""
+        """If the first new worker dies while serving, no other serves and it is rolled back."""
         done = self.roll()
         self.answer(*self.fresh()[1:])
         self.fresh()[0].exit(1)
@@ -195,7 +195,7 @@ class FailureTests(TogetherTestCase):
         self.assertEqual((self.runs(), self.states()), ("o" * MANY, ["online"] * MANY))
 
     def test_as_bad_as_before(self) -> None:
-        """Where workers kept dying of requests, one more that does so doesn't end the restart."""
+        """If the old workers were crashing too, a new worker's crash doesn't fail the restart."""
         self.clock.advance(10)
         self.old[4].exit(1)
         self.answer(self.machine.nodes[-1])
@@ -207,7 +207,7 @@ class FailureTests(TogetherTestCase):
         self.assertEqual(self.runs(), "n" * MANY)
 
     def test_a_spare_takes_its_place(self) -> None:
-        """That a spare with the files of before serves at once does not hide the death."""
+        """A new worker's death fails the restart even if an old spare takes over at once."""
         self.converge(spare=1)
         self.answer(self.machine.nodes[-1])
         spare = self.container.spare.worker

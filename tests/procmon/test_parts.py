@@ -1,4 +1,4 @@
-"""Smaller parts of the process monitor: doors, returned connections, members, hosts."""
+"""Smaller parts of the process monitor: join listener, returned connections, endpoints, hosts."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.procmon.machine import Machine
 
 
 class TemporaryTestCase(SynchronousTestCase):
-    """Has a directory of its own."""
+    """Provides a temporary directory."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-part-"))
@@ -40,7 +40,7 @@ class TemporaryTestCase(SynchronousTestCase):
 
 
 class JoinListenerTests(TemporaryTestCase):
-    """Where processes join."""
+    """The socket on which processes join."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -87,14 +87,14 @@ class JoinListenerTests(TemporaryTestCase):
         return sock
 
     def test_hello(self) -> None:
-        """A process is let in with what it says and what the kernel says about it."""
+        """A process is admitted with its hello and the pid that the kernel reports."""
         self.knock(self.join_listener(), b'{"ood":"hello","v":1,"token":"t","pid":1}\n')
         self.addCleanup(self.channel.close)
         self.assertEqual(self.admitted, [(Hello(1, "t", 1), os.getpid())])
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_at_once(self) -> None:
-        """What comes with its first message, descriptors too, is not lost."""
+        """Data and descriptors that arrive together with the hello are not lost."""
         sock = self.knock(self.join_listener(), b"")
         hello = b'{"ood":"hello","v":1,"token":"t","pid":1}\n'
         socket.send_fds(sock, [hello + b"more"], [sock.fileno()])
@@ -105,14 +105,14 @@ class JoinListenerTests(TemporaryTestCase):
         self.assertEqual(data, b"more")
 
     def test_refused(self) -> None:
-        """Who is refused is disconnected, and the log says why."""
+        """A rejected process is disconnected, and the log says why."""
         self.refusal = "no"
         sock = self.knock(self.join_listener(), b'{"ood":"hello","v":1,"token":"t","pid":1}\n')
         self.assertEqual(sock.recv(1), b"")
         self.assertIn("was rejected: no", self.remarks[0])
 
     def test_refused_often(self) -> None:
-        """Processes that are refused in a row do not fill the log."""
+        """Repeated rejections don't flood the log."""
         self.refusal = "no"
         join_listener = self.join_listener()
         hello = b'{"ood":"hello","v":1,"token":"t","pid":1}\n'
@@ -124,7 +124,7 @@ class JoinListenerTests(TemporaryTestCase):
         self.assertIn("was rejected: no (and 4 before it)", self.remarks[1])
 
     def test_nonsense(self) -> None:
-        """Who says something else first is disconnected."""
+        """A process whose first message isn't a hello is disconnected."""
         for data in (b"GET / HTTP/1.1\r\n\r\n", b'{"ood":"ack","n":1}\n', b"x" * 66_000):
             sock = self.knock(self.join_listener(self.directory / f"d{len(data)}"), data)
             self.assertRaises((ConnectionError, AssertionError), self.nothing, sock)
@@ -134,7 +134,7 @@ class JoinListenerTests(TemporaryTestCase):
         self.assertNotEqual(sock.recv(1), b"")
 
     def test_in_the_way(self) -> None:
-        """A directory in a socket's place is named; once it is gone the door opens."""
+        """The error names a directory in the socket's place; the listener opens once it is gone."""
         obstacle = self.directory / "app.0" / "back.sock"
         (obstacle / "full").mkdir(parents=True)
         error = self.assertRaises(WorkerError, self.join_listener)
@@ -145,31 +145,31 @@ class JoinListenerTests(TemporaryTestCase):
         self.join_listener()
 
     def test_silent(self) -> None:
-        """Who says nothing is disconnected after a while."""
+        """A process that sends nothing is disconnected after a timeout."""
         sock = self.knock(self.join_listener(), b"")
         self.clock.advance(60)
         self.assertEqual(sock.recv(1), b"")
 
     def test_other_user(self) -> None:
-        """A process of another user is not even heard."""
+        """A process of another user is disconnected before it sends anything."""
         sock = self.knock(self.join_listener(uid=4_000_000), b"")
         self.assertEqual(sock.recv(1), b"")
 
     def test_path_too_long(self) -> None:
-        """A path that no socket can have is an error with the limit."""
+        """A path too long for a Unix socket is an error that states the limit."""
         directory = self.directory / ("x" * 100)
         error = self.assertRaises(WorkerError, self.join_listener, directory)
         self.assertIn("at most 107 bytes", str(error))
 
     def test_long_names(self) -> None:
-        """Long names of apps give short names of directories, each its own."""
+        """Long app names map to short, distinct directory names."""
         names = {directory_name("a" * 99 + end, 1) for end in "bc"}
         self.assertEqual(len(names), 2)
         self.assertTrue(all(len(name) < 60 for name in names))
 
 
 class ConnectionTestCase(SynchronousTestCase):
-    """Has a client's connection."""
+    """Provides a client's TCP connection."""
 
     def setUp(self) -> None:
         with socket.socket() as listener:
@@ -186,7 +186,7 @@ class ReturnedTests(ConnectionTestCase):
     """Connections that workers give back."""
 
     def test_client(self) -> None:
-        """A client's connection is taken, and what was read before does not count."""
+        """A returned connection is accepted, and counts as untouched until it is read again."""
         self.client.sendall(b"first request")
         self.ours.recv(100)
         self.assertFalse(untouched(self.ours))
@@ -200,13 +200,13 @@ class ReturnedTests(ConnectionTestCase):
         self.assertFalse(untouched(returned))
 
     def test_fin(self) -> None:
-        """A client that has closed its side has not been read from."""
+        """A client's FIN doesn't make the connection count as read."""
         self.client.sendall(b"request")
         self.client.shutdown(socket.SHUT_WR)
         self.assertTrue(untouched(self.ours))
 
     def test_others(self) -> None:
-        """Anything else is refused: other ports, listeners, unix sockets, files."""
+        """Connections on other ports, and Unix, unconnected and UDP sockets, are refused."""
         self.assertIsNone(returned_socket(self.ours, {1}))
         left, right = socket.socketpair()
         with left, right, socket.socket() as fresh, socket.socket(type=socket.SOCK_DGRAM) as udp:
@@ -229,7 +229,7 @@ class BlockedTests(ConnectionTestCase):
     """A channel whose other end doesn't read."""
 
     def test_too_many_in_flight(self) -> None:
-        """When the kernel has too many descriptors in flight it is tried again soon."""
+        """A send is retried shortly after ETOOMANYREFS."""
         machine: Any = Machine()
         clock = Clock()
         plain, theirs = socket.socketpair()
@@ -251,7 +251,7 @@ class BlockedTests(ConnectionTestCase):
 
 
 class AcknowledgementTests(ConnectionTestCase):
-    """What a joined process may say about connections."""
+    """A joined process's messages about connections."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -292,14 +292,14 @@ class AcknowledgementTests(ConnectionTestCase):
         self.channel.received(data, [])
 
     def test_cumulative(self) -> None:
-        """An acknowledgement settles all before it, except what was refused."""
+        """An ack covers all earlier hand-offs except the refused ones."""
         self.say(b'{"ood":"nack","n":2}\n{"ood":"ack","n":2}\n')
         self.assertEqual(list(self.endpoint.handoffs.pending), [3])
         self.assertEqual(self.endpoint.handoffs.load // (1 << 20), 1)
         self.assertEqual(self.complaints, [])
 
     def test_saved_in_a_message(self) -> None:
-        """To look whether the next ood could go on with a process costs none of its messages."""
+        """Saving an endpoint for the next service doesn't lose a partly received message."""
         self.say(b'{"ood":"ack","n":3}\n{"ood":"lis')
         for _ in range(2):
             saved = self.endpoint.saved()
@@ -309,7 +309,7 @@ class AcknowledgementTests(ConnectionTestCase):
         self.assertEqual(([], 2), (self.complaints, len(self.endpoint.servers.ports())))
 
     def test_no_descriptor(self) -> None:
-        """A process without descriptors is left alone for a while; its log tells of it once."""
+        """A process that is out of descriptors gets a rest, which is logged once."""
         for number in (b"1", b"2"):
             self.say(b'{"ood":"nack","n":%b,"full":true}\n' % number)
         self.assertEqual([3], list(self.endpoint.handoffs.pending))
@@ -324,14 +324,14 @@ class AcknowledgementTests(ConnectionTestCase):
         self.assertEqual([], self.clock.getDelayedCalls())
 
     def test_refusing_makes_no_room(self) -> None:
-        """A process that refuses is never taken for less busy than an idle one."""
+        """Refusals never make a process look less busy than an idle one."""
         self.say(b'{"ood":"stats","connections":0}\n{"ood":"nack","n":1}\n{"ood":"ack","n":3}\n')
         self.assertEqual(self.endpoint.handoffs.load, 0)
         self.say(b'{"ood":"stats","connections":5}\n')
         self.assertEqual(self.endpoint.handoffs.load, 5)
 
     def test_lies(self) -> None:
-        """Who acknowledges or refuses what it never got is sent away."""
+        """A process that acks, refuses or returns a connection it never got is disconnected."""
         for lie in (b'{"ood":"ack","n":4}\n', b'{"ood":"nack","n":4}\n', b'{"ood":"back"}\n'):
             self.setUp()
             self.say(lie)
@@ -339,7 +339,7 @@ class AcknowledgementTests(ConnectionTestCase):
             self.assertFalse(self.channel.open)
 
     def test_no_socket(self) -> None:
-        """Who gives back something else than a connection is sent away, and it is closed."""
+        """Returning a descriptor that isn't a connection is a violation, and it is closed."""
         reader, writer = os.pipe()
         self.channel.received(b'{"ood":"back"}\n', [writer])
         self.assertEqual(os.read(reader, 1), b"")
@@ -347,7 +347,7 @@ class AcknowledgementTests(ConnectionTestCase):
         self.assertEqual(len(self.complaints), 1)
 
     def test_costly_messages(self) -> None:
-        """A process whose messages cost too much is sent away."""
+        """A process whose messages take too much time to handle is disconnected."""
         self.patch(messagecost, "TIME_SECONDS_MAX", 0.0)
         self.say(b'{"ood":"stats"}\n')
         self.assertEqual(len(self.complaints), 1)
@@ -355,13 +355,13 @@ class AcknowledgementTests(ConnectionTestCase):
         self.assertFalse(self.channel.open)
 
     def test_backwards(self) -> None:
-        """An acknowledgement can't be taken back."""
+        """A decreasing ack is a protocol violation."""
         self.say(b'{"ood":"ack","n":2}\n{"ood":"ack","n":1}\n')
         self.assertEqual(len(self.complaints), 1)
 
 
 class HostsTests(SynchronousTestCase):
-    """Which requests are whose."""
+    """The host names that each app's guard is told."""
 
     def document(self, **apps: App) -> Document:
         return Document(apps=apps)
@@ -376,7 +376,7 @@ class HostsTests(SynchronousTestCase):
         self.assertEqual((hosts.own, hosts.default), (("a.example", "a.localhost"), True))
 
     def test_foreign(self) -> None:
-        """The default app hears of all names that are not its own; others of none."""
+        """The default app is told all other apps' names; other apps are told none."""
         apps = {"a": App(cwd="/", port=1, default=True), "b": App(cwd="/", port=2)}
         document = self.document(**apps)
         self.assertEqual(self.hosts_of("a", document).foreign, ("b.localhost",))
@@ -384,13 +384,13 @@ class HostsTests(SynchronousTestCase):
         self.assertFalse(self.hosts_of("b", document).default)
 
     def test_every(self) -> None:
-        """An app with a rule that must see every request hears that none is its own."""
+        """If a rule must see every request, the guard is told to return them all."""
         app = App(cwd="/", port=1, headers={"A": "b"})
         self.assertTrue(self.hosts_of("a", self.document(a=app)).every)
         self.assertFalse(self.hosts_of("a", self.document(a=App(cwd="/", port=1))).every)
 
     def test_ending_in_maintenance(self) -> None:
-        """An app that ends answers on its connections, and leaves none to wait for the end."""
+        """An app stopping in maintenance answers its connections instead of returning them."""
         for running, headers, every in (
             (True, {}, True),
             (False, {}, False),
@@ -400,7 +400,7 @@ class HostsTests(SynchronousTestCase):
             self.assertEqual(self.hosts_of("a", self.document(a=app)).every, every)
 
     def test_reserved(self) -> None:
-        """It hears which requests are for the proxy, and which clients are proxies."""
+        """The guard is told which requests are reserved for the proxy, and the trusted proxies."""
         document = Document(
             settings=Settings(trusted_proxies=("10.0.0.0/8",)), apps={"a": App(cwd="/", port=1)}
         )
@@ -409,7 +409,7 @@ class HostsTests(SynchronousTestCase):
         self.assertEqual(("10.0.0.0/8",), hosts.proxies)
 
     def test_wildcard(self) -> None:
-        """An app with a wildcard hears of the names below it that are another's."""
+        """An app with a wildcard is told the matching names that belong to other apps."""
         apps = {
             "a": App(cwd="/", port=1, domains=("*.example.com",)),
             "b": App(cwd="/", port=2, domains=("www.example.com", "other.example")),
@@ -418,7 +418,7 @@ class HostsTests(SynchronousTestCase):
 
 
 class AddressTests(SynchronousTestCase):
-    """Where an app answers."""
+    """An app's URLs."""
 
     def addresses(self, tls: str = "terminate", **ports: int) -> tuple[str, ...]:
         app = App(cwd="/", port=3001, domains=("a.org", "*.a.org"), tls=tls)
@@ -426,7 +426,7 @@ class AddressTests(SynchronousTestCase):
         return urls("shop", document, False)
 
     def test_plain(self) -> None:
-        """Each name over HTTP, and its own port."""
+        """The URLs are each name over HTTP, plus the app's own port."""
         own = ("http://127.0.0.1:3001",)
         found = self.addresses(http_port=80, https_port=443)
         self.assertEqual(found, ("http://a.org", "http://shop.localhost", *own))
@@ -434,14 +434,14 @@ class AddressTests(SynchronousTestCase):
         self.assertEqual(self.addresses(http_port=0), own)
 
     def test_redirected(self) -> None:
-        """A name that only leads elsewhere is no address of the app."""
+        """A name that only redirects is not listed."""
         redirects = {"www.a.org": Redirect(to="a.org")}
         app = App(cwd="/", port=3001, domains=("a.org",), redirects=redirects)
         found = urls("shop", Document(apps={"shop": app}), False)
         self.assertFalse([url for url in found if "www." in url], found)
 
     def test_passed_through(self) -> None:
-        """An app with TLS of its own understands nothing else."""
+        """An app with TLS passthrough has only HTTPS URLs."""
         own = ("https://127.0.0.1:3001",)
         found = self.addresses("passthrough", http_port=80, https_port=443)
         self.assertEqual(found, ("https://a.org", "https://shop.localhost", *own))

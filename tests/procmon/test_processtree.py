@@ -14,7 +14,7 @@ from ood.procmon.system.processtree import ProcessTree
 
 class OthersTests(SynchronousTestCase):
     def test_others(self) -> None:
-        """Those are told that neither joined nor started one that did."""
+        """``others`` returns processes that neither joined nor started one that did."""
         command = ["sh", "-c", "sleep 600 & sleep 600 & echo; wait"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as shell:
             assert shell.stdout is not None

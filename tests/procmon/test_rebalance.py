@@ -1,4 +1,4 @@
-"""The decision who leaves clients to others: simulated processes with clients of every kind."""
+"""Rebalancing clients between processes, tested with simulated loads."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ from ood.traffic.traffic import AppTraffic
 from tests.procmon.machine import Machine
 
 FIRST_MOVE_SAMPLES = WARMUP_SAMPLES + UNEVEN_SAMPLES
-"""When an uneven load is levelled for the first time."""
+"""The number of samples before an uneven load is first rebalanced."""
 Clients = list[float]
-"""How much each client of a process asks in a second."""
+"""The request rate of each of a process's clients, per second."""
 
 rates = st.floats(0, 10_000)
 process = st.builds(Load, rates, st.integers(0, 100), st.floats(0, 1))
 
 
 def given_back(clients: Clients, share: float) -> Clients:
-    """Take out what the guard would give back (``choose`` in ``rebalance.cjs``)."""
+    """Remove and return the clients that ``choose`` in ``rebalance.cjs`` would give back."""
     left, gone, smallest = share * sum(clients), [], None
     for rate in sorted(clients, reverse=True):
         if rate > left:
@@ -57,10 +57,10 @@ def given_back(clients: Clients, share: float) -> Clients:
 
 
 class Simulation:
-    """Processes whose clients ask steadily.
+    """Processes whose clients send requests at steady rates.
 
-    :ivar asked: when somebody was asked to give something back.
-    :ivar moved: when clients moved.
+    :ivar asked: the samples at which a process was asked to give clients back.
+    :ivar moved: the samples at which clients moved.
     """
 
     def __init__(self, processes: list[Clients]) -> None:
@@ -80,26 +80,26 @@ class Simulation:
                 self.moved += [self.looks] * bool(gone)
 
     def shares(self) -> list[float]:
-        """Return the load of each process in parts of the average."""
+        """Return each process's load relative to the average."""
         loads = [sum(one) for one in self.processes]
         return [one * len(loads) / sum(loads) for one in loads]
 
 
 class MovesTests(SynchronousTestCase):
-    """One decision."""
+    """A single decision."""
 
     def test_pairs(self) -> None:
-        """Who has most gives half of the difference to who has least."""
+        """The busiest process gives half the difference to the least busy, and so on in pairs."""
         loads = [Load(1000), Load(0), Load(600), Load(200)]
         self.assertEqual([Move(0, 1, 0.5), Move(2, 3, 1 / 3)], moves(loads))
 
     def test_nothing_to_do(self) -> None:
-        """Small differences, and few requests, are chance."""
+        """Small differences and low request rates are treated as noise."""
         for requests in ([], [0, 0], [1000], [1000, 1200], [12, 2], [100, 60]):
             self.assertEqual([], moves([Load(one) for one in requests]), requests)
 
     def test_slow(self) -> None:
-        """A process that answers less because it is slow gets nothing; the next one does."""
+        """A process that serves less because it is slow is skipped as a target."""
         source = Load(1000, in_flight=20, busy=0.6)
         for slow in (Load(100, in_flight=20), Load(100, busy=0.6)):
             self.assertEqual([], moves([source, slow]))
@@ -107,7 +107,7 @@ class MovesTests(SynchronousTestCase):
 
     @given(st.lists(process, max_size=20))
     def test_no_more_than_needed(self, loads: list[Load]) -> None:
-        """Whatever the load, no pair changes places, and what moves is above the average."""
+        """A move exactly levels its pair, and no more than the load above the average moves."""
         found = moves(loads)
         concerned = [one for move in found for one in move[:2]]
         self.assertEqual(len(set(concerned)), len(concerned))
@@ -123,10 +123,10 @@ class MovesTests(SynchronousTestCase):
 
 
 class RebalanceTests(SynchronousTestCase):
-    """Decisions one after the other."""
+    """Sequences of decisions."""
 
     def test_scaled(self) -> None:
-        """New processes get their part: at once if they are as many as the old ones."""
+        """New processes get their share, in one round if there are as many new as old ones."""
         simulation = Simulation([[10.0] * 50, [10.0] * 50, [], []])
         simulation.run(FIRST_MOVE_SAMPLES)
         self.assertEqual([1, 1, 1, 1], simulation.shares())
@@ -135,7 +135,7 @@ class RebalanceTests(SynchronousTestCase):
         self.assertEqual([1] * 8, simulation.shares())
 
     def test_changes_soon(self) -> None:
-        """A load that was even for long does not hide one that is not."""
+        """A long history of even load doesn't delay the reaction to an imbalance."""
         simulation = Simulation([[10.0] * 50, [10.0] * 50])
         simulation.run(100)
         self.assertEqual([], simulation.asked)
@@ -144,7 +144,7 @@ class RebalanceTests(SynchronousTestCase):
         self.assertNotEqual([], simulation.moved)
 
     def test_in_vain(self) -> None:
-        """Who can't give anything back, as one with a single client, is asked less and less."""
+        """A process that can't give clients back, e.g. its only one, is asked less and less."""
         simulation = Simulation([[1000.0], []])
         simulation.run(1000)
         self.assertEqual([], simulation.moved)
@@ -152,7 +152,7 @@ class RebalanceTests(SynchronousTestCase):
 
     @given(st.lists(st.lists(st.floats(0.1, 1000), max_size=30), min_size=2, max_size=8))
     def test_it_ends(self, processes: list[Clients]) -> None:
-        """Whatever clients there are, they come to rest, and nobody is worse off than before."""
+        """Rebalancing ends for any clients, and the peak load is no higher than before."""
         simulation = Simulation(processes)
         if not any(processes):
             return
@@ -165,7 +165,7 @@ class RebalanceTests(SynchronousTestCase):
 
     @given(st.lists(st.integers(0, 300), min_size=2, max_size=8).filter(any))
     def test_it_gets_even(self, counts: list[int]) -> None:
-        """Clients that ask alike, and are many, are spread evenly within some rounds."""
+        """Many equal clients are spread evenly within a few rounds."""
         simulation = Simulation([[10.0] * 10 * count for count in counts])
         simulation.run(8 * FIRST_MOVE_SAMPLES)
         shares = simulation.shares()
@@ -174,7 +174,7 @@ class RebalanceTests(SynchronousTestCase):
 
 
 class Process:
-    """A process that joined, as its guard sees it."""
+    """The guard's side of a joined process."""
 
     def __init__(self, pool: EndpointPool, clock: Clock, owner: Any) -> None:
         machine: Any = Machine()
@@ -230,7 +230,7 @@ class RebalancerTests(SynchronousTestCase):
         self.returned.append((sock, recipient))
 
     def heard(self, sticky: str = "off") -> list[bytes]:
-        """Let some seconds pass under load; return what ood told each process."""
+        """Run under load for a few seconds; return the messages that each process received."""
         settings = App(cwd="/", port=1, script="server.js", sticky=sticky)
         app: Any = SimpleNamespace(name="app", settings=settings, pool=self.pool)
         rebalancer = Rebalancer(self.clock, lambda: [app])
@@ -244,7 +244,7 @@ class RebalancerTests(SynchronousTestCase):
         return [process.heard() for process in self.processes]
 
     def test_heir(self) -> None:
-        """The busy one is asked, and what it gives back is for the other."""
+        """The busy process is asked for connections, and they go to the idle one."""
         self.assertEqual([b'{"ood":"return","share":0.500}\n', b""], self.heard())
         busy, other = self.processes
         busy.say({"ood": "back"}, socket.socket().detach())
@@ -252,7 +252,7 @@ class RebalancerTests(SynchronousTestCase):
         self.assertIs(other.endpoint.backend, recipient)
 
     def test_drain(self) -> None:
-        """What a draining process gives back is for anybody."""
+        """Connections returned by a draining process have no designated recipient."""
         self.heard()
         busy = self.processes[0]
         busy.endpoint.drain()
@@ -260,5 +260,5 @@ class RebalancerTests(SynchronousTestCase):
         self.assertIsNone(self.returned[0][1])
 
     def test_sticky(self) -> None:
-        """Clients that stay with their worker are not moved."""
+        """Clients of a sticky app are not moved."""
         self.assertEqual([b"", b""], self.heard("ip"))

@@ -1,4 +1,4 @@
-"""Releases with real commands: what is made, what is refused, and what is left behind."""
+"""Building, refusing and pruning releases, with real commands."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from tests.support.registry import Registry
 OTHER_USER = "nobody"
 
 LONG = 1_000_000 + os.getpid()
-"""Seconds that scripts sleep; nobody else's processes have this number."""
+"""Sleep duration of the test scripts, unique to this run so that their processes can be found."""
 
 
 def run(test: Any) -> Any:
@@ -56,7 +56,7 @@ def run(test: Any) -> Any:
 
 
 class ReleasesCase(TestCase):
-    """A directory of apps, and an app's sources."""
+    """Provides an apps directory and an app's sources."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
@@ -95,7 +95,7 @@ class ReleasesCase(TestCase):
         return self.apps / "app/releases" / await self.build(**order)
 
     async def refused(self, kind: type[OodError], **order: Any) -> OodError:
-        """Return why no release was made; nothing may be left of it."""
+        """Assert that the build fails and leaves no release behind; return the error."""
         try:
             await self.build(**order)
         except kind as error:
@@ -109,15 +109,14 @@ class ReleasesCase(TestCase):
 
 
 class MakingTests(ReleasesCase):
-    """Each source, each fault."""
+    """Building from each kind of source, and each way to fail."""
 
     def test_interface(self) -> None:
-        """The contract is kept."""
         verifyObject(IReleases, self.releases)
 
     @run
     async def test_directory(self) -> None:
-        """A directory is copied with its links, and what it was is written down."""
+        """A directory is copied with its symlinks, and its origin is recorded."""
         (self.site / "link").symlink_to("server.js")
         release = await self.made()
         self.assertEqual((release / "server.js").read_text(), "// a server")
@@ -130,7 +129,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_release_command(self) -> None:
-        """It runs before the new workers, but not where a release is built again for its data."""
+        """The Procfile's release command runs, except when a release is rebuilt for its data."""
         self.write("site/Procfile", "release: echo ran > ran")
         self.assertEqual(((await self.made()) / "ran").read_text(), "ran\n")
         again = await self.releases.build("app", self.app, Order(), lambda *_: None, migrate=False)
@@ -138,7 +137,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_linked_directory(self) -> None:
-        """A link is followed where it leads now."""
+        """A source that is a symlink is resolved and copied."""
         link = self.directory / "current"
         link.symlink_to(self.site)
         release = await self.made(source=str(link))
@@ -152,7 +151,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_git(self) -> None:
-        """Default branch, tag and commit of a repository; a bad ref is named."""
+        """A repository's default branch, a tag or a branch is fetched; bad refs are explained."""
         self.git("init", "-q", "-b", "main")
         self.git("add", ".")
         self.git("commit", "-qm", "1 | first")
@@ -180,13 +179,13 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_uploaded(self) -> None:
-        """What the web page was sent is gone after an hour: its path would tell nobody anything."""
+        """An upload expires after an hour; the error names it instead of its internal path."""
         error = await self.refused(ReleaseError, source="/srv/ood/run/uploads/1a2b/shop-2.tgz")
         self.assertIn("shop-2.tgz was uploaded in the browser", error.message)
 
     @run
     async def test_git_with_parts(self) -> None:
-        """Submodules with relative addresses come along, and files in LFS where that is there."""
+        """Submodules with relative URLs are fetched, and LFS files if git-lfs is installed."""
         self.write("lib/index.js", "// a part")
         self.git("init", "-q", "-b", "main", at="lib")
         self.git("add", ".", at="lib")
@@ -207,7 +206,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_archives(self) -> None:
-        """Archives are unpacked, from the one directory that holds all if there is one."""
+        """Archives are unpacked, and a single top-level directory is stripped."""
         for end, mode, wrapper in (
             ("tar", "w", "."),
             ("tgz", "w:gz", "x"),
@@ -224,7 +223,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_bad_archives(self) -> None:
-        """What is none is refused with tar's words; nothing is written beside the release."""
+        """Invalid archives are refused, and nothing is written outside the release."""
         broken = self.write("broken.tgz", "not an archive")
         error = await self.refused(ReleaseError, source=str(broken))
         self.assertIn("unpacking", error.message)
@@ -239,7 +238,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_no_source(self) -> None:
-        """A source that is not there, or none, is named; so is a ref that can't be one."""
+        """The error for a missing source or an invalid ref names the key."""
         for order, key in (
             ({"source": "/no/such"}, "source"),
             ({"source": "/no.tgz"}, "source"),
@@ -250,7 +249,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_npm(self) -> None:
-        """Dependencies are there; a lock file decides how; the worker's variables are not."""
+        """Dependencies are installed, from any lock file, without the worker's NODE_OPTIONS."""
         self.package()
         release = await self.made()
         self.assertTrue((release / "node_modules/dep/package.json").exists())
@@ -264,7 +263,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_outdated_lock_file(self) -> None:
-        """What package.json asks for is installed, whatever the lock file lacks."""
+        """If the lock file is outdated, package.json is used instead, with a warning."""
         self.package()
         shutil.copy(await self.made() / "package-lock.json", self.site)
         self.write("site/new/package.json", '{"name": "new", "version": "1.0.0"}')
@@ -276,7 +275,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_npm_fails(self) -> None:
-        """npm's own words go with the error, and nothing is left."""
+        """The error includes npm's output, and no release is left behind."""
         self.package(dependencies={"dep": "file:dep/none.tgz"})
         error = await self.refused(ReleaseError)
         self.assertIn("installing dependencies", error.message)
@@ -284,7 +283,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_package_without_a_program(self) -> None:
-        """It is the project itself: installed by its own lock file, and started as it says."""
+        """An npm package without a bin is installed and started as the project itself."""
         registry = Registry()
         self.addCleanup(registry.close)
         registry.publish(
@@ -322,8 +321,8 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_packages_in_conflict(self) -> None:
-        """They are installed as other managers and older versions of npm do it; a tool that isn't
-        needed may be missing in the registry.
+        """Peer conflicts are tolerated, as other managers and older npm versions do, and an
+        unneeded dev dependency may be missing from the registry.
         """
         registry = Registry()
         self.addCleanup(registry.close)
@@ -337,7 +336,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_build(self) -> None:
-        """The build script runs if asked for, with what only development needs, there and below."""
+        """The build script runs on request, with dev dependencies, including a subdirectory's."""
         needs = {"devDependencies": {"dep": "file:dep"}}
         self.write(
             "site/client/package.json", json.dumps({"devDependencies": {"dep": "file:../dep"}})
@@ -359,7 +358,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_other_user(self) -> None:
-        """Everything is made by, and belongs to, the app's user, who needs no home."""
+        """The release is built by and belongs to the app's user, who needs no home directory."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         self.package(scripts={"build": "id -un > who.txt"})
@@ -374,7 +373,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_unreadable(self) -> None:
-        """What the app's user may not read is named before anything is made."""
+        """The error names a source file or directory that the app's user can't read."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         self.app = App(cwd=str(self.site), port=1, user=OTHER_USER)
@@ -391,7 +390,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_read_by_its_owner(self) -> None:
-        """A directory that only its owner may read reaches the app's user, and only that."""
+        """A private directory is copied for the app's user, but not through another's link."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         self.app = App(cwd=str(self.site), port=1, user=OTHER_USER)
@@ -410,11 +409,11 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_environment(self) -> None:
-        """What an app's environment does to programs, it does to none that root runs for it."""
+        """The app's environment doesn't affect the programs that root runs for it."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         seen = self.write("seen/by", "").parent
-        seen.chmod(0o700)  # the app's user leaves nothing there
+        seen.chmod(0o700)  # only root can write here
         env = {"LD_DEBUG": "statistics", "LD_DEBUG_OUTPUT": str(seen / "ld")}
         self.app = App(cwd=str(self.site), port=1, user=OTHER_USER, env=env)
         archive = self.directory / "site.tar"
@@ -427,7 +426,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_links_of_others(self) -> None:
-        """Neither a directory nor an archive is more than who could put a link there may read."""
+        """A source behind a symlink is refused unless whoever controls the link can read it."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         self.app = App(cwd=str(self.site), port=1, user=OTHER_USER)
@@ -445,7 +444,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_locked_repository(self) -> None:
-        """So does a repository, as one in root's home; and no link leads anybody elsewhere."""
+        """A private repository, as in root's home, is fetched, but not via another's link."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         self.app = App(cwd=str(self.site), port=1, user=OTHER_USER)
@@ -470,7 +469,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_worker(self) -> None:
-        """A program that opens no port is a worker, unless somebody wants it to have visitors."""
+        """A program that opens no port is a worker, unless it has domains or a healthPath."""
         self.write("site/server.js", "setInterval(() => console.log('job'), 1000)")
         source = str(self.site)
         for app, config, expected in (
@@ -486,7 +485,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_type_errors(self) -> None:
-        """A server runs whatever the compiler says of its types, if it was written."""
+        """Type errors don't fail the build as long as the compiler emitted the server."""
         (self.site / "server.js").unlink()
         self.write("site/index.ts", "")
         self.app = App(port=3001, source=str(self.site))
@@ -505,14 +504,14 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_old_openssl(self) -> None:
-        """Tools that use what OpenSSL 3 has disabled get it back."""
+        """Build tools that use algorithms disabled in OpenSSL 3 still work."""
         algorithm = "require('crypto').createHash('md4')"
         self.package(scripts={"build": f'node -e "{algorithm}" && touch built'})
         self.assertTrue((await self.made(build=True) / "built").exists())
 
     @run
     async def test_settings(self) -> None:
-        """An example of settings takes their place in a new site, and in its next releases."""
+        """A sample config file is copied into place for a new site and its later releases."""
         self.app = App(port=3001, source=str(self.site))
         before = await self.made(source=str(self.site))
         self.write("site/server.js", "readFileSync('config.yml'); createServer(f).listen(80)")
@@ -528,7 +527,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_secrets(self) -> None:
-        """A new site gets its address and random secrets, and keeps them; others are its user's."""
+        """A new site gets its URL and random secrets and keeps them, but no third-party keys."""
         self.write("site/server.js", "sign(env.JWT_SECRET, env.STRIPE_SECRET, env.SESSION_SECRET)")
         self.write("site/.env", "SESSION_SECRET=own")
         self.write("site/.env.example", "APP_URL=http://localhost:3000")
@@ -545,7 +544,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_volume(self) -> None:
-        """A new site keeps a container's data in its own directory; others' data stays put."""
+        """A new site's container data paths move to its data directory; existing sites' don't."""
         self.write("site/Dockerfile", "FROM node\nENV DB_FILE=/data/db/site.db")
         self.app = App(port=3001, source=str(self.site))
         self.assertEqual(await self._variables(), {"DB_FILE": "{data}/data/db/site.db"})
@@ -555,7 +554,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_sqlite(self) -> None:
-        """A site that has migrated at its start goes on doing so; others don't begin to."""
+        """A site that migrates at startup keeps doing so; other existing sites don't start to."""
         self.write("site/sqlite/package.json", json.dumps({"name": "sqlite", "version": "1.0.0"}))
         self.package(scripts={"migrate": "true"}, dependencies={"sqlite": "file:sqlite"})
         self.app = App(port=3001, source=str(self.site))
@@ -567,7 +566,7 @@ class MakingTests(ReleasesCase):
             self.assertEqual((made / "ood-start.sh").exists(), migrates)
 
     async def _variables(self) -> dict[str, str]:
-        """Return the variables that a new release brings; only root may read them."""
+        """Build a release and return its detected variables; check that its record is private."""
         release = await self.made(source=str(self.site))
         record = release.with_name(f"{release.name}.json")
         self.assertEqual(stat.S_IMODE(record.stat().st_mode), 0o600)
@@ -576,7 +575,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_frontend(self) -> None:
-        """A server and the pages beside it are one release, and each is built by itself."""
+        """A server and its front end form one release, and each is built separately."""
         build = {"build": 'mkdir -p dist && cp index.* dist && echo "$API" > dist/api.js'}
         for name, script in (("client", {}), ("server", {"start": "node dist/index.js"})):
             package = json.dumps({"name": name, "scripts": {**build, **script}})
@@ -600,7 +599,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_frontend_of_the_server(self) -> None:
-        """A server that sends pages from a directory of its own gets them there."""
+        """A server that serves its own static directory gets the built front end there."""
         build = {"build": "mkdir -p dist && cp index.html dist"}
         self.write("site/client/package.json", json.dumps({"scripts": build}))
         self.write("site/client/index.html", "pages")
@@ -614,7 +613,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_package_elsewhere(self) -> None:
-        """A package.json that belongs into the root is there when the Node is chosen."""
+        """A package.json that belongs in the root is in place before the Node version is chosen."""
         self.write("site/install/package.json", json.dumps({"main": "server.js"}))
         nodes = Mock(choose=Mock(side_effect=lambda *_, **__: succeed(None)))
         self.releases = ReleaseStore(reactor, MonotonicClock(reactor), self.apps, nodes=nodes)
@@ -625,7 +624,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_no_compiler(self) -> None:
-        """A package is asked for only if the machine lacks its program, whatever a site prints."""
+        """A system package is suggested only if its program is missing, whatever is printed."""
         fails = "echo 'gyp ERR! stack Error: not found: make'; false"
         self.package(scripts={"preinstall": fails})
         for program, packages in (("no-such-make", ("build-essential",)), ("sh", ())):
@@ -636,7 +635,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_nothing_new(self) -> None:
-        """The same sources make no second release, if that is wanted; other ones do."""
+        """With ``if_new``, unchanged sources reuse the current release; changed ones don't."""
         self.package(ood={"instances": 2, "user": "root"})
         first = await self.build()
         (record,) = self.releases.listed("app", first)
@@ -651,14 +650,14 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_no_room(self) -> None:
-        """Where nothing can be written, that is said."""
+        """The error says so when the release directory can't be created."""
         self.write("apps", "a file")
         error = await self.refused_without_room()
         self.assertIn("can't create", error.message)
 
     @run
     async def test_full_disk(self) -> None:
-        """It is named where the command that failed doesn't say why."""
+        """A full disk is reported even if the failed command gives no reason."""
         self.patch(steps, "FULL_BYTES", sys.maxsize)
         self.package(scripts={"build": "exit 4"})
         error = await self.refused(ReleaseError, build=True)
@@ -673,7 +672,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_too_slow(self) -> None:
-        """A command that takes too long is ended, with what it started."""
+        """A command that times out is ended together with its children."""
         self.settings = Settings(build_timeout=1500)
         self.write("site/Procfile", f"release: sleep {LONG} & sleep {LONG}")
         error = await self.refused(ReleaseError)
@@ -683,12 +682,12 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_cancelled(self) -> None:
-        """Cancelled, its commands are ended, and nothing is left."""
+        """Cancelling a build ends its commands and leaves nothing behind."""
         await self.interrupted(lambda build: build.cancel())
 
     @run
     async def test_service_stops(self) -> None:
-        """The end of the service ends what is being made; later orders are refused."""
+        """Stopping the service cancels running builds and refuses new ones."""
         await self.interrupted(lambda _: self.releases.stopService())
         await self.refused(UnavailableError)
 
@@ -710,17 +709,17 @@ class MakingTests(ReleasesCase):
 
 
 def sleepers() -> list[int]:
-    """Return the processes that the scripts of these tests have started."""
+    """Return the pids of the sleep processes that these tests' scripts started."""
     line = ["sleep", str(LONG)]
     return [one.pid for one in psutil.process_iter(["cmdline"]) if one.info["cmdline"] == line]
 
 
 class KeepingTests(ReleasesCase):
-    """What stays and what goes."""
+    """Keeping and removing releases."""
 
     @run
     async def test_next_try(self) -> None:
-        """It goes on with the packages of a failed one, as another user, but not for ever."""
+        """A retry reuses the failed build's packages, even as another user, until they expire."""
         self.package(
             scripts={"build": 'ls -a node_modules >seen; touch node_modules/.x; test "$KEY"'}
         )
@@ -750,7 +749,7 @@ class KeepingTests(ReleasesCase):
 
     @run
     async def test_prune(self) -> None:
-        """Five stay, the current one among them; unfinished ones go."""
+        """Pruning keeps five releases, including the current one, and removes unfinished ones."""
         names = [(await self.made()).name for _ in range(7)]
         names.sort()
         (self.apps / "app/releases/20200101-000000-0000/x").mkdir(parents=True)
@@ -764,7 +763,7 @@ class KeepingTests(ReleasesCase):
 
     @run
     async def test_remove(self) -> None:
-        """A removed release is gone, what its links lead to is not."""
+        """Removing a release doesn't follow its symlinks."""
         release = await self.made()
         (release / "away").symlink_to(self.site)
         await self.releases.remove("app", release.name)
@@ -773,14 +772,16 @@ class KeepingTests(ReleasesCase):
 
     @run
     async def test_purge(self) -> None:
-        """Everything of an app goes; an app that has nothing is no error."""
+        """Purging removes all of an app's files, and can be repeated."""
         await self.made()
         await self.releases.purge("app")
         await self.releases.purge("app")
         self.assertEqual(os.listdir(self.apps), [])
 
     def test_placed(self) -> None:
-        """An app is run in its release, or else in its own directory."""
+        """An app runs in its release if it has one, with the placeholders in its settings filled
+        in.
+        """
         self.assertEqual(self.releases.placed("app", self.app), self.app)
         app = App(cwd="/srv", port=3001, env={"A": "{port}{data}"})
         self.assertEqual(self.releases.placed("app", app).env, {"A": "3001{data}"})
@@ -799,7 +800,7 @@ class KeepingTests(ReleasesCase):
 
 
 class RunnerTests(TestCase):
-    """Commands are run to their end."""
+    """Running commands to completion."""
 
     def setUp(self) -> None:
         self.runner = Runner(reactor, MonotonicClock(reactor))
@@ -812,7 +813,7 @@ class RunnerTests(TestCase):
 
     @run
     async def test_lines(self) -> None:
-        """Every line is told, the last ones go with the outcome, a bar only as it ended."""
+        """All lines are reported, a progress bar only once; the outcome has the last lines."""
         outcome = await self.sh("seq 30; printf '10%%\\r100%%\\nssh\\r\\nno end'")
         self.assertEqual(self.said, [*map(str, range(1, 31)), "100%", "ssh", "no end"])
         self.assertEqual(outcome.lines, tuple(self.said[-20:]))
@@ -820,14 +821,14 @@ class RunnerTests(TestCase):
 
     @run
     async def test_faults(self) -> None:
-        """Exit statuses and signals are told apart."""
+        """Exit statuses are distinguished from signals."""
         self.assertEqual((await self.sh("exit 7")).fault, "exited with status 7")
         fault = (await self.sh("kill -KILL $$")).fault
         self.assertEqual(fault, f"was killed by {signal.SIGKILL.name}")
 
     @run
     async def test_stdin(self) -> None:
-        """A command reads what it is given, else nothing."""
+        """A command reads the given stdin, or else an empty one."""
         with tempfile.TemporaryFile() as file:
             file.write(b"given\n")
             file.flush()
@@ -838,7 +839,7 @@ class RunnerTests(TestCase):
 
     @run
     async def test_directory(self) -> None:
-        """A command can't begin where its user may not go, whatever link leads there."""
+        """A command can't start in a directory that its user can't reach."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         hidden = Path(tempfile.mkdtemp())  # only root may enter it
@@ -851,7 +852,7 @@ class RunnerTests(TestCase):
 
     @run
     async def test_flood(self) -> None:
-        """A flood of output costs no memory, and the end of it is kept."""
+        """Very long lines are truncated, and the end of the output is kept."""
         outcome = await self.sh("head -c 30000000 /dev/zero | tr '\\0' x; echo; echo end")
         self.assertEqual(outcome.lines[-1], "end")
         self.assertTrue(all(len(line) <= 2000 for line in outcome.lines))

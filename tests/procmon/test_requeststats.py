@@ -1,4 +1,4 @@
-"""What processes tell of their requests: believed as far as it can be true."""
+"""Request statistics that processes report, trusted only as far as they are plausible."""
 
 from __future__ import annotations
 
@@ -36,8 +36,7 @@ class ToldTests(SynchronousTestCase):
         self.stats = ProcessRequestStats(Backend(app="a", instance=3), self.traffic)
 
     def test_counts(self) -> None:
-        """Only what is new is added: to the app what clients' connections brought, to the
-        process all."""
+        """Only increases are added: handed-off requests to the app, all requests to the process."""
         self.stats.count(join.Stats(handed=meter(2, 1), piped=meter(5, 0)), 1.0)
         self.stats.count(join.Stats(handed=meter(4, 1, bytes=70), piped=meter(5, 0)), 2.0)
         handed = self.traffic.tally(HANDED)
@@ -46,20 +45,20 @@ class ToldTests(SynchronousTestCase):
         self.assertEqual(recent_stats([self.stats.tally], 2.0).errors_per_second, 0.1)
 
     def test_nonsense(self) -> None:
-        """Counts that go back take nothing away."""
+        """A counter that decreases subtracts nothing."""
         self.stats.count(join.Stats(handed=meter(4, 1)), 1.0)
         self.stats.count(join.Stats(handed=meter(0, 2)), 2.0)
         self.assertEqual(self.traffic.tally(HANDED).classes, [0, 0, 4, 0, 0, 2])
 
     def test_countless_answers(self) -> None:
-        """However often a process tells of countless answers, the sum fits a database."""
+        """Repeated huge counts can't overflow a 64-bit database integer."""
         for number in range(2000):
             self.stats.count(join.Stats(handed=meter((1 << 53) - 1, 0)), number)
             self.stats.count(join.Stats(), number)
         self.assertLess(sum(self.traffic.tally(HANDED).buckets), 1 << 63)
 
     def test_in_flight(self) -> None:
-        """What a process had under way ends with it."""
+        """A process's in-flight requests stop counting when it ends."""
         self.stats.count(join.Stats(handed=meter(0, 0, in_flight=3)), 1.0)
         self.stats.count(join.Stats(handed=meter(0, 0, in_flight=2)), 2.0)
         self.assertEqual(self.traffic.tally(HANDED).in_flight, 2)
@@ -74,7 +73,7 @@ class ToldTests(SynchronousTestCase):
         return message
 
     def log(self) -> list[LogLine]:
-        """Have an access log; return the list that its lines come into."""
+        """Enable the access log; return the list that collects its lines."""
         directory = Path(tempfile.mkdtemp(prefix="ood-told-"))
         self.addCleanup(rmtree, directory)
         logs = AccessLogs(directory, Clock(), execute)
@@ -85,7 +84,7 @@ class ToldTests(SynchronousTestCase):
         return seen
 
     def test_lines(self) -> None:
-        """A line has the worker's number from ood's own books, and stays one line."""
+        """A log line gets the worker's number from ood, and its newlines are escaped."""
         seen = self.log()
         self.stats.write(self.access(LINE, lost=2), 0.0)
         [line] = seen
@@ -94,7 +93,7 @@ class ToldTests(SynchronousTestCase):
         self.assertEqual(self.lost(), 2)
 
     def test_too_many(self) -> None:
-        """What no process can have answered is not written; a second later it goes on."""
+        """Lines above the rate limit are dropped and counted; logging resumes a second later."""
         self.patch(requeststats, "LINES_PER_SECOND_MAX", 5)
         seen = self.log()
         for now in (1.0, 1.2, 2.5):
@@ -102,7 +101,7 @@ class ToldTests(SynchronousTestCase):
         self.assertEqual((len(seen), self.lost()), (9, 3))
 
     def test_refused(self) -> None:
-        """What is no such message ends the process's membership."""
+        """Malformed access lines are a protocol error, but extra fields are allowed."""
         for index, value in ((5, 99), (5, 600), (0, -1), (0, 1e18), (6, -1), (1, 7)):
             line = [*LINE]
             line[index] = value

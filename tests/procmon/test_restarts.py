@@ -1,4 +1,4 @@
-"""The scenarios in ``tests/procmon/restarts``: what is decided about one death after another."""
+"""Restart decisions for the sequences of deaths in ``tests/procmon/restarts``."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ TERM, KILL = {signal.SIGTERM}, {signal.SIGTERM, signal.SIGKILL}
 
 
 class Scenario:
-    """Plays one file.
+    """Plays one scenario file.
 
-    :ivar history: what is remembered of the deaths so far.
+    :ivar history: the restart history so far.
     """
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class Scenario:
         self.limits("")
 
     def limits(self, text: str) -> None:
-        """Take what a line of limits says."""
+        """Apply a "limits" line."""
         said = dict(pair.split("=") for pair in text.split())
         self.rng = float(said.pop("chance", "0.5"))
         self.now = restart.Limits(
@@ -40,7 +40,7 @@ class Scenario:
         assert not said, said
 
     def dies(self, uptime: float, answered: bool) -> str:
-        """Decide about a death; return state and pause as the files write them."""
+        """Decide on a death; return the state and delay in the scenario files' format."""
         death = restart.Exit(STARTED, was_online=answered)
         now = STARTED + uptime
         decision = restart.decide(self.history, death, now, self.now, self.rng)
@@ -50,10 +50,8 @@ class Scenario:
 
 
 class ScenarioTests(SynchronousTestCase):
-    """Every scenario goes as its file says."""
-
     def play(self, path: Path) -> int:
-        """Play a file; return how many deaths it has."""
+        """Play a scenario file; return its number of deaths."""
         scenario, deaths = Scenario(), 0
         for number, line in enumerate(path.read_text().splitlines(), 1):
             if line.startswith("limits "):
@@ -67,7 +65,7 @@ class ScenarioTests(SynchronousTestCase):
         return deaths
 
     def test_scenarios(self) -> None:
-        """Each death is decided as the line says."""
+        """Each death leads to the state and delay given on its line."""
         paths = sorted(SCENARIOS.glob("*.txt"))
         self.assertGreaterEqual(len(paths), 7)
         for path in paths:
@@ -76,7 +74,7 @@ class ScenarioTests(SynchronousTestCase):
 
 class AskedTests(SynchronousTestCase):
     def test_ends(self) -> None:
-        """What ood told it to, or somebody else politely, is none; faults are."""
+        """An exit that ood requested, or any SIGTERM, is a clean stop; crashes are not."""
         for code, number, sent, thrown, expected in (
             (0, None, set(), False, True),
             (0, None, TERM, False, True),

@@ -1,4 +1,4 @@
-"""Rolling restarts, with and without a candidate; on a machine in memory."""
+"""Rolling restarts, with and without a candidate, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from tests.procmon.machine import ContainerTestCase, Node
 
 
 class RollTestCase(ContainerTestCase):
-    """What both kinds of rolls share."""
+    """Helpers for both kinds of rolling restart."""
 
     def listen(self) -> Node:
-        """The newest process comes up, and stays."""
+        """Make the newest process listen and pass its probation."""
         node = self.machine.nodes[-1]
         node.listen()
         self.machine.pump()
@@ -26,16 +26,14 @@ class RollTestCase(ContainerTestCase):
         return node
 
     def pause(self) -> None:
-        """Everything that is under way comes to its end."""
+        """Advance the clock until pending work has finished."""
         for _ in range(8):
             self.clock.advance(1)
 
 
 class RollTests(RollTestCase):
-    """Rolling restarts."""
-
     def test_one_after_the_other(self) -> None:
-        """Each new worker answers before its old one drains; never two more than wanted."""
+        """Each new worker is online before its old one drains, with at most one extra worker."""
         old = self.start(2)
         done = self.node_app.roll()
         for number in range(2):
@@ -50,7 +48,7 @@ class RollTests(RollTestCase):
         self.assertEqual([slot.restarts for slot in self.container.slots.values()], [0, 0])
 
     def test_bad_release(self) -> None:
-        """If the new one dies, the restart fails, and the old ones were never touched."""
+        """If the new worker dies, the restart fails and the old workers are untouched."""
         self.start(2)
         before = [slot.worker for slot in self.container.slots.values()]
         done = self.node_app.roll()
@@ -64,7 +62,7 @@ class RollTests(RollTestCase):
         self.assertEqual(len(self.machine.nodes), 3)
 
     def test_dies_late(self) -> None:
-        """One that exits some seconds after it came up fails the restart; it got no request."""
+        """A new worker gets no requests during probation, and dying then fails the restart."""
         self.start()
         done = self.node_app.roll()
         fresh = self.machine.nodes[-1]
@@ -79,7 +77,7 @@ class RollTests(RollTestCase):
         self.assertEqual((self.states(), len(self.machine.nodes)), (["online"], 2))
 
     def test_serves_when_settled(self) -> None:
-        """The new one serves before the old one drains; each later one has to stay minUptime."""
+        """A new worker serves before the old one drains; later ones must stay up for minUptime."""
         old = self.start(2)
         self.converge(min_uptime=2000)
         self.node_app.roll()
@@ -96,7 +94,7 @@ class RollTests(RollTestCase):
         self.assertEqual(len(self.container.launcher.leaving), 1)
 
     def test_unchanged(self) -> None:
-        """Where settings and files are those that run well, new workers aren't watched."""
+        """New workers skip probation if the settings and files are unchanged and known to work."""
         self.start(2)
         self.clock.advance(FIRST_PROBATION_SECONDS)
         later = datetime.now(timezone.utc) + timedelta(hours=1)
@@ -109,7 +107,7 @@ class RollTests(RollTestCase):
         self.assertEqual(len(self.container.launcher.leaving), 2)
 
     def test_joined(self) -> None:
-        """A second request joins the first."""
+        """A second restart request joins the one in progress."""
         (old,) = self.start()
         done = [self.node_app.roll(), self.node_app.roll()]
         self.listen()
@@ -136,7 +134,7 @@ class RollTests(RollTestCase):
         self.assertEqual(self.machine.nodes[-1].env["RELEASE"], "2")
 
     def test_stopped_meanwhile(self) -> None:
-        """Stopping the app ends a restart."""
+        """Stopping the app fails a restart in progress."""
         self.start()
         done = self.node_app.roll()
         self.converge(running=False)
@@ -153,19 +151,19 @@ class RollTests(RollTestCase):
 
 
 class CandidateTests(RollTestCase):
-    """Rolls to settings that the document does not have yet."""
+    """Rolling to settings that are not in the document yet."""
 
     def roll(self, **changes: Any) -> Deferred[None]:
         self.candidate = msgspec.structs.replace(self.app, **changes)
         return self.node_app.roll(self.candidate)
 
     def releases(self) -> list[str]:
-        """Return what each slot's worker runs."""
+        """Return the release marker of each slot's worker."""
         slots = self.container.slots.values()
         return [str(slot.worker and slot.worker.settings.env.get("R", "old")) for slot in slots]
 
     def test_stands(self) -> None:
-        """After a success all run the candidate, and an equal document changes nothing."""
+        """After a success all workers run the candidate, and converging to it changes nothing."""
         old = self.start(2)
         done = self.roll(env={"R": "new"})
         for node in old:
@@ -181,7 +179,7 @@ class CandidateTests(RollTestCase):
         self.assertFalse(any(worker.stale for worker in self.container.workers))
 
     def test_failure_half_way(self) -> None:
-        """If the second new worker fails, the first one's place gets an old one again."""
+        """If the second new worker fails, the first slot is rolled back."""
         old = self.start(2)
         done = self.roll(env={"R": "new"})
         first = self.listen()
@@ -201,7 +199,7 @@ class CandidateTests(RollTestCase):
         self.assertEqual(len(self.machine.nodes), 5)
 
     def test_way_back_blocked(self) -> None:
-        """If the old one can't come back either, the new one serves, and an old one follows it."""
+        """If the rollback fails too, the new worker serves; its successor gets old settings."""
         old = self.start(2)
         done = self.roll(env={"R": "new"})
         first = self.listen()
@@ -217,7 +215,7 @@ class CandidateTests(RollTestCase):
         self.assertEqual(self.releases(), ["old", "old"])
 
     def test_old_one_crashes_meanwhile(self) -> None:
-        """Who takes a crashed old worker's place runs what that one ran."""
+        """An old worker that crashes during the roll is replaced with the old settings."""
         old = self.start(2)
         done = self.roll(env={"R": "new"})
         fresh = self.machine.nodes[-1]
@@ -244,7 +242,7 @@ class CandidateTests(RollTestCase):
         self.assertEqual(len(self.machine.nodes), 3)
 
     def test_way_back(self) -> None:
-        """What ran before is not watched again: the way back has to be fast."""
+        """A rollback skips probation, because it has to be fast."""
         (old,) = self.start()
         there = self.roll(env={"R": "new"})
         new = self.listen()
@@ -260,7 +258,7 @@ class CandidateTests(RollTestCase):
         self.successResultOf(back)
 
     def test_scaled_meanwhile(self) -> None:
-        """What else was changed during the roll stays changed, and new numbers roll too."""
+        """Other changes made during the roll are kept, and added instances are rolled too."""
         (old,) = self.start()
         done = self.roll(env={"R": "new"})
         self.converge(instances=2, kill_timeout=7)
@@ -296,7 +294,7 @@ class CandidateTests(RollTestCase):
         self.assertEqual(self.releases(), ["2"])
 
     def test_crash_keeps_settings(self) -> None:
-        """Changed settings wait for a roll: a crash does not bring them in."""
+        """Changed settings wait for a roll; a restart after a crash doesn't apply them."""
         (old,) = self.start()
         self.converge(env={"R": "new"})
         self.clock.advance(60)
@@ -304,7 +302,7 @@ class CandidateTests(RollTestCase):
         self.assertNotIn("R", self.listen().env)
 
     def test_changed_settings_repair(self) -> None:
-        """Who dies again and again gets the changed settings: old ones do not help it."""
+        """A crash-looping worker gets the changed settings, since the old ones don't work."""
         (old,) = self.start()
         old.exit(1)
         self.converge(env={"R": "new"})

@@ -1,4 +1,4 @@
-"""How many workers apps get by their load."""
+"""Scaling the number of workers by load."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PLENTY = 8 << 30
 def load(
     name: str = "shop", workers: int = 1, *, busy: float, most: int = 8, waiting: int = 0
 ) -> AppLoad:
-    """Return the load of an app whose loops are all as ``busy``."""
+    """Return the load of an app whose event loops all have the utilization ``busy``."""
     size = 100 * MEBIBYTE
     return AppLoad(name, workers, 0, most, workers, busy * workers, waiting, size)
 
@@ -35,24 +35,24 @@ class ScalingTests(SynchronousTestCase):
     def after(
         self, looks: int, *loads: AppLoad, cores: int = 8, free: int = PLENTY
     ) -> dict[str, int]:
-        """Return the changes of the last of so many looks; there must be none before it."""
+        """Observe ``looks`` samples; return the last one's changes, which must be the first."""
         for _ in range(looks - 1):
             self.assertEqual(self.scaling.observe(loads, cores, free), [])
         return {one.name: one.workers for one in self.scaling.observe(loads, cores, free)}
 
     def test_full(self) -> None:
-        """Busy loops get company within two looks, and twice as much if they stay busy."""
+        """A busy app's workers are doubled after two samples, and again if they stay busy."""
         self.assertEqual(self.after(FULL_SAMPLES, load(busy=0.95)), {"shop": 2})
         self.assertEqual(self.after(FULL_SAMPLES, load(workers=2, busy=0.95)), {"shop": 4})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=4, busy=0.6)), {})
 
     def test_waiting(self) -> None:
-        """Connections that wait count, unless it is not for the loops."""
+        """Waiting connections trigger scaling only if the event loops are the bottleneck."""
         self.assertEqual(self.after(FULL_SAMPLES, load(busy=0.6, waiting=9)), {"shop": 2})
         self.assertEqual(self.after(CALM_SAMPLES, load(busy=0.1, waiting=9)), {})
 
     def test_cores(self) -> None:
-        """Apps share the processors that are left; the busiest comes first."""
+        """Apps share the free cores, the busiest app first."""
         both = load("blog", busy=0.85), load("shop", busy=1.0)
         self.assertEqual(self.after(FULL_SAMPLES, *both, cores=3), {"shop": 2})
         self.scaling = Scaling()
@@ -61,13 +61,13 @@ class ScalingTests(SynchronousTestCase):
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=2, busy=0.8), cores=2), {})
 
     def test_memory(self) -> None:
-        """Without memory there are no more workers, and idle ones soon make room."""
+        """When memory is short, no workers are added and idle ones are removed sooner."""
         idle = load("blog", workers=3, busy=0.01)
         loads = idle, load(busy=0.9)
         self.assertEqual(self.after(SCARCE_SAMPLES, *loads, free=0), {"blog": 2})
 
     def test_calm(self) -> None:
-        """They get fewer slowly, one at a time."""
+        """Workers are removed slowly, one at a time."""
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=4, busy=0.1)), {"shop": 3})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=3, busy=0.1)), {"shop": 2})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=1, busy=0)), {})
@@ -76,7 +76,7 @@ class ScalingTests(SynchronousTestCase):
         """A load that grows tenfold within 10 s has enough workers 5 s later, and no backlog."""
         workers, backlog, seen = 1, 0.0, []
         for second in range(20):
-            offered = 0.3 * (1 + 9 * min(second / 10, 1)) + backlog  # seconds of work in a second
+            offered = 0.3 * (1 + 9 * min(second / 10, 1)) + backlog  # CPU seconds per second
             busy = min(offered, workers)
             backlog = offered - busy
             now = load(workers=workers, busy=busy / workers, waiting=round(backlog))
@@ -98,7 +98,7 @@ class ScalingTests(SynchronousTestCase):
     def test_limits(
         self, apps: list[tuple[int, float, int, int]], cores: int, free_mebibytes: int
     ) -> None:
-        """Whatever the load is, no app leaves its range, and all together fit into the machine."""
+        """Under any load, no app exceeds its range, and all apps together fit on the machine."""
         scaling, free = Scaling(), free_mebibytes * MEBIBYTE
         loads = {
             str(number): load(

@@ -1,4 +1,4 @@
-"""Apps that have no workers while nobody visits them."""
+"""Apps that sleep, with no workers, while they have no visitors."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.procmon.support import MonitorTestCase, get, in_thread, until
 
 class SleepTestCase(ContainerTestCase):
     def sleep(self) -> None:
-        """Start the app, which then falls asleep."""
+        """Start the app and put it to sleep."""
         self.converge(instances="0-2")
         self.listen()
         self.node_app.resize(0, "nobody came")
@@ -39,7 +39,7 @@ class SleepTestCase(ContainerTestCase):
 
 class SleepTests(SleepTestCase):
     def test_wakes(self) -> None:
-        """A request waits for the worker that it causes to start, longer than usual."""
+        """A request wakes the app and waits for its worker, with a longer timeout than usual."""
         self.sleep()
         waiting = self.available()
         self.assertEqual(self.woken, ["app"])
@@ -53,7 +53,7 @@ class SleepTests(SleepTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_broken(self) -> None:
-        """Who waits for an app that can't start is told why, once that is clear."""
+        """A waiting request fails with the reason once it is clear that the app can't start."""
         self.sleep()
         waiting = self.available()
         self.node_app.wake("a visitor came")
@@ -64,7 +64,7 @@ class SleepTests(SleepTestCase):
         self.assertIn("exited with status 1", error.message)
 
     def test_sleeps_on(self) -> None:
-        """After a restart of the service it goes on sleeping; once started by hand, it doesn't."""
+        """A sleeping app stays asleep when the service restarts, but a manual start wakes it."""
         self.sleep()
         document = Document(apps={"app": self.app})
         again = NodeApp(self.context, "app", self.app, HostsByApp(document).of("app"))
@@ -76,7 +76,7 @@ class SleepTests(SleepTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_settings(self) -> None:
-        """Other settings don't wake it, but a range that begins above 0 does."""
+        """Changing settings doesn't wake the app, unless the minimum of instances is raised."""
         self.sleep()
         self.converge(domains=("shop.example",))
         self.assertEqual(len(self.machine.nodes), 1)
@@ -86,7 +86,7 @@ class SleepTests(SleepTestCase):
         self.assertEqual(reasons, ["instances is 1-2", "nobody came"])
 
     def test_proposed(self) -> None:
-        """Where memory is short, a new site is to sleep while nobody visits it."""
+        """When memory is short, a new site is advised to sleep while idle."""
         self.converge(running=False)
         self.assertEqual(self.node_app.status().advice, ())
         self.room = Machine(cores=2, free_bytes=200 << 20)
@@ -97,13 +97,13 @@ class SleepTests(SleepTestCase):
 
 
 class DeploymentTests(SleepTestCase):
-    """A new release of an app that sleeps."""
+    """Deploying to a sleeping app."""
 
     def candidate(self) -> App:
         return msgspec.structs.replace(self.app, env={"RELEASE": "2"})
 
     def test_tried(self) -> None:
-        """It is tried all the same; the old one isn't started for that."""
+        """The candidate is tried without starting the old release."""
         self.sleep()
         done = self.node_app.restart(self.candidate())
         self.assertEqual(self.machine.nodes[-1].env["RELEASE"], "2")
@@ -114,7 +114,7 @@ class DeploymentTests(SleepTestCase):
         self.assertEqual((len(self.machine.nodes), self.states()), (2, ["online"]))
 
     def test_fails(self) -> None:
-        """If it can't start, the old one does."""
+        """If the candidate fails to start, the old release is started."""
         self.sleep()
         done = self.node_app.restart(self.candidate())
         self.machine.nodes[-1].exit(1)
@@ -132,7 +132,7 @@ setInterval(() => {}, 1e6);
 
 
 class SleeperTests(MonitorTestCase):
-    """Real workers, which say when they were visited and what else they do."""
+    """Real workers, which report their idle time and background work."""
 
     async def _sleeps(self) -> None:
         await self.run_app(instances="0-1", idle_timeout=1)
@@ -149,12 +149,12 @@ class SleeperTests(MonitorTestCase):
         self.assertEqual((advice.key, advice.value), ("instances", "1"))
 
     def test_sleeps(self) -> Deferred[None]:
-        """A site sleeps when nobody visits it, unless it has work of its own."""
+        """An idle site sleeps, unless it has background work."""
         return Deferred.fromCoroutine(self._sleeps())
 
 
 class WorkTests(SynchronousTestCase):
-    """What is said of a site that does something."""
+    """Detecting a site's background work."""
 
     def test_for_visitors(self) -> None:
         """A timer that a visitor's request has started doesn't count as the site's own work."""

@@ -1,4 +1,4 @@
-"""A hot spare; on a machine in memory."""
+"""The hot spare, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class SpareTests(ContainerTestCase):
         return node
 
     def test_waits(self) -> None:
-        """It starts when the others answer, and gets no requests."""
+        """The spare starts once the workers are online, and gets no requests."""
         self.begin()
         self.assertEqual(len(self.machine.nodes), 2)
         self.assertEqual(self.machine.nodes[1].env["NODE_APP_INSTANCE"], "1")
@@ -31,7 +31,7 @@ class SpareTests(ContainerTestCase):
         self.assertTrue(self.container.is_online)
 
     def test_takes_over(self) -> None:
-        """At a crash it serves within the same turn; another spare follows."""
+        """After a crash the spare serves in the same reactor turn, and a new spare is started."""
         first, second = self.begin()
         spare = self.container.spare.worker
         first.exit(None, 9)
@@ -48,7 +48,7 @@ class SpareTests(ContainerTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_dies_itself(self) -> None:
-        """A spare that dies harms nobody, and is tried again after a pause."""
+        """A spare's death doesn't affect the workers, and it is restarted after a delay."""
         _, spare = self.begin()
         spare.exit(1)
         self.assertEqual(self.states(), ["online"])
@@ -58,7 +58,7 @@ class SpareTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 3)
 
     def test_renewed_by_a_restart(self) -> None:
-        """After a restart the spare is a new one, too: the old one has the old files."""
+        """A restart replaces the spare too, because it has loaded the old files."""
         first, spare = self.begin()
         done = self.node_app.roll()
         self.listen()
@@ -72,7 +72,7 @@ class SpareTests(ContainerTestCase):
         self.assertIsNotNone(self.container.spare.worker)
 
     def test_not_wanted(self) -> None:
-        """Without the setting it goes."""
+        """Setting ``spare: 0`` stops the spare."""
         self.begin()
         self.converge(spare=0)
         self.assertIsNone(self.container.spare.worker)

@@ -11,7 +11,7 @@ from tests.procmon.support import SERVER, MonitorTestCase, get, in_thread, until
 from tests.support.ports import free_port
 
 LAUNCHER = "#!/bin/sh\nnode server.js\nexit $?\n"
-"""A shell that stays above the app, and that most signals would end."""
+"""A shell that remains the app's parent, and that most signals would kill."""
 
 
 LISTENER = "import socket\nwith socket.create_server(('127.0.0.1', {})) as it:\n    it.accept()\n"
@@ -19,7 +19,7 @@ LISTENER = "import socket\nwith socket.create_server(('127.0.0.1', {})) as it:\n
 
 class StartScriptTests(MonitorTestCase):
     def test_notify(self) -> Deferred[None]:
-        """The app itself gets it; one that would end the app isn't sent."""
+        """The signal goes to the app, not its shell, and isn't sent if the app has no handler."""
 
         async def scene() -> None:
             with self.assertRaisesRegex(ConflictError, "not running"):
@@ -38,7 +38,7 @@ class StartScriptTests(MonitorTestCase):
         return Deferred.fromCoroutine(scene())
 
     def test_two_servers(self) -> Deferred[None]:
-        """The one on PORT gets the visitors; the other one has a port of its own."""
+        """The server on PORT gets the visitors, and the other server keeps its own port."""
 
         async def scene() -> None:
             other = free_port()
@@ -54,7 +54,7 @@ class StartScriptTests(MonitorTestCase):
         return Deferred.fromCoroutine(scene())
 
     def test_elsewhere(self) -> Deferred[None]:
-        """A program that ignores PORT is told where it listens."""
+        """If a program ignores PORT, the error says which port it listens on."""
 
         async def scene() -> None:
             other = free_port()

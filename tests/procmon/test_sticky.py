@@ -1,4 +1,4 @@
-"""How long a draining worker waits for clients that stay with it."""
+"""How long a draining worker waits for its sticky clients."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class _AppContext:
 
 
 class LingerTests(SynchronousTestCase):
-    """A worker that drains, with two processes."""
+    """A draining worker with two processes."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -55,14 +55,14 @@ class LingerTests(SynchronousTestCase):
         self.clock.pump([0.1] * int(seconds / 0.1))
 
     def test_nobody(self) -> None:
-        """Where no client stays there is nothing to wait for."""
+        """Without sticky clients, the worker doesn't linger."""
         for sticky in ("off", "ip", "cookie"):
             self.successResultOf(self.begin(sticky))
         self.visit()
         self.successResultOf(self.begin("ip"))
 
     def test_visits(self) -> None:
-        """It takes its clients' requests until none came for a while."""
+        """The worker keeps serving its clients until they have been quiet for a while."""
         self.visit()
         waiting = self.begin()
         for _ in range(4):
@@ -75,7 +75,7 @@ class LingerTests(SynchronousTestCase):
         self.assertFalse(any(one.lingers for one in self.workers))
 
     def test_a_long_poll(self) -> None:
-        """A request that is being answered counts, however long that takes."""
+        """A request in progress keeps the worker lingering, as in a long poll."""
         self.workers[0].busy = 1
         waiting = self.begin()
         self.pass_seconds(60)
@@ -85,7 +85,7 @@ class LingerTests(SynchronousTestCase):
         self.successResultOf(waiting)
 
     def test_no_end(self) -> None:
-        """Part of the time for the drain is left, even if clients never go."""
+        """Lingering ends early enough to leave time for the drain, even if clients remain."""
         self.workers[0].busy = 1
         waiting = self.begin()
         self.pass_seconds(79)
@@ -94,7 +94,7 @@ class LingerTests(SynchronousTestCase):
         self.successResultOf(waiting)
 
     def test_a_stop(self) -> None:
-        """An app that is stopped waits for nobody, nor does a process that is gone."""
+        """A stopped app doesn't linger, and lingering ends when the process exits."""
         self.workers[0].busy = 1
         self.successResultOf(self.begin(running=False))
         waiting = self.begin()

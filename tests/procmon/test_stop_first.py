@@ -1,4 +1,4 @@
-"""Apps whose workers can't run side by side, and those that listen to nothing; in memory."""
+"""Apps whose workers can't overlap, and apps that don't listen, on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ class InTurnTests(RollTestCase):
         self.context.found_exclusive = self.found.append
 
     def leave(self, node: Node) -> None:
-        """The old process ends as it is asked to."""
+        """Make an old worker exit as requested."""
         node.exit()
         self.pause()
 
     def test_in_turn(self) -> None:
-        """Requests wait from the old one's last moment to the new one's first."""
+        """Requests wait during the gap between the old worker and the new one."""
         self.converge(overlap=False)
         (old,) = self.start()
         done = self.node_app.roll()
@@ -57,7 +57,7 @@ class InTurnTests(RollTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_found_out(self) -> None:
-        """A new one that dies of what the old one has is started again without it."""
+        """A new worker that fails on the old one's port is retried once the old one stops."""
         (old,) = self.start()
         done = self.node_app.roll()
         self.assertEqual(self.states(), ["online"])
@@ -70,7 +70,7 @@ class InTurnTests(RollTestCase):
         self.assertEqual(self.found, ["app"])
 
     def test_it_was_not_that(self) -> None:
-        """If it dies without the old one, too, what ran before runs again."""
+        """If the new worker also dies without the old one, the app is rolled back."""
         (old,) = self.start()
         candidate = msgspec.structs.replace(self.app, env={"R": "new"})
         done = self.node_app.roll(candidate)
@@ -85,7 +85,7 @@ class InTurnTests(RollTestCase):
         self.assertEqual((self.states(), self.found), (["online"], []))
 
     def test_decided(self) -> None:
-        """Where somebody wants them side by side, the old one is left alone."""
+        """With an explicit ``overlap: true``, the old worker is never stopped first."""
         self.converge(overlap=True)
         self.start()
         done = self.node_app.roll()
@@ -95,7 +95,7 @@ class InTurnTests(RollTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_dies_late(self) -> None:
-        """If it dies soon after it started, what ran before runs again."""
+        """If the new worker dies during probation, the app is rolled back."""
         self.converge(overlap=False)
         (old,) = self.start()
         done = self.node_app.roll(msgspec.structs.replace(self.app, env={"R": "new"}))
@@ -105,7 +105,7 @@ class InTurnTests(RollTestCase):
         self.machine.pump()
         self.clock.advance(FIRST_PROBATION_SECONDS / 2)
         fresh.exit(1)
-        self.leave(self.machine.nodes[-1])  # the one that took its place
+        self.leave(self.machine.nodes[-1])  # its replacement
         self.assertNotIn("R", self.machine.nodes[-1].env)
         self.listen()
         error = self.failureResultOf(done, WorkerError).value
@@ -117,7 +117,7 @@ class SilentTests(RollTestCase):
     """A queue worker."""
 
     def test_worker(self) -> None:
-        """It is online once it has run for minUptime, and is replaced in turn."""
+        """A queue worker is online after minUptime, and stops before its replacement starts."""
         self.converge(type="worker", port=0)
         (old,) = self.machine.nodes
         self.clock.advance(0.9)
@@ -135,7 +135,7 @@ class SilentTests(RollTestCase):
         self.assertEqual((len(self.machine.nodes), self.states()), (2, ["online"]))
 
     def test_ready(self) -> None:
-        """With waitReady it is online when it says so."""
+        """With waitReady, a queue worker is online once it sends "ready"."""
         self.converge(type="worker", wait_ready=True)
         self.clock.advance(5)
         self.assertEqual(self.states(), ["launching"])

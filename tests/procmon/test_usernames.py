@@ -1,4 +1,4 @@
-"""Names of the users that ood makes for apps."""
+"""Names of the system users that ood creates for apps."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from ood.procmon.core.usernames import NAME_LENGTH_MAX, choose
 
 
 class UserNameTests(SynchronousTestCase):
-    """Users of one machine, in memory."""
-
     def test_same_app_in_many_homes(self) -> None:
-        """Each home gets a user of its own for an app of the same name, and finds it again."""
+        """Apps of the same name in different homes get distinct users, and each finds its own
+        again.
+        """
         for app in ("shop", "www.shop.example", "a-very-long-name-of-an-app.example.com"):
             homes: dict[str, str] = {}
             for number in range(6):

@@ -1,4 +1,4 @@
-"""An app whose files change; on a machine in memory, with the kernel's own inotify."""
+"""Restarting an app when its files change, on an in-memory machine with real inotify."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class WatchTests(ContainerTestCase):
         self.clock.advance(QUIET_SECONDS)
 
     def listen(self) -> Node:
-        """The newest process comes up and stays."""
+        """Make the newest process listen and pass its probation."""
         node = self.machine.nodes[-1]
         node.listen()
         self.machine.pump()
@@ -40,12 +40,12 @@ class WatchTests(ContainerTestCase):
         return node
 
     def leave(self, number: int) -> None:
-        """An old worker ends."""
+        """Make an old worker exit."""
         self.machine.nodes[number].exit()
         self.turn()
 
     def test_debounced(self) -> None:
-        """Many changes are one restart; one after it is another one."""
+        """A burst of changes causes a single restart."""
         for name in ("a.js", "b.js", "a.js"):
             self.save(name)
             self.clock.advance(QUIET_SECONDS / 2)
@@ -59,7 +59,7 @@ class WatchTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_changed_meanwhile(self) -> None:
-        """What changes while a new worker comes up is run by one more restart, not by two."""
+        """Changes made during a restart cause exactly one more restart."""
         self.save()
         self.rest()
         self.save()
@@ -77,7 +77,7 @@ class WatchTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 3)
 
     def test_during_another_restart(self) -> None:
-        """A restart that is under way began before the change: another one follows."""
+        """A change during a manual restart causes another restart afterwards."""
         done = self.node_app.roll()
         self.save()
         self.rest()
@@ -90,7 +90,9 @@ class WatchTests(ContainerTestCase):
         self.leave(1)
 
     def test_bad_files(self) -> None:
-        """The old worker stays in use, and the log tells why."""
+        """If the changed files crash the new worker, the old one keeps serving and the log says
+        why.
+        """
         self.save()
         self.rest()
         self.machine.nodes[-1].exit(1)
@@ -99,7 +101,7 @@ class WatchTests(ContainerTestCase):
         self.assertIn("the old workers continue", self.logs.texts[-1])
 
     def test_repair_of_a_crashing_app(self) -> None:
-        """An app that waits for its next try is started at once when its files change."""
+        """An app in back-off is started at once when its files change."""
         self.machine.nodes[0].exit(1)
         for _ in range(8):
             self.machine.nodes[-1].exit(1)
@@ -113,7 +115,7 @@ class WatchTests(ContainerTestCase):
         self.assertEqual(self.states(), ["online"])
 
     def test_off(self) -> None:
-        """Switched off, nothing is watched; a change that waited is forgotten."""
+        """Turning watch off stops watching and discards a pending change."""
         self.save()
         self.set_watch(False)
         readers = len(self.machine.readers)
@@ -124,7 +126,7 @@ class WatchTests(ContainerTestCase):
         self.assertEqual(len(self.machine.readers), readers + 1)
 
     def test_own_files(self) -> None:
-        """What ood writes below the app's directory is no change; the same name elsewhere is."""
+        """ood's own directory inside the app's is ignored, but others of the same name are not."""
         (self.home / "lib").mkdir()
         (self.home / "lib/run").mkdir()
         self.container.context.run = self.home / "run"

@@ -1,4 +1,4 @@
-"""What is looked after while workers run; on a machine in memory."""
+"""The watchdog (hangs, memory limits, scheduled restarts), on an in-memory machine."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()
 
 
 class ScheduleTests(SynchronousTestCase):
-    """Moments of a calendar."""
+    """Cron schedules."""
 
     def test_due(self) -> None:
-        """A moment counts once: after the last look and not after this one."""
+        """A scheduled time is due once: after the previous check, up to and including this one."""
         minute = timedelta(minutes=1)
         four = NIGHT.replace(hour=4, minute=0, second=0)
         self.assertTrue(due("0 4 * * *", NIGHT, four))
@@ -31,8 +31,6 @@ class ScheduleTests(SynchronousTestCase):
 
 
 class WatchdogTests(ContainerTestCase):
-    """One app that is looked after."""
-
     def setUp(self) -> None:
         super().setUp()
         self.resources = self.context.resources
@@ -61,12 +59,12 @@ class WatchdogTests(ContainerTestCase):
         return theirs
 
     def live(self, sock: socket.socket) -> None:
-        """The process gives a sign of life."""
+        """Send a heartbeat from the process."""
         sock.sendall(b'{"ood":"stats","requests":1}\n')
         self.machine.pump()
 
     def test_hangs(self) -> None:
-        """A worker that gave signs of life and stops to is replaced once others wait for it."""
+        """A worker whose heartbeats stop is replaced once other requests are waiting for it."""
         self.start()
         sock = self.join()
         self.watchdog.start()
@@ -74,7 +72,7 @@ class WatchdogTests(ContainerTestCase):
             self.live(sock)
             self.looks(1)
         (joined,) = self.container.slots[0].worker.joined()
-        joined.backend.waiting = 1  # the request that it works on
+        joined.backend.waiting = 1  # the request being handled
         self.looks(int(20 / CHECK_SECONDS) + 1)
         self.assertEqual(len(self.machine.nodes), 1)
         joined.backend.busy = 1
@@ -87,7 +85,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertIn("hangs: no response for 20 s", self.logs.texts[-1])
 
     def test_never_spoke(self) -> None:
-        """One that never gave a sign of life has none to miss."""
+        """A worker that never sent a heartbeat isn't considered hung."""
         self.start()
         self.join()
         self.watchdog.start()
@@ -95,7 +93,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 1)
 
     def test_ood_stood_still(self) -> None:
-        """After ood itself stood still, workers have time to be heard again."""
+        """After ood itself has stalled, workers get time to send a heartbeat."""
         self.start()
         sock = self.join()
         self.watchdog.start()
@@ -124,7 +122,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertEqual([text.split()[1] for text in replaced], ["0", "1", "2"])
 
     def test_leak(self) -> None:
-        """One that leaks quickly is replaced as often as it takes, and not once a minute."""
+        """A worker that leaks quickly is replaced as often as needed, not just once a minute."""
         self.start()
         self.converge(max_memory_restart=1 << 20)
         sizes = iter(range(2 << 20, 1 << 30, 1 << 20))
@@ -138,7 +136,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 3)
 
     def test_timezone(self) -> None:
-        """The moment is one of the app's own time zone, if it has one."""
+        """cronRestart uses the app's time zone, if it has one."""
         four = (NIGHT + timedelta(seconds=30)).astimezone(ZoneInfo("Asia/Kathmandu"))
         moment = f"{four.minute} {four.hour} * * *"
         self.converge(cron_restart=moment, timezone="Asia/Kathmandu")
@@ -149,7 +147,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
 
     def test_calendar_waits(self) -> None:
-        """A moment that comes while a worker is replaced is kept: all are replaced after that."""
+        """A cronRestart that is due while a worker is being replaced runs afterwards."""
         self.start(2)
         self.converge(max_memory_restart=1 << 20, cron_restart="0 4 * * *")
         self.watchdog.start()
@@ -166,7 +164,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 5)
 
     def test_calendar(self) -> None:
-        """At the moment that cronRestart names, and only then, the workers are replaced."""
+        """Workers are replaced at the cronRestart time, and only then."""
         self.converge(cron_restart="0 4 * * *")
         self.machine.nodes[-1].listen()
         self.machine.pump()

@@ -1,4 +1,4 @@
-"""The kernel's own inotify over real directories; the reactor's turns are made by hand."""
+"""Watching real directories with inotify, with a manually driven reactor."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.readable import readable
 
 
 class Readers:
-    """A reactor whose readers are called when asked to."""
+    """A fake reactor whose readers run on demand."""
 
     def __init__(self) -> None:
         self.readers: list[Any] = []
@@ -32,15 +32,13 @@ class Readers:
         self.readers.remove(reader)
 
     def pump(self) -> None:
-        """Let every reader read what is there."""
+        """Let every reader read its pending data."""
         for reader in list(self.readers):
             while reader in self.readers and readable([reader]):
                 reader.doRead()
 
 
 class TreeTests(SynchronousTestCase):
-    """One tree."""
-
     def setUp(self) -> None:
         self.cwd = Path(self.mktemp()).absolute() / "site"
         self.cwd.mkdir(parents=True)
@@ -73,7 +71,7 @@ class TreeTests(SynchronousTestCase):
         return found
 
     def turn(self) -> None:
-        """Let everything that is to happen happen."""
+        """Process all pending events and calls."""
         for _ in range(50):
             self.clock.advance(0)
             self.reactor.pump()
@@ -85,7 +83,7 @@ class TreeTests(SynchronousTestCase):
         return changes
 
     def test_files(self) -> None:
-        """Written, replaced, removed, moved; what only opens or reads it is no change."""
+        """Writing, replacing, removing or linking a file is a change; opening or reading is not."""
         self.watch()
         self.assertEqual(self.changed(), [])
         self.write("server.js", "y")
@@ -106,7 +104,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), ["late.js"])
 
     def test_ignored(self) -> None:
-        """Directories that are left out are not even watched."""
+        """Ignored directories are not watched at all."""
         one = self.watch(ignore=("uploads",))
         self.assertEqual(len(one), 3, "above, cwd, lib")
         self.write("node_modules/dep/index.js", "y")
@@ -116,7 +114,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual((self.changed(), len(one)), ([], 3))
 
     def test_directories_come_and_go(self) -> None:
-        """What is created later is watched, what was moved away is not."""
+        """New directories are watched, and directories that were moved away no longer are."""
         one = self.watch()
         (self.cwd / "empty").mkdir()
         self.assertEqual(self.changed(), [])
@@ -135,7 +133,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual((self.changed(), len(one)), (["again/deep/er/x.js"], count - 3))
 
     def test_links_are_not_followed(self) -> None:
-        """A linked directory, even one that leads to a circle, is not entered."""
+        """Symlinks to directories, including cyclic ones, are not followed."""
         outside = self.cwd.parent / "outside"
         outside.mkdir()
         (self.cwd / "out").symlink_to(outside)
@@ -146,7 +144,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), [])
 
     def test_named(self) -> None:
-        """Only what was named: files, directories, even what is left out otherwise."""
+        """Only the named files and directories are watched, even ones ignored by default."""
         self.watch("server.js", "node_modules/dep")
         self.write("lib/a.js", "y")
         self.write("package.json")
@@ -158,7 +156,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), ["server.js", "node_modules/dep/index.js"])
 
     def test_current(self) -> None:
-        """A cwd that is a link is watched where it leads, and where it leads next."""
+        """A cwd that is a symlink is watched at its target, also after the link is switched."""
         for release in ("1", "2"):
             (self.cwd / release).mkdir()
         site, self.cwd = self.cwd, self.cwd / "current"
@@ -176,8 +174,8 @@ class TreeTests(SynchronousTestCase):
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
     def test_links_of_others(self) -> None:
-        """Root watches nothing that who could have put a link there may not read."""
-        top = Path(tempfile.mkdtemp())  # where that user comes
+        """Root doesn't follow a symlink to a directory that the link's controller can't read."""
+        top = Path(tempfile.mkdtemp())  # reachable by that user
         self.addCleanup(shutil.rmtree, top)
         top.chmod(0o755)
         self.cwd, hidden = top / "site", top / "hidden"
@@ -190,7 +188,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), [])
 
     def test_beside(self) -> None:
-        """What happens beside the app's directory is of no interest, however much it is."""
+        """Writes next to the app's directory produce no events and no changes."""
         self.watch()
         (self.cwd.parent / "beside").write_text("x")
         (self.cwd.parent / "beside").write_text("y")
@@ -200,14 +198,14 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), [])
 
     def test_missing(self) -> None:
-        """What is not there is said, and watched once it is."""
+        """A missing path is reported, and watched once it exists."""
         self.watch("src")
         self.assertIn("doesn't exist", self.problems[0])
         self.write("src/x.js")
         self.assertEqual(self.changed(), ["src/x.js"])
 
     def test_bounded(self) -> None:
-        """Too many directories: said once, the others are watched."""
+        """Exceeding the directory limit is reported once, and the first directories are watched."""
         self.patch(watchedtree, "DIRECTORIES_MAX", 2)
         self.watch()
         self.assertEqual(len(self.problems), 1)
@@ -216,7 +214,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), ["server.js"])
 
     def refuse(self, number: int, after: int) -> None:
-        """Have the kernel refuse directories after some."""
+        """Make adding a watch fail with errno ``number`` after ``after`` calls."""
         real, count = watchedtree.Inotify.add, [0]
 
         def add(inotify: Any, directory: str, events: int, *, follow: bool) -> int:
@@ -228,7 +226,7 @@ class TreeTests(SynchronousTestCase):
         self.patch(watchedtree.Inotify, "add", add)
 
     def test_limit_of_the_kernel(self) -> None:
-        """The limit that is used up is named, and what to do about it."""
+        """Reaching the kernel's watch limit is reported with the sysctl and a workaround."""
         self.refuse(errno.ENOSPC, after=2)
         self.watch()
         (on_problem,) = self.problems
@@ -236,7 +234,7 @@ class TreeTests(SynchronousTestCase):
         self.assertIn("ignoreWatch", on_problem)
 
     def test_unreadable(self) -> None:
-        """A directory that may not be read is named; the others are watched."""
+        """An unreadable directory is reported by name."""
         self.refuse(errno.EACCES, after=2)
         self.watch()
         self.assertEqual(len(self.problems), 1)
@@ -253,7 +251,7 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(self.changed(), ["(too many changes at once)"])
 
     def test_stop(self) -> None:
-        """Nothing is left, even in the middle."""
+        """Stopping in the middle of a scan leaves no readers or timers."""
         one = self.watch()
         self.write("new/x.js")
         self.reactor.pump()

@@ -44,10 +44,8 @@ NOT_MEANT = (
 
 
 class GlobTests(SynchronousTestCase):
-    """Globs against paths."""
-
     def test_globs(self) -> None:
-        """A name anywhere, a path from the root, and everything below."""
+        """A name matches anywhere, a path matches from the root, and both cover descendants."""
         for glob, path in MEANT:
             self.assertTrue(Globs([glob]).cover(path), (glob, path))
         for glob, path in NOT_MEANT:
@@ -56,14 +54,14 @@ class GlobTests(SynchronousTestCase):
 
     @given(st.text(min_size=1, max_size=30), st.text(max_size=30))
     def test_any_text(self, glob: str, path: str) -> None:
-        """Any text is a glob or is refused with its name."""
+        """Any text is either a valid glob or refused as an invalid pattern."""
         try:
             Globs([glob]).cover(path)
         except ValueError as error:
             self.assertIn("isn't a valid pattern", str(error))
 
     def test_settings(self) -> None:
-        """What the keys take: truth values or paths, and globs."""
+        """``watch`` takes a boolean or paths, and ``ignoreWatch`` takes globs."""
         values = {"cwd": "/x", "port": 3001}
         self.assertIs(check_app("x", {**values, "watch": "yes"}).watch, True)
         self.assertIs(check_app("x", {**values, "watch": []}).watch, False)
@@ -74,10 +72,10 @@ class GlobTests(SynchronousTestCase):
 
 
 class IgnoredTests(SynchronousTestCase):
-    """What is left out without being asked for."""
+    """Paths that are ignored by default."""
 
     def test_defaults(self) -> None:
-        """What is installed, written while running, or hidden; unless it was named."""
+        """Dependencies, runtime data and hidden files are ignored unless watched by name."""
         ignored = Ignored(["sent"])
         for path in (
             *("node_modules/a/b.js", ".git/HEAD", "x/.server.js.swp", "logs/a", "x/y.log"),
@@ -103,7 +101,9 @@ class PaceTests(SynchronousTestCase):
     """When to restart."""
 
     def test_quiet(self) -> None:
-        """After a moment without changes; never much later than the first one."""
+        """A restart is due after a quiet period, but at most WAIT_SECONDS_MAX after the first
+        change.
+        """
         pace = Debounce()
         self.assertIsNone(pace.due())
         pace.add("a", 10.0)
@@ -124,7 +124,7 @@ class PaceTests(SynchronousTestCase):
         self.assertIsNone(pace.due())
 
     def test_an_app_that_writes(self) -> None:
-        """Who changes what is watched at each start is restarted ever more seldom."""
+        """An app that changes a watched file at each start is restarted with a growing delay."""
         pace, now, pauses = Debounce(), 0.0, []
         for _ in range(IN_A_ROW_MAX + 6):
             pace.add("state.json", now)

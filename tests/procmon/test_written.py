@@ -1,4 +1,4 @@
-"""What an app wrote into its release, and which of it the next one gets."""
+"""Which of the files that an app wrote into its release are carried over to the next."""
 
 from __future__ import annotations
 
@@ -21,10 +21,8 @@ RELEASE = dict.fromkeys(
 
 
 class WrittenTests(TestCase):
-    """Each kind of file that apps write."""
-
     def test_shared(self) -> None:
-        """Whole directories where there was none, else the file itself."""
+        """A new directory is shared as a whole; in an existing directory, only the file is."""
         for path, shared in (
             ("uploads/2026/a.png", "uploads"),
             ("data/site.sqlite", "data"),
@@ -38,7 +36,7 @@ class WrittenTests(TestCase):
             self.assertEqual((found.shared, found.along), ((shared,), ()), path)
 
     def test_left_behind(self) -> None:
-        """Code is the next release's own, and what is made anew is made anew."""
+        """Code, build output and temporary files are not carried over."""
         for path in (
             "server.js",
             "package-lock.json",
@@ -50,12 +48,12 @@ class WrittenTests(TestCase):
             self.assertEqual(written(RELEASE, {**RELEASE, path: (2, 2)}).shared, (), path)
 
     def test_many_between_others(self) -> None:
-        """Hundreds of pictures beside those of the release are no settings of their own."""
+        """Hundreds of files among the release's own are carried along, not listed as shared."""
         pictures = {f"public/user/{number}/face.png": (2, 2) for number in range(300)}
         found = written(RELEASE, {**RELEASE, **pictures, "db.json": (2, 2)})
         self.assertEqual((found.shared, set(found.along)), (("db.json",), set(pictures)))
 
     def test_outermost(self) -> None:
-        """What lies in a shared directory is shared already."""
+        """Paths inside a shared directory are dropped as redundant."""
         paths = ("data/x.db", "data/", "database", "a/b")
         self.assertEqual(outermost(paths), ("data/", "database", "a/b"))
