@@ -17,7 +17,7 @@ RELEASE = "20260102-030400-0000"
 
 
 class BuildsTests(SynchronousTestCase):
-    """One app's builds, which a test ends as it likes."""
+    """One app's builds, whose outcome each test decides."""
 
     def setUp(self) -> None:
         self.apps: set[str] = set()
@@ -26,7 +26,7 @@ class BuildsTests(SynchronousTestCase):
         self.told: list[Step] = []
 
     def begin(self, app: str = "shop", *lines: str) -> tuple[Deferred[AppStatus], Deferred[None]]:
-        """Begin a build; return its result, and what a test fires to end it."""
+        """Start a build; return its result and a Deferred that ends it when fired."""
         gate: Deferred[None] = Deferred()
 
         async def work(told) -> AppStatus:
@@ -42,7 +42,7 @@ class BuildsTests(SynchronousTestCase):
         return self.builds.record(app, order, self.told.append, work), gate
 
     def test_success(self) -> None:
-        """Who comes later reads it from the beginning, and all see it end."""
+        """A late follower gets the output from the start, and sees the build end."""
         result, gate = self.begin("shop", "added 3 packages")
         (build,) = self.builds.present()
         self.assertEqual((build.state, build.step, build.ref), ("running", "installing", "main"))
@@ -60,7 +60,7 @@ class BuildsTests(SynchronousTestCase):
         self.assertEqual(json.loads(last)["release"], RELEASE)
 
     def test_failure(self) -> None:
-        """An app that was never made is told of until somebody has taken note."""
+        """The failed build of an app that was never created is listed until dismissed."""
         for error, state in (
             (WorkerError("it died", "see above", ("ENOENT",)), "failed"),
             (QuestionError("Which one?", "directory", (Choice("a", "A"),)), "question"),
@@ -76,7 +76,7 @@ class BuildsTests(SynchronousTestCase):
         self.assertEqual((self.builds.present(), self.builds.listed("shop")), ([], [first]))
 
     def test_cancelled(self) -> None:
-        """A running build is cancelled by whoever dismisses it; its record stays."""
+        """Dismissing a running build cancels it and keeps its record."""
         result, _ = self.begin()
         self.builds.dismiss("shop", self.builds.present()[0].name)
         self.failureResultOf(result, CancelledError)
@@ -84,13 +84,13 @@ class BuildsTests(SynchronousTestCase):
         self.assertEqual([build.state for build in self.builds.listed("shop")], ["cancelled"])
 
     def test_lost(self) -> None:
-        """Of a build that was running when ood was killed it is said that it failed."""
+        """A build that was running when ood was killed is reported as failed."""
         self.begin()
         (build,) = Builds(self.place, self.apps.__contains__).listed("shop")
         self.assertEqual((build.state, build.reason), ("failed", "ood exited during the build"))
 
     def test_kept(self) -> None:
-        """The oldest ones go; no name leads out of the directory."""
+        """The oldest builds are pruned, and names can't escape the directory."""
         for _ in range(BUILDS_KEPT + 2):
             self.begin()[1].callback(None)
         self.assertEqual(len(self.builds.listed("shop")), BUILDS_KEPT)

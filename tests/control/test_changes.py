@@ -11,7 +11,7 @@ from ood.model.document import App, Document, Settings
 
 
 class ConfiguredTests(SynchronousTestCase):
-    """What people change is told, and never a value."""
+    """Configuration changes are published with their keys, never their values."""
 
     def setUp(self) -> None:
         self.told: list[Event] = []
@@ -28,7 +28,7 @@ class ConfiguredTests(SynchronousTestCase):
         return [(one.app, one.data["what"], one.data["keys"]) for one in self.told]
 
     def test_apps(self) -> None:
-        """Each app that came, went or changed is one event, with the changed keys."""
+        """Each added, removed or changed app gets one event with the changed keys."""
         apps = dict(self.document.apps)
         apps["shop"] = msgspec.structs.replace(apps["shop"], env={"KEY": "s3cret"}, instances=2)
         apps["api"] = App(cwd="/srv/api", port=3002)
@@ -39,12 +39,12 @@ class ConfiguredTests(SynchronousTestCase):
         self.assertEqual(self.change(apps={}), [])
 
     def test_started(self) -> None:
-        """A start reads as what it is."""
+        """Setting ``running`` is worded as "was started"."""
         shop = msgspec.structs.replace(self.document.apps["shop"], running=True)
         self.assertEqual(self.change(apps={"shop": shop}), [("shop", "changed", ["running"])])
         self.assertEqual(self.told[0].text, "shop was started")
 
     def test_settings(self) -> None:
-        """Settings belong to no app."""
+        """An event for global settings has no app."""
         changed = self.change(settings=Settings(http_port=81))
         self.assertEqual(changed, [("", "changed", ["httpPort"])])

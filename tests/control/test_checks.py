@@ -1,4 +1,4 @@
-"""What the verbs check of an app's files."""
+"""The controller's checks of an app's files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ood.model.document import App
 
 
 class IndexTests(SynchronousTestCase):
-    """A new release of files."""
+    """A new release of a static site."""
 
     def site(self, *names: str) -> App:
         directory = Path(self.mktemp()).absolute()
@@ -22,7 +22,7 @@ class IndexTests(SynchronousTestCase):
         return App(type="static", cwd=str(directory), port=3001)
 
     def test_missing(self) -> None:
-        """One without a front page does not take the place of one that has it."""
+        """A release without an index page can't replace one that has it."""
         before = self.site("index.html")
         for names in ((), ("about.html", "style.css")):
             error = self.assertRaises(InvalidError, check_index, before, self.site(*names))
@@ -30,6 +30,6 @@ class IndexTests(SynchronousTestCase):
             self.assertIn(", ".join(names), error.message)
 
     def test_right(self) -> None:
-        """It may be named as Windows does, and a site that never had one needs none."""
+        """index.HTM counts as an index, and a site that never had one needs none."""
         check_index(self.site("index.html"), self.site("index.HTM"))
         check_index(self.site("data.json"), self.site("data.json"))

@@ -1,4 +1,4 @@
-"""The controller: each verb over a real store and a monitor without processes."""
+"""The controller's commands, with a real store and an in-memory monitor."""
 
 import os
 import shutil
@@ -81,10 +81,10 @@ class ControllerCase(SynchronousTestCase):
 
 
 class Verbs(ControllerCase):
-    """One verb a test."""
+    """One test per command."""
 
     def test_ports_that_can_not_be(self):
-        """Settings that would keep the service from its next start are refused when set."""
+        """Port settings that would break the service's next start are refused."""
         http, https = Settings().ports(root=os.geteuid() == 0)
         for changes in (
             {"httpsPort": http}, {"apiPort": http}, {"apiPort": https}, {"httpPort": 2016},
@@ -97,7 +97,7 @@ class Verbs(ControllerCase):
         )
 
     def test_port_of_a_service(self):
-        """Nor can ood listen where the balancer takes the connections."""
+        """ood's ports can't collide with a balancer service's port."""
         service = Service(host="203.0.113.10", port=8500)
         self.store.update(lambda old: msgspec.structs.replace(old, services=(service,)))
         wrong = self.failureResultOf(self.controller.configure(None, {"httpsPort": 8500}))
@@ -105,7 +105,10 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.configure(None, {"apiPort": 8500}))
 
     def test_an_upstream_that_is_ood(self):
-        """It is refused, by any address of this machine; this one is documentation's."""
+        """An upstream that is ood itself is refused, on any local address.
+
+        192.0.2.7 is an address reserved for documentation.
+        """
         self.patch(interfaces, "addresses", lambda: iter(("192.0.2.7",)))
         port, _ = Settings().ports(root=os.geteuid() == 0)
         for host in ("127.0.0.1", "192.0.2.7"):
@@ -114,7 +117,7 @@ class Verbs(ControllerCase):
             self.assertIn("is ood itself", str(error.value))
 
     def test_reload(self):
-        """What was written into the file holds; ports that can't be had are refused."""
+        """reload applies edits to config.json, and refuses conflicting ports."""
         (self.directory / "config.json").write_text('{"settings": {"accessLog": "json"}}')
         for changed in (True, False):
             taken = self.successResultOf(self.controller.reload())
@@ -128,7 +131,7 @@ class Verbs(ControllerCase):
         self.assertEqual(taken["atNextStart"], ["httpPort"])
 
     def test_old_fault(self):
-        """What did not get along before keeps nobody from changing something else."""
+        """An existing conflict doesn't block changes to unrelated settings."""
         self.successResultOf(self.init())
         http, _ = Settings().ports(root=os.geteuid() == 0)
         change = msgspec.structs.replace(self.app(), port=http)
@@ -139,7 +142,7 @@ class Verbs(ControllerCase):
         self.failureResultOf(changed, InvalidError)
 
     def test_unknown_user(self):
-        """Who there is not is refused when set, not when the app is started."""
+        """An unknown user or group is refused when set, not when the app starts."""
         error = self.failureResultOf(self.init(user="nobody-has-this"), InvalidError).value
         self.assertIn("there is no user nobody-has-this", str(error))
         self.successResultOf(self.init(user="root", group="0"))
@@ -147,7 +150,7 @@ class Verbs(ControllerCase):
         self.assertIn("there is no group", str(self.failureResultOf(changed, InvalidError).value))
 
     def test_addresses_over_https(self):
-        """Names with a certificate come first, with a port only where it is needed."""
+        """HTTPS URLs are listed first, with a port only if it isn't the default."""
         names = AppCertificate(state="valid", names=("example.com", "*.example.com"))
         self.successResultOf(self.init())
         for port, expected in ((443, "https://example.com"), (8443, "https://example.com:8443")):
@@ -161,7 +164,7 @@ class Verbs(ControllerCase):
         self.assertFalse(any(url.startswith("https") for url in status.urls))
 
     def test_interfaces(self):
-        """Controller and test double keep their contracts."""
+        """The controller and the test doubles provide their interfaces."""
         verifyObject(IController, self.controller)
         verifyObject(IApps, self.monitor)
         verifyObject(IReleases, self.releases)
@@ -173,13 +176,13 @@ class Verbs(ControllerCase):
         self.assertEqual(self.successResultOf(self.init("c"))["port"], 3003)
 
     def test_another_port(self):
-        """An app that has its port no more gets the next free one."""
+        """Unsetting an app's port assigns the next free one."""
         self.successResultOf(self.init())
         changed = self.successResultOf(self.controller.configure("example.com", {"port": None}))
         self.assertEqual(changed["port"], 3002)
 
     def test_init_refuses(self):
-        """Every fault is named at once, and nothing is added."""
+        """All invalid values are reported at once, and no app is added."""
         error = self.failureResultOf(
             self.init(port="x", instances=0, intances=1, running=True), InvalidError
         ).value
@@ -192,7 +195,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.store.document.apps, {})
 
     def test_a_script_elsewhere(self):
-        """A script may be anywhere; a missing one is told as what it is: relative to cwd."""
+        """A script may be outside cwd; if missing, the error says it is relative to cwd."""
         (self.directory / "elsewhere.js").write_text("")
         self.successResultOf(self.init(script="../elsewhere.js"))
         error = self.failureResultOf(self.init("b", script="../none.js"), InvalidError).value
@@ -208,7 +211,7 @@ class Verbs(ControllerCase):
         self.assertEqual(list(self.store.document.apps), ["example.com"])
 
     def test_ports_in_force(self):
-        """A port that an option gave to the service is taken, whatever the settings say."""
+        """A port set by a command-line option is reserved, whatever the settings say."""
         self.controller = self.make_controller(overrides={"httpPort": 8123})
         error = self.failureResultOf(self.init(port=8123), InvalidError).value
         self.assertIn("settings.httpPort", error.message)
@@ -216,7 +219,7 @@ class Verbs(ControllerCase):
         self.failureResultOf(self.controller.configure(None, wanted), InvalidError)
 
     def test_trouble(self):
-        """What the proxy knows is part of the state that every verb answers with."""
+        """Trouble that the proxy reports is in the status that every command returns."""
         told = {"example.com": ("its port is in use",)}
         controller = self.make_controller(trouble=lambda name: told.get(name, ()))
         self.successResultOf(self.init())
@@ -229,7 +232,7 @@ class Verbs(ControllerCase):
             self.assertEqual(("its port is in use",), status.trouble)
 
     def test_start_and_stop(self):
-        """start and stop set what is wanted, and answer with the live state."""
+        """start and stop set the desired state and return the live status."""
         self.successResultOf(self.init())
         self.assertEqual(self.successResultOf(self.controller.start("example.com")).state, "online")
         self.assertTrue(self.app().running)
@@ -237,7 +240,7 @@ class Verbs(ControllerCase):
         self.assertEqual((stopped.state, stopped.workers), ("stopped", ()))
 
     def test_start_of_a_broken_app(self):
-        """The reason reaches the user; the app stays wanted and goes on being tried."""
+        """A failed start reports the reason and leaves the app set to run."""
         self.successResultOf(self.init())
         self.monitor.broken.add("example.com")
         error = self.failureResultOf(self.controller.start("example.com"), WorkerError).value
@@ -245,7 +248,7 @@ class Verbs(ControllerCase):
         self.assertTrue(self.app().running)
 
     def test_start_again(self):
-        """A start of an app that is to run already has what died tried at once."""
+        """Starting an app that is already set to run retries its dead workers at once."""
         self.successResultOf(self.init())
         self.successResultOf(self.controller.start("example.com"))
         self.assertEqual(self.monitor.retried, [])
@@ -254,7 +257,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.monitor.retried, ["example.com"])
 
     def test_unknown_app(self):
-        """Every verb names the apps there are."""
+        """Every command refuses an unknown app, and the hint lists the existing ones."""
         self.successResultOf(self.init())
         for verb in ("start", "stop", "restart", "delete"):
             error = self.failureResultOf(
@@ -267,7 +270,7 @@ class Verbs(ControllerCase):
         self.assertRaises(NotFoundError, self.controller.tail, "nope", 1, None)
 
     def test_scale(self):
-        """Absolute, relative and refused numbers."""
+        """scale takes absolute and relative numbers and "max", and refuses other values."""
         self.successResultOf(self.init())
         for wanted, instances in (("3", 3), ("+2", 5), ("-4", 1), ("max", "max")):
             self.successResultOf(self.controller.scale("example.com", wanted))
@@ -277,7 +280,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.app().instances, "max")
 
     def test_scale_alone(self):
-        """What keeps its data in one process stays at one worker, unless somebody knows better."""
+        """An app that keeps its data in one process isn't scaled up unless overridden."""
         (self.site / "package.json").write_text('{"dependencies": {"lowdb": "7"}}')
         self.successResultOf(self.init())
         error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
@@ -288,7 +291,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.app().instances, 3)
 
     def test_scale_staying(self):
-        """With the second worker comes the advice to have visitors stay, once."""
+        """Sticky sessions are advised once, when the second worker is added."""
         (self.site / "package.json").write_text('{"dependencies": {"socket.io": "4"}}')
         self.successResultOf(self.init())
         for wanted, keys in (("2", ["sticky"]), ("3", []), ("1", [])):
@@ -298,7 +301,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.successResultOf(self.controller.scale("example.com", "2")).advice, ())
 
     def test_files_follow_the_user(self):
-        """A new user gets what the app keeps, and the old one again if no new worker comes up."""
+        """The app's files go to the new user, and back if the new workers fail to start."""
         self.successResultOf(self.init())
         self.successResultOf(self.controller.start("example.com"))
         self.successResultOf(self.controller.configure("example.com", {"user": "root"}))
@@ -328,7 +331,7 @@ class Verbs(ControllerCase):
         self.assertEqual((self.store.document.apps, self.site.exists()), ({}, True))
 
     def test_delete_what_others_need(self):
-        """An app that another one routes to stays, and the reason names that one."""
+        """An app that another routes to can't be deleted, and the error names the other."""
         self.successResultOf(self.init())
         self.successResultOf(self.init("shop"))
         changes = {"routes": {"/api": "example.com"}}
@@ -342,7 +345,7 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.delete("example.com"))
 
     def test_configure_app(self):
-        """Keys are set, reset to their default, and refused, all or none."""
+        """Keys can be set and reset; one invalid key rejects the whole change."""
         self.successResultOf(self.init())
         configure = self.controller.configure
         changes = {"killTimeout": "5s", "env.A": "1"}
@@ -358,7 +361,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.app().env, {"A": "1"})
 
     def test_configure_settings(self):
-        """The service's own settings, with the collision of ports found."""
+        """Global settings can be changed; port collisions and unknown keys are refused."""
         values = self.successResultOf(self.controller.configure(None, {"httpPort": "8081"}))
         self.assertEqual(values["httpPort"], 8081)
         self.failureResultOf(self.controller.configure(None, {"httpsPort": 8081}), InvalidError)
@@ -367,7 +370,7 @@ class Verbs(ControllerCase):
 
 
 class NodeOfARelease(ControllerCase):
-    """The choice of Node has moved on since the release was built, as when support ends."""
+    """The preferred Node has changed since the release was built, e.g. at end of support."""
 
     NAME = "example.com"
 
@@ -390,7 +393,7 @@ class NodeOfARelease(ControllerCase):
         return self.app().node_version()
 
     def test_stays(self):
-        """Its native modules were built for that Node."""
+        """The release keeps its Node, for which its native modules were built."""
         self.assertEqual("22.1.0", self.after("restart", "stop", "start"))
 
     def test_removed(self):
@@ -407,7 +410,7 @@ class NodeOfARelease(ControllerCase):
 
 
 class Deployments(ControllerCase):
-    """Releases: made, run, refused, gone back to."""
+    """Deploying and rolling back releases."""
 
     NAME = "example.com"
 
@@ -426,7 +429,7 @@ class Deployments(ControllerCase):
         return [one.name for one in self.controller.releases(self.NAME)]
 
     def test_running(self):
-        """The new workers are tried first, then the document changes and the oldest go."""
+        """New workers are tried first; then the document changes and releases are pruned."""
         self.start_app()
         status = self.successResultOf(self.deploy())
         (candidate,) = self.monitor.candidates
@@ -439,7 +442,7 @@ class Deployments(ControllerCase):
         self.assertIn("starting it beside the old one", [step.step for step in self.steps])
 
     def test_address(self):
-        """Deployments and roll-backs answer with the app's address over HTTPS, too."""
+        """The status after a deployment or rollback includes the app's HTTPS URL."""
         names = AppCertificate(state="valid", names=(self.NAME,))
         overrides = {"httpsPort": 443}
         self.controller = self.make_controller(overrides=overrides, certificate=lambda _: names)
@@ -450,13 +453,13 @@ class Deployments(ControllerCase):
         self.assertEqual(status.urls[0], f"https://{self.NAME}")
 
     def test_stopped(self):
-        """A stopped app is only switched."""
+        """Deploying to a stopped app switches the release without starting workers."""
         status = self.successResultOf(self.deploy())
         self.assertEqual((status.state, self.monitor.restarted), ("stopped", []))
         self.assertEqual([one.current for one in self.controller.releases(self.NAME)], [True])
 
     def test_bad_release(self):
-        """A release that does not come up leaves document and disk as they were."""
+        """A release that fails to start leaves the document and the disk unchanged."""
         self.start_app()
         self.successResultOf(self.deploy())
         before = self.store.document
@@ -469,7 +472,7 @@ class Deployments(ControllerCase):
         self.assertFalse(Path(second).exists())
 
     def test_without_script(self):
-        """A release without the script never gets to the workers."""
+        """A release that lacks the script is refused before any worker starts."""
         self.start_app()
         self.releases.file = "other.js"
         error = self.failureResultOf(self.deploy(), InvalidError).value
@@ -477,7 +480,7 @@ class Deployments(ControllerCase):
         self.assertEqual((self.monitor.candidates, self.names()), ([], []))
 
     def test_build_fails(self):
-        """What the build says reaches the user; the next deployment is not refused."""
+        """A build failure is reported and doesn't block the next deployment."""
         self.releases.failure = ReleaseError("npm failed")
         self.failureResultOf(self.deploy(), ReleaseError)
         self.successResultOf(self.deploy())
@@ -492,7 +495,7 @@ class Deployments(ControllerCase):
         self.assertEqual(self.names(), [])
 
     def test_one_at_a_time(self):
-        """Meanwhile the app can neither be deployed, rolled back nor deleted."""
+        """During a deployment, the app can't be deployed, rolled back or deleted."""
         self.releases.held = []
         first = self.deploy()
         for other in (
@@ -508,7 +511,7 @@ class Deployments(ControllerCase):
         self.successResultOf(self.deploy())
 
     def test_cancel_while_it_is_made(self):
-        """Whoever asked goes away: nothing has changed, and another one may deploy."""
+        """Cancelling during the build lets another deployment proceed."""
         self.releases.held = []
         first = self.deploy()
         first.cancel()
@@ -517,7 +520,7 @@ class Deployments(ControllerCase):
         self.successResultOf(self.deploy())
 
     def test_cancel_while_it_is_started(self):
-        """Once the new workers are started, the deployment is carried out."""
+        """Once the new workers are starting, cancelling doesn't stop the deployment."""
         self.start_app()
         rolled = Deferred()
         self.monitor.restart = lambda app, candidate=None: rolled
@@ -529,7 +532,7 @@ class Deployments(ControllerCase):
         self.assertIsNotNone(self.app().release)
 
     def test_rollback(self):
-        """To the one before, to a named one, to the app's own directory."""
+        """Rollback goes to the previous release, a named one, or the app's own directory."""
         self.start_app()
         for _ in range(3):
             self.successResultOf(self.deploy())
@@ -540,7 +543,7 @@ class Deployments(ControllerCase):
         self.assertEqual(self.monitor.candidates[-1].cwd, str(self.site))
 
     def test_script_moved(self):
-        """A release may name another script; a way back takes the one that was run there."""
+        """A release can change the script, and a rollback restores that release's script."""
         self.start_app()
         self.successResultOf(self.deploy())
         self.releases.file = "main.js"
@@ -553,7 +556,7 @@ class Deployments(ControllerCase):
         self.assertEqual(self.app().script, "main.js")
 
     def test_script_moved_in_vain(self):
-        """If such a release does not come up, what is run stays what it was."""
+        """If a release with another script fails, the app keeps its script."""
         self.start_app()
         self.releases.file = "main.js"
         first = release_directory(str(self.directory / "apps"), self.NAME, "20260102-030400-0000")
@@ -565,7 +568,7 @@ class Deployments(ControllerCase):
         self.assertEqual((self.app().script, self.app().release), ("server.js", None))
 
     def test_rollback_refused(self):
-        """Nothing to go back to, an unknown release, the current one."""
+        """Rollback is refused without a previous release, or to an unknown or current one."""
         self.failureResultOf(self.controller.rollback(self.NAME, None), ReleaseError)
         self.failureResultOf(self.controller.rollback(self.NAME, "cwd"), ConflictError)
         self.successResultOf(self.deploy())
@@ -577,13 +580,13 @@ class Deployments(ControllerCase):
             self.assertIn(only, error.hint)
 
     def test_release_is_no_setting(self):
-        """``ood config`` does not set it, and says what does."""
+        """``ood config`` refuses to set the release and names the commands that do."""
         for values in ({"release": "20260102-030405-0000"}, {"release": None}):
             error = self.failureResultOf(self.controller.configure(self.NAME, values)).value
             self.assertIn("ood deploy and ood rollback", error.message)
 
     def test_told(self):
-        """Each deployment and roll-back is one event that says how it ended."""
+        """Each deployment and rollback publishes one event with its outcome."""
         events, told = EventBus(), []
         events.subscribe(told.append)
         self.controller = self.make_controller(events=events)
@@ -611,7 +614,7 @@ class Deployments(ControllerCase):
         self.assertEqual(told[1].text, failed)
 
     def test_restart_is_told(self):
-        """What the exchange of the workers waits for is told while it goes on; others' isn't."""
+        """A deployment reports the progress of its own app's restart, not other apps'."""
         events, restart = EventBus(), self.monitor.restart
 
         def told(name, candidate):

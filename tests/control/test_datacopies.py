@@ -1,4 +1,4 @@
-"""Copies of a site's data around updates and rollbacks, with copies that are only names."""
+"""Copies of a site's data around updates and rollbacks, with a fake copy store."""
 
 from __future__ import annotations
 
@@ -15,9 +15,11 @@ from tests.control.test_controller import ControllerCase
 
 @implementer(ISiteCopies)
 class MemoryCopies:
-    """:ivar full: whether there is no room for more.
+    """A fake copy store that records only names.
+
+    :ivar full: whether there is no room for more copies.
     :ivar kept: the copies, newest first.
-    :ivar taken_back: those that were returned to.
+    :ivar taken_back: the names of the copies that were restored.
     """
 
     def __init__(self, case: ControllerCase) -> None:
@@ -82,7 +84,7 @@ class CopiesTests(ControllerCase):
         verifyObject(ISiteCopies, self.copies)
 
     def test_update(self) -> None:
-        """Each update keeps a copy, to which a rollback of the data returns."""
+        """Each update keeps a copy of the data, which a rollback can restore."""
         self.successResultOf(self.deploy())
         self.assertEqual(self.previous(), [""])
         first = self.app().release
@@ -96,13 +98,13 @@ class CopiesTests(ControllerCase):
         self.assertEqual(self.copies.taken_back, ["1"])
 
     def test_failed_update(self) -> None:
-        """One that fails has changed nothing, and leaves no copy that takes another one's room."""
+        """A failed update has changed no data, so its copy is dropped to save space."""
         self.monitor.broken.add("example.com")
         self.failureResultOf(self.deploy(), WorkerError)
         self.assertEqual(self.copies.kept, [])
 
     def test_migration(self) -> None:
-        """The copy is from before the data changes, and stays if the update fails afterwards."""
+        """The copy is taken before a migration, and kept if the update then fails."""
         self.releases.migrates = True
         self.successResultOf(self.deploy())
         self.assertEqual(len(self.copies.kept), 1)
@@ -120,19 +122,19 @@ class CopiesTests(ControllerCase):
         )
 
     def test_shared_directory(self) -> None:
-        """What would take another site's data back, too, is refused."""
+        """A data rollback is refused if another site shares the directory."""
         self.successResultOf(self.init("other.example"))
         self.copies.keep("example.com")
         self.failureResultOf(self.controller.rollback("example.com", None, "0"), ConflictError)
         self.assertEqual(self.copies.taken_back, [])
 
     def test_without_copies(self) -> None:
-        """A service that keeps none says so."""
+        """A data rollback fails with NotFoundError if the service keeps no copies."""
         self.controller = super().make_controller()
         self.failureResultOf(self.controller.rollback("example.com", None, "0"), NotFoundError)
 
     def test_purge(self) -> None:
-        """They go with the site's data."""
+        """Purging a site removes its copies."""
         self.copies.keep("example.com")
         self.successResultOf(self.controller.delete("example.com", purge=True))
         self.assertEqual(self.copies.kept, [])

@@ -1,4 +1,4 @@
-"""An app out of a source, and what its further releases do with it."""
+"""Creating an app from a source, and deploying its later releases."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SOURCE = "https://git.example/blog.git"
 
 
 class SourceCase(ControllerCase):
-    """A machine on which nobody is root."""
+    """A service that doesn't run as root by default."""
 
     NAME = "blog.example"
     root = False
@@ -54,10 +54,10 @@ class SourceCase(ControllerCase):
 
 
 class InitTests(SourceCase):
-    """The first release, or nothing."""
+    """init creates the app with its first release, or nothing at all."""
 
     def test_made(self) -> None:
-        """The app can be started, and knows where it is from and what runs it."""
+        """The new app is stopped, and has its source and the detected script."""
         status = self.successResultOf(self.bring(instances=2))
         app = self.app(self.NAME)
         self.assertEqual((app.script, app.instances, app.source), ("server.js", 2, SOURCE))
@@ -66,7 +66,7 @@ class InitTests(SourceCase):
         self.assertIn(app.release, self.data.shared)
 
     def test_twice(self) -> None:
-        """The same again changes nothing; something else is refused with what to do."""
+        """Repeating the same init changes nothing; a different one is refused."""
         self.successResultOf(self.bring(instances=2))
         before = self.store.document
         self.successResultOf(self.bring(instances="2"))
@@ -79,7 +79,7 @@ class InitTests(SourceCase):
             self.assertIn(words, self.failureResultOf(again, ConflictError).value.message)
 
     def test_nothing_is_left(self) -> None:
-        """Whatever fails, neither app nor user nor files are there afterwards."""
+        """A failed init leaves no app, user or files behind."""
         self.root = True
         self.releases.failure = ReleaseError("npm failed")
         self.failureResultOf(self.bring(), ReleaseError)
@@ -96,7 +96,7 @@ class InitTests(SourceCase):
         self.assertFalse((self.directory / "apps" / self.NAME).exists())
 
     def test_port_taken(self) -> None:
-        """A port that another app got during the build is replaced, unless a person chose it."""
+        """A port that another app took during the build is replaced, unless explicitly set."""
         for port in ({}, {"port": 3004}):
             self.releases.held = []
             made = self.bring(**port)
@@ -113,7 +113,7 @@ class InitTests(SourceCase):
                 self.successResultOf(self.controller.delete(self.NAME))
 
     def test_users(self) -> None:
-        """As root it gets a user of its own, unless one is named; a purge removes that one."""
+        """Under root the app gets its own user unless one is named; a purge removes it."""
         self.root = True
         self.successResultOf(self.bring())
         self.assertEqual(self.app(self.NAME).user, "ood-blog")
@@ -124,7 +124,7 @@ class InitTests(SourceCase):
 
 
 class PartsTests(SourceCase):
-    """A front end and its API, which are one site for whoever runs it."""
+    """A front end and its API, managed as one site."""
 
     NAME = "shop.example"
     API = "shop-example-api"
@@ -142,7 +142,7 @@ class PartsTests(SourceCase):
         return [self.app(name).running for name in (self.API, self.NAME)]
 
     def test_made(self) -> None:
-        """One app has the site's address, and sends the other one what belongs to it."""
+        """The front end has the site's address and routes the API's paths to the API app."""
         self.successResultOf(self.bring_both())
         api, site = self.app(self.API), self.app(self.NAME)
         self.assertEqual(site.routes, {"/api": Route(self.API), "/files": Route(self.API)})
@@ -152,7 +152,7 @@ class PartsTests(SourceCase):
         self.assertEqual(site.answers, {"directory": "client", "api": f"5000 {api.port}"})
 
     def test_nothing_is_left(self) -> None:
-        """If the second one can't be made, the first one goes, too."""
+        """If the front end can't be built, the API app is removed too."""
         self.releases.found = {"script": "server.js"}
         made = self.releases.build
 
@@ -166,7 +166,7 @@ class PartsTests(SourceCase):
         self.assertEqual((self.store.document.apps, self.data.users), ({}, {}))
 
     def test_together(self) -> None:
-        """What is done to the site is done to its API, and back if it fails."""
+        """Commands on the site apply to its API too, and are undone if the site fails."""
         self.successResultOf(self.bring_both())
         self.successResultOf(self.controller.start(self.NAME))
         self.assertEqual(self.running(), [True, True])
@@ -195,7 +195,7 @@ class LaterTests(SourceCase):
         self.successResultOf(self.bring(ref="main"))
 
     def test_again(self) -> None:
-        """Without a source it is the same one again, with what is found now."""
+        """Deploying without a source reuses the stored one and detects the settings again."""
         self.releases.file = "main.js"
         self.releases.found = {"script": "main.js"}
         self.successResultOf(self.deploy())
@@ -206,20 +206,20 @@ class LaterTests(SourceCase):
         self.assertEqual(self.app(self.NAME).script, "server.js")
 
     def test_no_directory(self) -> None:
-        """It can't go back to a directory that it never had."""
+        """An app created from a source has no cwd to roll back to."""
         back = self.controller.rollback(self.NAME, "cwd")
         error = self.failureResultOf(back, NotFoundError).value
         self.assertIn("no directory but its releases", error.message)
 
     def test_nothing_new(self) -> None:
-        """If nothing is new, nothing is done."""
+        """With ``if_new`` and no changes, the deployment does nothing."""
         before = self.store.document
         self.successResultOf(self.deploy(if_new=True))
         self.assertIs(self.store.document, before)
         self.assertIn("nothing new", self.notes[-1])
 
     def test_moved(self) -> None:
-        """Another source is remembered once it runs, and so are answers."""
+        """A new source and answers are stored only once the deployment succeeds."""
         self.successResultOf(self.controller.start(self.NAME))
         self.monitor.broken.add(self.NAME)
         self.failureResultOf(self.deploy(source="/srv/new"), WorkerError)
@@ -232,7 +232,7 @@ class LaterTests(SourceCase):
         )
 
     def test_by_hand(self) -> None:
-        """What somebody sets outlasts releases, which is said; unset, the release's is back."""
+        """A user's setting overrides later releases, with a note, until it is unset."""
         self.releases.config = {"instances": 4}
         self.successResultOf(self.deploy())
         self.assertEqual(self.app(self.NAME).instances, 4)
@@ -244,7 +244,7 @@ class LaterTests(SourceCase):
         self.assertEqual(self.app(self.NAME).instances, 4)
 
     def test_data(self) -> None:
-        """What the app wrote goes along, also back, and is written down as a setting."""
+        """Files that the app wrote are recorded as shared, and survive a rollback too."""
         self.data.wrote = Written(("uploads",), ("public/a.png",))
         self.successResultOf(self.deploy())
         app = self.app(self.NAME)

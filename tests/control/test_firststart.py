@@ -1,4 +1,4 @@
-"""The first moments of an app: it stays, it dies, or its first page is an error."""
+"""Watching an app's first start for a crash or an error on its front page."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class FirstStartTests(SynchronousTestCase):
         self.first = FirstStart(self.clock, self.events, logs, lambda *_: self.page)
 
     def answer(self, status: int) -> None:
-        """Answer the question that the app was asked, and await the next one."""
+        """Answer the pending page request and prepare for the next."""
         page, self.page = self.page, Deferred()
         page.callback(Page(status))
 
@@ -47,7 +47,7 @@ class FirstStartTests(SynchronousTestCase):
         return Deferred.fromCoroutine(self.first.watch(NAME, self.app, min_uptime))
 
     def test_works(self) -> None:
-        """It is right as soon as it has answered, and stayed for a moment."""
+        """The start succeeds once the app has responded and stayed up for minUptime."""
         watched = self.watch()
         self.page.callback(Page(404))
         self.assertNoResult(watched)
@@ -56,7 +56,7 @@ class FirstStartTests(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_dies(self) -> None:
-        """A death tells at once, with what the app said last; others' deaths don't matter."""
+        """The app's death fails the start at once with its log; other apps' are ignored."""
         watched = self.watch(min_uptime=5)
         self.events.publish("death", "worker 0 died", "other.example")
         self.clock.advance(4)
@@ -68,7 +68,7 @@ class FirstStartTests(SynchronousTestCase):
         self.assertEqual((error.log, self.clock.getDelayedCalls()), (("boom",), []))
 
     def test_not_ready(self) -> None:
-        """An app that says 503 is asked until it is ready, but not for ever."""
+        """An app that returns 503 is polled until it is ready, up to a time limit."""
         for seconds, last in ((30, 200), (int(READY_SECONDS_MAX), 503)):
             self.page = Deferred()
             watched = self.watch()
@@ -85,7 +85,7 @@ class FirstStartTests(SynchronousTestCase):
             self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_error_page(self) -> None:
-        """An error on the first page is told in the app's own words."""
+        """An error on the front page is reported with the app's log."""
         watched = self.watch()
         self.page.callback(Page(500))
         self.clock.advance(1)
@@ -94,7 +94,7 @@ class FirstStartTests(SynchronousTestCase):
         self.assertEqual(error.log, ("TypeError: no template",))
 
     def test_known_error_page(self) -> None:
-        """If the log tells the cause, that is said, with what to do."""
+        """If the log shows a known cause, the error explains it and has a hint."""
         self.words[0] = "Error: connect ECONNREFUSED 127.0.0.1:5432"
         watched = self.watch()
         self.page.callback(Page(500))
@@ -106,7 +106,7 @@ class FirstStartTests(SynchronousTestCase):
 
 class ScriptTests(SynchronousTestCase):
     def test_scripts(self) -> None:
-        """Only the site's own count, as a browser resolves them."""
+        """Only the site's own scripts are listed, resolved as a browser would."""
         for html, wanted in (
             (
                 '<script src="app/a.js?v=1"></script><SCRIPT defer src=/b.js>',

@@ -18,7 +18,7 @@ STRANGER = 12_345
 
 
 class TakenTests(SynchronousTestCase):
-    """Somebody has the API's port."""
+    """The API's port is already in use."""
 
     def setUp(self) -> None:
         self.other = socket.socket()
@@ -34,12 +34,12 @@ class TakenTests(SynchronousTestCase):
             return int(sock.getsockname()[1])
 
     def test_by_another_user(self) -> None:
-        """No user can keep the sites from starting."""
+        """Another user can't block ood's start by taking the API port."""
         if os.geteuid() != 0 or not owners_supported():
             self.skipTest("needs root, and a kernel that tells who listens")
         os.fchown(self.other.fileno(), STRANGER, -1)
         self.assertNotIn(self.bind(), {0, self.other.getsockname()[1]})
 
     def test_by_ood(self) -> None:
-        """A second ood is told so."""
+        """If ood's own user has the port, as with a second ood, the start fails."""
         self.assertIn("is in use", self.assertRaises(StartupError, self.bind).message)

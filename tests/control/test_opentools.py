@@ -1,4 +1,4 @@
-"""Admin tools that are open to everybody are told of, and nothing else."""
+"""Warnings about admin tools that are open to everyone."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from ood.model.document import App
 
 
 class OpenToolsTests(SynchronousTestCase):
-    """What an app comes from tells what it is."""
+    """A tool is recognized by its source or script."""
 
     def test_found(self) -> None:
-        """From npm, from git or installed by hand: until it has a password."""
+        """A running tool from npm, git or node_modules gets a warning until protected."""
         app = App(cwd="/srv", port=3001, running=True)
         for changes in (
             {"source": "npm:node-red"},
@@ -30,7 +30,7 @@ class OpenToolsTests(SynchronousTestCase):
             self.assertEqual(open_tool("flows", replace(tool, running=False)), ())
 
     def test_others(self) -> None:
-        """A name that only begins like one says nothing."""
+        """A name that merely resembles a tool's gets no warning."""
         for source in (None, "npm:node-red-contrib-x", "/srv/my-node-red-site", "npm:express"):
             app = App(cwd="/srv", port=3001, running=True, source=source, script="server.js")
             self.assertEqual(open_tool("a", app), (), source)

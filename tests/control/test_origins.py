@@ -1,4 +1,4 @@
-"""What people set wins over what releases bring, and only that goes with a release."""
+"""Settings made by the user override a release's, and only the latter go away with it."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ def release(found: dict[str, Any], config: dict[str, Any] | None = None) -> Rele
 
 
 class OriginsTests(TestCase):
-    """An app over its releases."""
-
     def setUp(self) -> None:
         self.app = App(port=3001, source="/srv/site", release=NAME, env={"TOKEN": "t"})
 
@@ -30,7 +28,7 @@ class OriginsTests(TestCase):
         return with_user_changes(changed_app("a", app, values), values)
 
     def test_goes_with_its_release(self) -> None:
-        """A server becomes a site of files, and nothing is left of the server."""
+        """When a server app becomes a static site, none of the server's settings remain."""
         server = {"script": "server.js", "args": ["--prod"], "env": {"NODE_ENV": "x"}}
         first, overruled = with_release("a", self.app, release(server))
         self.assertEqual((first.script, first.args, overruled), ("server.js", ("--prod",), ()))
@@ -41,7 +39,7 @@ class OriginsTests(TestCase):
         self.assertEqual(without_release(second), self.app)
 
     def test_people_win(self) -> None:
-        """A value that somebody set stays, be it a default; who unsets it gets the release's."""
+        """A user's value wins even if it is the default; unsetting restores the release's."""
         brought = release({"script": "server.js"}, {"instances": 4, "killTimeout": "10s"})
         app, _ = with_release("a", self.app, brought)
         self.assertEqual((app.instances, app.kill_timeout), (4, 10_000))
@@ -53,7 +51,7 @@ class OriginsTests(TestCase):
             self.assertEqual(back.instances, 4)
 
     def test_written_paths(self) -> None:
-        """What the app wrote is shared for good, beside what a release knows that it writes."""
+        """Paths that the app wrote stay shared, along with those that a release declares."""
         brought = release({"shared": ["count.txt"]})
         first, _ = with_release("a", self.app, brought)
         second, overruled = with_release("a", with_written(first, ["uploads"]), brought)
@@ -63,13 +61,13 @@ class OriginsTests(TestCase):
         self.assertEqual(with_release("a", first, release({}))[0].shared, ())
 
     def test_same_value(self) -> None:
-        """Who wants the same as the release is not told that it differs."""
+        """A user's value equal to the release's isn't reported as overriding it."""
         mine = self.change(self.app, args="--a b", killTimeout="10s")
         brought = release({"args": ["--a", "b"]}, {"killTimeout": 10_000})
         self.assertEqual(with_release("a", mine, brought)[1], ())
 
     def test_faults(self) -> None:
-        """A fault says whose value it is."""
+        """The error for an invalid value says where the value came from."""
         for brought, words in (
             (release({}, {"instances": "many"}), "instances: comes from ood.json"),
             (release({"type": "static", "script": "x"}), "script: was found in the release"),

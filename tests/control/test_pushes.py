@@ -1,4 +1,4 @@
-"""Pushes as forges tell them: who is believed, what is deployed, and how often."""
+"""Push webhooks from forges: authentication, branch matching and coalescing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PUSH = {"ref": "refs/heads/main", "repository": {"default_branch": "main"}}
 
 
 def signed(body: bytes, secret: str = secret_of(KEY, NAME)) -> bytes:
-    """Return the fields with which GitHub sends ``body``."""
+    """Return the header fields that GitHub would send with ``body``."""
     signature = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
     return f"Host: {NAME}\r\nX-Hub-Signature-256: sha256={signature}\r\n".encode()
 
@@ -61,7 +61,7 @@ class PushTests(SynchronousTestCase):
         return int(self.hooks.take(NAME, signed(body), body)[0])
 
     def test_signatures(self) -> None:
-        """Each forge proves itself in its way; whoever does not is refused."""
+        """GitHub, Gitea and GitLab authentication is accepted; anything else gets 403."""
         secret, body = secret_of(KEY, NAME), json.dumps({"zen": "x"}).encode()
         plain = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
         for fields, status in (
@@ -78,14 +78,14 @@ class PushTests(SynchronousTestCase):
         self.assertEqual(self.orders, [])
 
     def test_address(self) -> None:
-        """An app has an address of its own, and only while that is wanted."""
+        """An app has its own webhook path only while onPush is set."""
         address = address_of(KEY, NAME).encode()
         self.assertEqual(self.hooks.targets(), {NAME: address})
         self.keep(on_push=False)
         self.assertEqual(self.hooks.targets(), {})
 
     def test_branches(self) -> None:
-        """Pushes to the branch that the app runs count, and nothing else."""
+        """Only pushes to the app's branch trigger a deployment."""
         for ref, message, status in (
             (None, {}, 202),
             (None, {"ref": "refs/heads/work"}, 200),
@@ -99,12 +99,12 @@ class PushTests(SynchronousTestCase):
             self.assertEqual(self.push(**message), status, (ref, message))
 
     def test_form(self) -> None:
-        """GitHub sends a form if nobody says otherwise."""
+        """Form-encoded payloads, GitHub's default, are accepted."""
         body = b"payload=%7B%22ref%22%3A+%22refs%2Fheads%2Fmain%22%7D"
         self.assertEqual(self.hooks.take(NAME, signed(body), body)[0], 202)
 
     def test_many(self) -> None:
-        """However many pushes come meanwhile, one more deployment follows."""
+        """Any number of pushes during a deployment cause exactly one more."""
         for _ in range(5):
             self.assertEqual(self.push(), 202)
         self.assertEqual(len(self.deployments), 1)
@@ -116,7 +116,7 @@ class PushTests(SynchronousTestCase):
         self.assertEqual(len(self.deployments), 3)
 
     def test_failures(self) -> None:
-        """Somebody else's deployment is waited for; what fails is in the app's log."""
+        """A push waits for a deployment in progress, and failures go to the app's log."""
         self.failure = ConflictError("shop.example is already being deployed", "")
         self.push()
         self.failure = ReleaseError("npm failed", "look")

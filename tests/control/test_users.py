@@ -1,4 +1,4 @@
-"""Whom apps run as that name no user."""
+"""The default user of apps that don't name one."""
 
 import os
 
@@ -10,7 +10,7 @@ from tests.control.test_controller import ControllerCase
 
 
 class UserTests(ControllerCase):
-    """A service of root's."""
+    """A service that runs as root."""
 
     def setUp(self):
         super().setUp()
@@ -18,7 +18,7 @@ class UserTests(ControllerCase):
         self.owner = directory_owner(str(self.site))
 
     def test_owner(self):
-        """An app runs as the owner of its directory, from the start and after a change."""
+        """An app runs as its directory's owner, initially and after ``user`` is unset."""
         self.successResultOf(self.init())
         self.assertEqual(self.app().user, self.owner)
         self.successResultOf(self.controller.configure("example.com", {"user": "root"}))
@@ -26,7 +26,7 @@ class UserTests(ControllerCase):
         self.assertEqual(self.app().user, self.owner)
 
     def test_root_directory(self):
-        """An app in a directory of root's gets a user of its own, if that one can enter it."""
+        """An app in a root-owned directory gets its own user, who must be able to enter it."""
         self.data.users["example.com"] = "nobody"
         self.successResultOf(self.init(cwd="/usr", script="bin", interpreter="none"))
         self.assertEqual(self.app().user, "nobody")
@@ -35,7 +35,7 @@ class UserTests(ControllerCase):
         self.assertIn("is closed to others", error.message)
 
     def test_another_type(self):
-        """So does one that becomes a program."""
+        """A proxy app gets a user when it becomes a Node app, and loses it when changed back."""
         self.data.users["api"] = "nobody"
         values = {"type": "proxy", "upstreams": ["10.0.0.1:80"]}
         self.successResultOf(self.controller.init("api", values))
@@ -54,7 +54,7 @@ class UserTests(ControllerCase):
         return [app.user for app in store.document.apps.values()]
 
     def test_by_hand(self):
-        """The same holds for what somebody has written, unless an earlier ood ran it as root."""
+        """Apps in a hand-written config get users too, unless an older ood ran them as root."""
         app = '{{"port": {}, "cwd": "{}", "script": "server.js"}}'
         apps = [app.format(3001, self.site), app.format(3002, "/usr")]
         text = f'{{"apps": {{"a.example": {apps[0]}, "b.example": {apps[1]}}}}}'
