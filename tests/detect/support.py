@@ -8,14 +8,13 @@ from typing import Any
 
 
 class Tree:
-    """Files by name; what is no text is written as JSON."""
+    """Files by name. Content that isn't a string is stored as JSON."""
 
     def __init__(self, files: dict[str, Any]) -> None:
         self.files: dict[str, str] = {}
         self.add(files)
 
     def add(self, files: dict[str, Any]) -> None:
-        """Add files."""
         for name, content in files.items():
             self.files[name] = content if isinstance(content, str) else json.dumps(content)
 
@@ -39,7 +38,7 @@ class Tree:
 
 
 def package(*dependencies: str, dev: Sequence[str] = (), **values: Any) -> dict[str, Any]:
-    """Return a package.json with these dependencies; ``values`` with more than that."""
+    """Return a package.json with these dependencies and the extra keys in ``values``."""
     return {
         "dependencies": dict.fromkeys(dependencies, "*"),
         "devDependencies": dict.fromkeys(dev, "*"),
@@ -48,7 +47,7 @@ def package(*dependencies: str, dev: Sequence[str] = (), **values: Any) -> dict[
 
 
 def program(name: str, file: str) -> dict[str, Any]:
-    """Return an installed package with a program of its name."""
+    """Return the files of an installed package with a bin of the same name."""
     own = name.rpartition("/")[2]
     return {
         f"node_modules/{name}/package.json": {"bin": {own: f"./{file}"}},

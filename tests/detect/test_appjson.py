@@ -1,4 +1,4 @@
-"""What Dokku's apps say in app.json."""
+"""Reading the app.json of Dokku apps."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class AppJsonTests(SynchronousTestCase):
         self.assertIn("ood init shop-job /srv/shop --schedule @daily --script FILE", job)
 
     def test_variables(self) -> None:
-        """Heroku's list says what only a person knows, and what any secret suits."""
+        """Heroku's env list says which variables the user must set and which to generate."""
         variables = {
             "TOKEN": {"required": True, "description": "of the bot"},
             "PORTION": {"required": True, "value": "1"},
@@ -38,7 +38,7 @@ class AppJsonTests(SynchronousTestCase):
         self.assertEqual(("SALT",), appjson.generated_secrets(project))
 
     def test_others(self) -> None:
-        """Other files of this name, such as React Native's, mean nothing."""
+        """Unrelated app.json files, such as React Native's, are ignored."""
         for content in (
             {"expo": {"scripts": 1}},
             {"scripts": [], "healthchecks": {"web": "x"}, "cron": {"a": 1}},

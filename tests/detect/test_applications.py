@@ -1,4 +1,4 @@
-"""Apps from npm: those that are a program, and those that are a whole project."""
+"""Apps from npm, which are either a program or a whole project."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.detect.support import Tree, package, program
 
 
 def found(files: dict[str, Any]) -> Result:
-    """Return what serves a release with these files."""
+    """Return the detection result for a release with these files."""
     tree = Tree(files)
     served = result(tree, plan(tree))
     assert isinstance(served, Result)
@@ -20,16 +20,16 @@ def found(files: dict[str, Any]) -> Result:
 
 
 class ApplicationTests(SynchronousTestCase):
-    """What a release of an app from npm runs."""
+    """Choosing the command for an app from npm."""
 
     def test_program(self) -> None:
-        """The program of the package that the release was made for, known or not."""
+        """The release runs its package's bin, whether or not ood knows the package."""
         for name in ("node-red", "some-tool"):
             files = {"package.json": package(name, ood={"app": name}), **program(name, "cli.js")}
             self.assertEqual(found(files).serving.command(), f"node node_modules/{name}/cli.js")
 
     def test_only_installed(self) -> None:
-        """A directory in which somebody has installed a known app, and nothing else, is that."""
+        """A directory with only a known app installed runs that app."""
         made = package("node-red", name="x", main="index.js", scripts={"test": "echo no"})
         files = {"package.json": made, **program("node-red", "red.js")}
         self.assertEqual(found(files).serving.command(), "node node_modules/node-red/red.js")
@@ -37,7 +37,7 @@ class ApplicationTests(SynchronousTestCase):
         self.assertEqual(own.serving.command(), "node index.js")
 
     def test_any_installed(self) -> None:
-        """The same holds for one that nobody knows; a library has nothing to run."""
+        """An unknown installed package's bin is run too; a library leads to a question."""
         made = package("flows", name="x", main="index.js", scripts={"test": "echo no"})
         files = {"package.json": made, **program("flows", "bin/flows")}
         self.assertEqual(found(files).serving.command(), "node node_modules/flows/bin/flows")
@@ -49,7 +49,7 @@ class ApplicationTests(SynchronousTestCase):
         self.assertIsInstance(result(tree, plan(tree)), Question)
 
     def test_unpacked(self) -> None:
-        """A package as npm sends it, in whatever directory: its program starts it."""
+        """An unpacked npm tarball is started by its bin, even in a subdirectory."""
         made = package("express", name="ep_pad", bin={"pad": "node/server.js"})
         for above in ("", "src/"):
             files = {f"{above}package.json": made, f"{above}node/server.js": "", "README": ""}
@@ -58,7 +58,7 @@ class ApplicationTests(SynchronousTestCase):
             self.assertEqual(served.directory, above.rstrip("/"))
 
     def test_start_file(self) -> None:
-        """A known one may bring the file that starts it."""
+        """A known app can come with a generated start file."""
         for about in ({"ood": {"app": "directus"}}, {"name": "my-cms"}):
             tree = Tree(
                 {"package.json": package("directus", **about), **program("directus", "cli.js")}
@@ -70,7 +70,7 @@ class ApplicationTests(SynchronousTestCase):
             self.assertEqual(served.settings()["script"], "start.mjs")
 
     def test_project(self) -> None:
-        """A package without a program is the release itself; a known one gets what it needs."""
+        """A package without a bin is the release itself; a known one gets its settings."""
         files = {"index.js": "", "pnpm-lock.yaml": ""}
         plain = found({"package.json": package("express", name="some-blog"), **files})
         self.assertEqual(plain.settings(), {"script": "index.js"})

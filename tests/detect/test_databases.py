@@ -1,4 +1,4 @@
-"""Which databases a site needs, and how it wants to hear of them."""
+"""Which databases a site needs, and which variables configure them."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -28,7 +28,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.assertEqual(found.needs(known), Needs(engines, **others))
 
     def test_needs(self):
-        """A driver says what is needed, unless the site can do without a server."""
+        """A driver dependency implies a database, unless the site can run without a server."""
         self.needs(site("pg"), "postgres")
         self.needs(site("mysql2", "ioredis"), "mariadb", "redis")
         self.needs(site("pg", "mysql2"), "postgres")
@@ -38,7 +38,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.needs(site("mongodb", "nedb"))
         self.needs(site("mongoose", "mysql2"), "mariadb")
         self.needs(site("pg", "@louislam/sqlite3"))
-        self.needs(site("pg", "mysql2", "mongodb", "redis"))  # it can use any
+        self.needs(site("pg", "mysql2", "mongodb", "redis"))  # supports any
         self.needs(site("pg", "redis", app__js="if (process.env.REDIS_URL) connect()"), "postgres")
         self.needs(site("redis", app__js="redis.createClient()"), usual_redis=True)
         self.needs(site("redis", app__js="redis.createClient(); f(REDIS_URL)"), "redis")
@@ -61,14 +61,14 @@ class DatabaseDetectionTests(SynchronousTestCase):
             self.needs(site(*several, source__ts=code), *engines)
 
     def test_known(self):
-        """Somebody who has set a variable has a database."""
+        """No database is needed if its variable is already set."""
         self.needs(site("pg"), known=("DATABASE_URL",))
         self.needs(site("pg"), "postgres", known=("REDIS_URL", "DB_PASSWORD"))
         self.needs(site("pg", __env="SHOP_DB_HOST=db\n", app__js="process.env.SHOP_DB_HOST"))
         self.needs(site("@prisma/client", schema__prisma=PRISMA), known=("MAIN_URL",))
 
     def test_variables(self):
-        """It hears of a database by the names in its code and examples."""
+        """Database variables are named as in the site's code and example files."""
         self.assertEqual(site("mysql2").variables("mariadb"), {"DATABASE_URL": "{mariadb.url}"})
         self.assertEqual(site("redis").variables("redis"), {"REDIS_URL": "{redis.url}"})
         code = """
@@ -96,7 +96,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.assertEqual(site(src__js=code).variables("redis"), {"REDIS_HOST": "{redis.host}"})
 
     def test_mongodb(self):
-        """The variable with its address is known from an example, or from the code."""
+        """The MongoDB URL variable is found in an example file or in the code."""
         for files, name in (
             ({"__env__example": "PORT=1\nDATABASE=mongodb://localhost/x"}, "DATABASE"),
             ({"compose__yml": "environment:\n  - DB=mongodb://mongo/x"}, "DB"),
@@ -107,7 +107,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
             self.assertEqual(site("mongoose", **files).variable_of_mongodb(), name, files)
 
     def test_long_texts(self):
-        """Nobody's sources keep the service busy; with a slow pattern this takes hours."""
+        """Huge sources don't stall the service. With a slow regex this test takes hours."""
         texts = {
             "a__js": "A" * 500_000 + "b",
             "b__js": "\n" * 500_000,
@@ -120,7 +120,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
 
 class MigrationTests(SynchronousTestCase):
     def test_command(self):
-        """A tool's own command for production, or a script; none if the site does it itself."""
+        """The tool's production command or a script migrates, unless the site does itself."""
         scripts = {"migrate": "prisma migrate dev", "db:migrate": "sequelize-cli db:migrate"}
         prisma = {"prisma/migrations/1/migration.sql": ""}
         knex = {"knexfile.js": ""}

@@ -1,4 +1,4 @@
-"""Every framework: what builds it, and what serves what its build leaves."""
+"""How each framework is built, and how its output is served."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from tests.detect.support import Tree, package, program
 
 @dataclass(frozen=True)
 class Row:
-    """A framework in one of its forms.
+    """One variant of a framework.
 
-    :ivar sources: the project's files; package.json is one of them.
-    :ivar build: the manager's arguments that build it.
-    :ivar built: what is there then.
-    :ivar command: what serves it: a command, or the directory of files.
-    :ivar settings: some of the app's settings that this gives.
+    :ivar sources: the project's files, including package.json.
+    :ivar build: the package manager's arguments for the build.
+    :ivar built: the files that the build creates.
+    :ivar command: the command or static directory that serves the site.
+    :ivar settings: a subset of the resulting app settings.
     """
 
     title: str
@@ -132,10 +132,8 @@ ROWS = (
 
 
 class FrameworkTests(SynchronousTestCase):
-    """The table, row by row."""
-
     def test_rows(self) -> None:
-        """Each is built by its own means, and served by what that leaves."""
+        """Each framework gets the right build command and is served from its output."""
         for row in ROWS:
             tree = Tree(row.sources)
             made = plan(tree)
@@ -147,7 +145,7 @@ class FrameworkTests(SynchronousTestCase):
             self.assertEqual({**found.settings(), **row.settings}, found.settings())
 
     def test_adapters(self) -> None:
-        """What is configured for somebody's cloud is built for Node."""
+        """A project configured for a cloud provider's adapter is built for Node instead."""
         for kit, name, text, adapter in (
             ("@sveltejs/kit", "svelte.config.js", "@sveltejs/adapter-vercel", "adapter-node@5"),
             ("astro", "astro.config.mjs", "@astrojs/netlify/functions", "node@5"),

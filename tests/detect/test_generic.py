@@ -1,4 +1,4 @@
-"""Projects of no framework that is known: their scripts, files and dependencies tell."""
+"""Detection for projects without a known framework, from scripts, files and dependencies."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ def served(files: dict[str, Any], built: dict[str, Any] | None = None) -> tuple[
 
 
 class StartTests(SynchronousTestCase):
-    """What the developer's own words start."""
+    """Finding the start command."""
 
     def test_scripts(self) -> None:
-        """A start is taken apart to what Node runs; tools for development are passed over."""
+        """A start script is reduced to its Node command, without development tools."""
         fastify = program("fastify-cli", "cli.js")
         fastify["node_modules/fastify-cli/package.json"] = {"bin": {"fastify": "cli.js"}}
         for scripts, command in (
@@ -87,7 +87,7 @@ class StartTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), command, scripts)
 
     def test_other_words(self) -> None:
-        """A Procfile comes first; without any words main and the usual names count."""
+        """A Procfile comes first; without any script, main and the usual file names count."""
         express = package("express")
         for files, command in (
             ({"Procfile": "worker: x\nweb: node web.js\n", "web.js": "", "server.js": ""},
@@ -107,7 +107,7 @@ class StartTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), command, files)
 
     def test_dockerfile(self) -> None:
-        """The command of the last stage counts, with its variables, if its file is there."""
+        """The last stage's command is used with its variables, if its file exists."""
         built = "FROM node:22 AS build\nRUN npm ci && \\\n  npm run build\nCMD node no.js\n"
         for text, command in (
             ('FROM node\nCMD [ "node", "lib/service.js" ]', "node lib/service.js"),
@@ -130,7 +130,7 @@ class StartTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), command, text)
 
     def test_contained(self) -> None:
-        """A container of several packages is put together as its Dockerfile does."""
+        """A multi-package container is assembled as its Dockerfile does it."""
         text = """
             FROM node AS builder
             WORKDIR /app
@@ -162,7 +162,7 @@ class StartTests(SynchronousTestCase):
         self.assertEqual(copies, wanted_copies)
 
     def test_typescript(self) -> None:
-        """What tsc makes is run, with or without a script for it."""
+        """tsc's output is run, with or without a build script."""
         for scripts, build in (
             ({"build": "tsc", "start": "node dist/index.js"}, ("run", "build")),
             ({"start": "node dist/index.js"}, ("exec", "--no", "--", "tsc")),
@@ -174,36 +174,36 @@ class StartTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), "node dist/index.js")
 
     def test_output_server(self) -> None:
-        """Servers in the places that many tools share are found without their names."""
+        """A server in a common output location is found without knowing the build tool."""
         values = package("solid-js", scripts={"build": "vinxi build", "dev": "vinxi dev"})
         _, found = served({"package.json": values}, {".output/server/index.mjs": ""})
         self.assertEqual(found.serving.command(), "node .output/server/index.mjs")
 
 
 class FileTests(SynchronousTestCase):
-    """Sites of files: never with their sources."""
+    """Static sites, whose sources must never be published."""
 
     def test_directory(self) -> None:
-        """Plain HTML needs nothing."""
+        """Plain HTML needs no package manager or build."""
         made, found = served({"index.html": "", "style.css": ""})
         self.assertEqual((made.manager, found.settings()), (None, {"type": "static"}))
 
     def test_router(self) -> None:
-        """One page answers to every path if the browser knows them, whatever tool made it."""
+        """A client-side router implies a fallback to index.html, whatever the build tool."""
         for router, fallback in (("react-router-dom", "index.html"), ("left-pad", None)):
             files = {"package.json": package(router, scripts={"start": "rsbuild dev"})}
             _, found = served(files, {"dist/index.html": ""})
             self.assertEqual(found.settings().get("fallback"), fallback)
 
     def test_output(self) -> None:
-        """Of an unknown tool what it made is published."""
+        """The output directory of an unknown build tool is published."""
         values = package(dev=["webpack"], scripts={"build": "webpack", "start": "webpack serve"})
         files = {"package.json": values, "public/index.html": "", "src/index.js": ""}
         _, found = served(files, {"dist/index.html": ""})
         self.assertEqual(found.settings(), {"type": "static", "root": "dist"})
 
     def test_file_servers(self) -> None:
-        """ood takes the place of a server of files."""
+        """ood replaces static file servers such as serve and http-server."""
         for start, settings in (
             ("serve -s build", {"type": "static", "root": "build", "fallback": "index.html"}),
             ("http-server ./build -p 80", {"type": "static", "root": "build"}),
@@ -214,10 +214,10 @@ class FileTests(SynchronousTestCase):
 
 
 class PruneTests(SynchronousTestCase):
-    """What only development needs goes where nothing that runs loads it."""
+    """Dev dependencies are pruned unless the app loads them at run time."""
 
     def test_imports(self) -> None:
-        """Files that are loaded from the start on are looked at."""
+        """Imports are followed from the start file."""
         for text, prune in (
             ("require('express')", True),
             ("const x = require( './lib/b' )", False),
@@ -233,7 +233,7 @@ class PruneTests(SynchronousTestCase):
             self.assertEqual(served(files)[1].prune, prune, text)
 
     def test_unlisted(self) -> None:
-        """A package that only comes with a tool is needed, too."""
+        """An imported package that is only a dev tool's dependency prevents pruning."""
         files = {"package.json": package("express", dev=["gulp"]), "server.js": "require('ms')"}
         for entry, prune in (({"dev": True}, False), ({}, True)):
             lock = {"packages": {"node_modules/ms": entry, "node_modules/gulp": {"dev": True}}}
@@ -242,7 +242,7 @@ class PruneTests(SynchronousTestCase):
         self.assertFalse(served({**files, **installed})[1].prune)
 
     def test_configuration(self) -> None:
-        """The program of a package loads the project's configuration at each start."""
+        """Imports in a tool's config file count, since the tool loads it at each start."""
         for tool, file in (("gulp", "gulpfile.js"), ("next", "next.config.mjs")):
             own = package(tool, dev=["plugin"], scripts={"start": f"{tool} start"})
             built = {**program(tool, "bin/cli.js"), ".next/BUILD_ID": ""}
@@ -250,13 +250,13 @@ class PruneTests(SynchronousTestCase):
                 self.assertEqual(served({"package.json": own, file: text}, built)[1].prune, prune)
 
     def test_settings_in_yaml(self) -> None:
-        """The package config reads YAML with what comes along with tools."""
+        """The config package needs a YAML parser, which may come only with dev tools."""
         for packages, prune in ((["config"], False), (["config", "js-yaml"], True)):
             files = {"package.json": package(*packages, dev=["eslint"]), "server.js": ""}
             self.assertEqual(served({**files, "config/default.yml": ""})[1].prune, prune)
 
     def test_packed(self) -> None:
-        """What comes built and without a lock file, as ``npm pack`` sends it, is not built."""
+        """A prebuilt package without a lock file, as from ``npm pack``, is not built."""
         values = package("express", scripts={"build": "tsc", "start": "node dist/a.js"})
         for lock, builds in (({}, 0), (LOCK, 1)):
             made = plan(Tree({"package.json": values, "dist/a.js": "", **lock}))
@@ -274,7 +274,7 @@ class WorkspaceTests(SynchronousTestCase):
     UI = package(name="ui", scripts={"build": "tsc"}, exports={})
 
     def test_one(self) -> None:
-        """The app is found, and built after what it needs."""
+        """The app is found, and built after the packages that it depends on."""
         files = {
             "package.json": self.ROOT,
             "apps/web/package.json": self.WEB,
@@ -293,7 +293,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(found.settings()["directory"], "apps/web")
 
     def test_choice(self) -> None:
-        """Of several the person chooses, and is asked in words that say what they are."""
+        """With several apps the user is asked to choose, and each choice is described."""
         admin = package("express", name="admin", scripts={"start": "node a"}, description="Orders")
         tree = Tree(
             {
@@ -319,7 +319,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual((made.title, made.directory, made.base), ("Express", "apps/admin", ""))
 
     def test_deep(self) -> None:
-        """Packages below directories of no package are found, too."""
+        """Packages nested in directories without a package.json are found too."""
         server = package(scripts={"start": "node index.js"})
         files = {f"{one}/server/package.json": server for one in ("final", "start")}
         question = plan(Tree(files)).question
@@ -328,7 +328,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(found, ["final/server", "start/server"])
 
     def test_started_together(self) -> None:
-        """A server and the pages in front of it are one site, whoever sends the pages."""
+        """A server and its static front end are one site, whichever serves the pages."""
         start = 'concurrently "npm run start --prefix server" "npm run preview --prefix client"'
         client = {"client/package.json": package(dev=["vite"], scripts={"build": "vite build"})}
         files = {
@@ -348,7 +348,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual([one.value for one in question.choices], ["server", "client"])
 
     def test_frontend(self) -> None:
-        """It is found beside its server or below it, with or without a package.json."""
+        """A front end is found beside or below its server, with or without a package.json."""
         server = package("express", scripts={"start": "node index.js"})
         vite = package("react", dev=["vite"], scripts={"build": "vite build"})
         for files, wanted in (
@@ -371,7 +371,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual(plan(Tree(files)).frontend, wanted, files)
 
     def test_built_into_the_server(self) -> None:
-        """A package is built first whose bundler writes into the server's directory."""
+        """A package whose bundler writes into the server's directory is built first."""
         files = {
             "package.json": package("express", scripts={"start": "node app.js"}),
             "app.js": "",
@@ -383,7 +383,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual([one.directory for one in made.build], built)
 
     def test_vacancy(self) -> None:
-        """The directory that a server publishes and that the sources lack is for the front end."""
+        """A static directory that the server uses but the sources lack gets the front end."""
         for code, wanted in (
             ("use(express.static(__dirname + '/static'))", ("api/src/static", False)),
             ("static(join(__dirname, '..', 'build')); get('index.html')", ("api/build", True)),
@@ -398,7 +398,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual(missing_static_directory(project, Server("src/a.js")), wanted, code)
 
     def test_library_with_a_program(self) -> None:
-        """A main file that only exports is started by the package's program."""
+        """If the main file only exports, the package's bin is started instead."""
         files = {"package.json": package("express", main="app.js", bin="cli.js"), "cli.js": ""}
         for code, script in (("module.exports = start", "cli.js"), ("app.listen(1)", "app.js")):
             self.assertEqual(served({**files, "app.js": code})[1].serving.script, script)
@@ -417,7 +417,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual((made.directory, made.frontend), ("server", "client"))
 
     def test_started_from_the_root(self) -> None:
-        """A root that hands its start over to a package means that one, built as the root says."""
+        """A root that delegates its start to a package runs it, with the root's build."""
         prod = "cross-env NODE_ENV=production node --require tsx/cjs node/server.ts"
         files = {
             "package.json": package(
@@ -441,7 +441,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(found.serving.command(), command)
 
     def test_beside(self) -> None:
-        """Packages that no workspace joins are installed on their own."""
+        """Packages outside a workspace are installed on their own."""
         server = package("express", scripts={"start": "node server.js"})
         files = {
             "README.md": "",
@@ -454,7 +454,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(found.settings(), {"script": "server.js", "directory": "server"})
 
     def test_pages_beside(self) -> None:
-        """A server that sends the pages of a package beside it has them built, and is the site."""
+        """If the server serves a sibling package's pages, they are built as part of it."""
         server = package("express", scripts={"start": "node server.js"})
         client = {"client/package.json": package(dev=["vite"], scripts={"build": "vite build"})}
         for code, sends in (
@@ -472,7 +472,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual(builds, expected, code)
 
     def test_pages_below(self) -> None:
-        """The same if the server is in the root, unless its own scripts build them."""
+        """A root server's client is built too, unless the server's own scripts build it."""
         files = {
             "server.js": "app.use(express.static('client/build'))",
             "client/package.json": package(scripts={"build": "react-scripts build"}),
@@ -484,7 +484,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual([one.directory for one in made.build], [""])
 
     def test_server_without_a_start(self) -> None:
-        """A server is one whatever its developer called the script, or how the root runs it."""
+        """A server is recognized whatever its script is called and however the root runs it."""
         client = {"client/package.json": package(dev=["vite"], scripts={"build": "vite build"})}
         both = 'concurrently "npm run api" "npm run ui"'
         root = package(
@@ -507,7 +507,7 @@ class WorkspaceTests(SynchronousTestCase):
                 self.assertEqual(made.expected.command(), command)
 
     def test_program_of_all(self) -> None:
-        """Packages of which another one makes a program are no sites of their own."""
+        """Packages that another package combines into a program aren't separate sites."""
         whole = package("api", "ui", name="mail", bin={"mail": "dist/mail.js"})
         files = {
             "package.json": {"workspaces": ["packages/*"]},
@@ -518,7 +518,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(plan(Tree(files)).directory, "packages/cli")
 
     def test_build_script(self) -> None:
-        """A script that calls the framework is its build; documentation is not a server's."""
+        """A script that calls the framework is the build; a documentation build is not."""
         for scripts, wanted in (
             ({"build:pages": "vite build -c pages/vite.config.ts"}, ["run", "build:pages"]),
             ({"docs:build": "redoc build"}, ["exec", "--no", "--", "vite", "build"]),
@@ -528,7 +528,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual([[*one.arguments] for one in made.build], [wanted])
 
     def test_package_below(self) -> None:
-        """What a server's own package needs is installed, too, if the root starts it."""
+        """If the root starts a server in a subpackage, that package is installed too."""
         files = {
             "package.json": package("react", dev=["vite"], scripts={"start": "node server/main"}),
             "server/package.json": package("express"),
@@ -540,7 +540,7 @@ class WorkspaceTests(SynchronousTestCase):
         )
 
     def test_server_with_pages(self) -> None:
-        """A server in a package that is built to pages is not forgotten."""
+        """A server in a package that also builds static pages is not overlooked."""
         root = {"package.json": package("express", dev=["vite"]), "vite.config.js": ""}
         for name, code, command in (
             ("server/index.js", "app.listen(3000)", "node server/index.js"),
@@ -550,7 +550,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), command)
 
     def test_pages_of_its_own(self) -> None:
-        """A server that is built with pages and doesn't send them leaves them to ood."""
+        """ood serves the built pages if the package's server doesn't."""
         root = package("express", "react", dev=["vite"], scripts={"start": "node api.js"})
         for code, pages in (("app.get('/api', list)", "dist"), ("express.static('dist')", "")):
             files = {"package.json": root, "vite.config.js": "", "api.js": code}
@@ -560,7 +560,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual(pages_beside(tree, found), pages)
 
     def test_everywhere(self) -> None:
-        """A root that starts all of its packages is none of the sites."""
+        """A root that starts all of its packages isn't offered as a site itself."""
         files = {
             "package.json": package(scripts={"start": "pnpm -r run start"}),
             "pnpm-workspace.yaml": "packages:\n  - apps/*\n",
@@ -572,7 +572,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual([one.value for one in question.choices], ["apps/api", "apps/web"])
 
     def test_api_of_a_server(self) -> None:
-        """A front end that is a server and its API are one site; their paths come from the code."""
+        """A server-rendered front end and its API are one site, with paths from the code."""
         for code, port, paths, strip in (
             (
                 "app.use('/api/v1', api); app.use('/files', serve(f)); router.get('/login')",
@@ -598,7 +598,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertIsNone(question.site)
 
     def test_api_variables(self) -> None:
-        """A front end is built with its developer's addresses, unless somebody has set others."""
+        """A front end is built with the example's API URLs, unless the user has set them."""
         example = (
             "# the API\nVITE_API='http://localhost:5000/api' # ours\nVITE_KEY=x\nB=http://a.example"
         )
@@ -608,10 +608,10 @@ class WorkspaceTests(SynchronousTestCase):
 
 
 class VariableTests(SynchronousTestCase):
-    """Environment variables that a program may miss."""
+    """Environment variables that a program needs."""
 
     def test_needed(self) -> None:
-        """Those without another value, in its own files; not what is set or usual."""
+        """Variables read without a default are needed, unless already set or standard."""
         files = {
             ".env": "# ours\nexport IN_FILE=1\n",
             "index.js": "require('./db'); listen(process.env.PORT); use(process.env['SECRET'])",
@@ -623,7 +623,7 @@ class VariableTests(SynchronousTestCase):
         self.assertEqual(found, ("SECRET", "DATABASE_URL", "API_KEY", "TOKEN"))
 
     def test_example(self) -> None:
-        """What the developer's example leaves open is needed, too, whatever program reads it."""
+        """Blank or placeholder values in .env.example are needed too, whoever reads them."""
         files = {
             ".env": "JWT_SECRET=1",
             ".env.example": 'PORT=1\nCLIENT=sqlite\nAPP_KEYS="toBeModified1,toBeModified2"\n'
@@ -634,7 +634,7 @@ class VariableTests(SynchronousTestCase):
         self.assertEqual(found, ("APP_KEYS", "SALT", "MAIL_TO", "POOL"))
 
     def test_addresses(self) -> None:
-        """Variables with the site's own address aren't those of its API."""
+        """Variables for the site's own URL are distinguished from those for its API."""
         example = "SITE_URL=http://localhost:3000 # here\nBASE_URL=http://localhost:5000/api\n"
         files = {".env": "APP_URL=x", ".env.example": f'{example}APP_URL="http://localhost:1"'}
         found = addresses_in(Project(Tree({**files, "package.json": package("next-auth")})))
@@ -652,7 +652,7 @@ class VariableTests(SynchronousTestCase):
             self.assertEqual(secrets_in(Project(Tree({})), ["APP_SECRET"], [code]), wanted, code)
 
     def test_usual_values(self) -> None:
-        """The example fills in what the code does not; nothing private, nothing of this machine."""
+        """Example values fill in missing defaults, except secrets and local paths or URLs."""
         example = {
             "COOKIE_NAME": "'session' # any",
             "TOKEN_LIFE": "7d",
@@ -680,7 +680,7 @@ class VariableTests(SynchronousTestCase):
         self.assertEqual(usual_values(Project(Tree(own)), [code]), {})
 
     def test_absent_files(self) -> None:
-        """Node and env-cmd refuse to run without the file that they are told to read."""
+        """Missing env files are found, since Node and env-cmd won't run without them."""
         scripts = {
             "dev": "tsx --env-file=.env a.ts",
             "migrate": "node --env-file ../.env.local m.js",
@@ -693,7 +693,7 @@ class VariableTests(SynchronousTestCase):
 
 
 class SavingTests(SynchronousTestCase):
-    """Programs that write their data down when they stop."""
+    """Programs that save their data when they stop."""
 
     READS = "const data = JSON.parse(fs.readFileSync('x.json'));"
 
@@ -702,7 +702,7 @@ class SavingTests(SynchronousTestCase):
         return saving_of(Project(Tree(files)), "index.js")
 
     def test_saves(self) -> None:
-        """In the handler or in what it calls; the file is known by name, if its name is there."""
+        """A write in an exit handler or its callees is found, with the file name if literal."""
         for code, files in (
             ("process.on('SIGTERM', () => { fs.writeFileSync('a.json', x); process.exit() })", "a"),
             ("const F = path.join(__dirname, 'a.json'); const save = () => { writeFile(F, x) };"
@@ -715,7 +715,7 @@ class SavingTests(SynchronousTestCase):
             self.assertEqual(found, Saving((f"{files}.json",) if files else ()), code)
 
     def test_others(self) -> None:
-        """What is written at other times, or by nobody read, is safe."""
+        """Writes at other times, and files that are never read, don't count."""
         for code in (
             "process.on('SIGTERM', () => app.close()); app.post('/', () => fs.writeFile('a', x))",
             "child.on('exit', () => fs.writeFileSync('a', x))",
@@ -727,10 +727,10 @@ class SavingTests(SynchronousTestCase):
 
 
 class QuestionTests(SynchronousTestCase):
-    """What can't be found out is asked."""
+    """Questions for the user when detection fails."""
 
     def test_start(self) -> None:
-        """Scripts and files are offered; the answer is heeded."""
+        """Scripts and files are offered as choices, and the answer is used."""
         scripts = {"hello": "made-up", "test": "jest"}
         files = {"package.json": package("x", scripts=scripts), "tool.js": "", **LOCK}
         tree = Tree(files)
@@ -744,7 +744,7 @@ class QuestionTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), command)
 
     def test_misnamed(self) -> None:
-        """A start file that the build put elsewhere is found; developers' tools aren't offered."""
+        """A start file that the build put elsewhere is offered; development tools are not."""
         scripts = {"dev": "node dist/index.js", "check-types": "x", "install": "x"}
         tree = Tree({"package.json": package(scripts=scripts), ".eslintrc.cjs": "", **LOCK})
         made = plan(tree)
@@ -756,10 +756,10 @@ class QuestionTests(SynchronousTestCase):
 
 
 class OtherRuntimeTests(SynchronousTestCase):
-    """Sites for programs in Node's place."""
+    """Sites for runtimes other than Node."""
 
     def test_lacking(self) -> None:
-        """What is missing is named before anything is installed."""
+        """A missing runtime is reported before anything is installed."""
         for files, name in (
             ({"package.json": package(scripts={"start": "bun index.ts"})}, "Bun"),
             ({"package.json": package(scripts={"start": "A=1 bun run --hot src/x.ts"})}, "Bun"),
@@ -771,16 +771,16 @@ class OtherRuntimeTests(SynchronousTestCase):
             self.assertEqual(plan(Tree(files), programs=["bun", "deno"]).lacking, "")
 
     def test_deno(self) -> None:
-        """With Deno it runs as its own files say."""
+        """A Deno site is started with its own start task."""
         _, found = served({"deno.json": {"tasks": {"start": "x"}}, "main.ts": ""})
         self.assertEqual(found.serving.command(), "exec deno task start")
 
 
 class ExampleTests(SynchronousTestCase):
-    """What finished apps leave to whoever installs them."""
+    """Example config files that apps leave for the installer to copy."""
 
     def test_settings(self) -> None:
-        """An example is told of if the file itself isn't there."""
+        """An example config is reported if the real file doesn't exist."""
         names = ("config.sample.yml", "config/app-config.json.dist", "settings.json.template")
         files = dict.fromkeys((*names, "settings.json", "README.example.md", "config.yml.md"), "")
         found = [*missing_settings(Project(Tree(files)))]
@@ -788,7 +788,7 @@ class ExampleTests(SynchronousTestCase):
         self.assertEqual(found, wanted)
 
     def test_required_settings(self) -> None:
-        """A file is required if the program reads it without looking whether it exists."""
+        """A config file is required if the program can't run without it."""
         for code, required in (
             ("readFileSync(join(ROOT, 'config.json'))", True),
             ("require('./config')", True),
@@ -809,7 +809,7 @@ class ExampleTests(SynchronousTestCase):
             self.assertEqual(bool(found), required, code)
 
     def test_package(self) -> None:
-        """A package.json counts for the files above it only if it names one of them."""
+        """A subdirectory's package.json counts for the root only if its main is there."""
         for main, path in (("app.js", "install/package.json"), ("other.js", "")):
             files = {"app.js": "", "install/package.json": package(main=main)}
             self.assertEqual(package_elsewhere(Tree(files)), path)

@@ -1,4 +1,4 @@
-"""What to run in a directory is found, or it is said what is wrong."""
+"""Detecting what to run in an existing directory, or explaining why that fails."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class StartTests(SynchronousTestCase):
     """scripts.start comes first."""
 
     def test_plain(self) -> None:
-        """A plain call of node is taken apart, so that npm need not stand in between."""
+        """A plain node command is parsed, so that it can run without npm."""
         for command, values in (
             ("node a.js", {"script": "a.js"}),
             ("node ./a.js", {"script": "a.js"}),
@@ -69,7 +69,7 @@ class StartTests(SynchronousTestCase):
             self.assertEqual(found.why, "scripts.start in package.json")
 
     def test_npm(self) -> None:
-        """Everything else is npm's, which knows how."""
+        """Any other command is left to npm."""
         for command in (
             "next start",
             "node a.js && echo done",
@@ -86,53 +86,53 @@ class StartTests(SynchronousTestCase):
             )
 
     def test_steps_around(self) -> None:
-        """Steps before or after the start are npm's to take."""
+        """A start script with a prestart step is left to npm."""
         self.assertEqual(start("node a.js", "a.js", prestart="tsc").server.interpreter, "npm")
 
     def test_directory(self) -> None:
-        """A directory is for Node to look into."""
+        """``node DIRECTORY`` is left to npm, so that Node resolves it."""
         files = FakeFiles(package={"scripts": {"start": "node dist"}}, directories=("dist",))
         self.assertEqual(detect(files).server.interpreter, "npm")
 
     def test_not_built(self) -> None:
-        """A file that is not there yet is to be built."""
+        """A missing start file is reported with a hint on how to build it."""
         error = self.assertRaises(NotFoundError, start, "node dist/a.js", build="tsc")
         self.assertIn("dist/a.js, which does not exist", error.message)
         self.assertIn("ood init APP DIRECTORY", error.hint)
 
     def test_command(self) -> None:
-        """What runs is shown as a person would type it."""
+        """The command is displayed as a user would type it."""
         self.assertEqual(start("A=1 node -r x a.js b", "a.js").command(), "A=1 node -r x a.js b")
         self.assertEqual(start("next start").command(), "npm run start")
 
 
 class FallbackTests(SynchronousTestCase):
-    """Without it, main and the usual names are looked at."""
+    """Without a start script, main and the usual file names are tried."""
 
     def test_main(self) -> None:
-        """main is taken as Node takes it."""
+        """main is resolved as Node resolves it."""
         for main, file in (("a.js", "a.js"), ("./a", "a.js"), ("lib/", "lib/index.js")):
             found = detect(FakeFiles(file, "server.js", package={"main": main}))
             self.assertEqual((found.server.script, found.why), (file, "main in package.json"))
 
     def test_main_that_is_missing(self) -> None:
-        """``npm init`` writes index.js there, whether it exists or not."""
+        """A missing main is skipped: ``npm init`` writes index.js even if there is none."""
         found = detect(FakeFiles("server.js", package={"main": "index.js"}))
         self.assertEqual(found.server.script, "server.js")
 
     def test_names(self) -> None:
-        """The most telling name wins, in each of Node's endings."""
+        """The most specific name wins, with any of Node's extensions."""
         names = ["server.js", "server.mjs", "server.cjs", "app.js", "app.mjs", "index.js"]
         for position, name in enumerate(names):
             self.assertEqual(detect(FakeFiles(*names[position:])).server.script, name)
 
     def test_nothing(self) -> None:
-        """Nothing is nothing, and it says what was looked for."""
+        """If nothing is found, the error lists the names that were tried."""
         error = self.assertRaises(NotFoundError, detect, FakeFiles("README.md"))
         self.assertIn("server.js, app.js, index.js", error.message)
 
     def test_broken_package(self) -> None:
-        """A package.json that is none is said to be so."""
+        """An invalid package.json is reported as such."""
         error = self.assertRaises(NotFoundError, detect, FakeFiles("server.js", package="{"))
         self.assertIn("not valid JSON", error.message)
 
@@ -158,7 +158,7 @@ class FallbackTests(SynchronousTestCase):
         )
     )
     def test_strange_packages(self, package: dict[str, Any]) -> None:
-        """Whatever package.json holds, something is found or the reason is given."""
+        """Any package.json yields either a result or an error with a hint."""
         try:
             found = detect(FakeFiles("server.js", package=package))
         except NotFoundError as error:
@@ -176,13 +176,13 @@ class WorkerTests(SynchronousTestCase):
         self.assertIs(is_worker(files, {"script": "worker.js", **values}), wanted, text)
 
     def test_workers(self) -> None:
-        """A timer, or a package of queues and bots, and nothing that could open a port."""
+        """A program with a timer, queue or bot package and no way to listen is a worker."""
         self.check(True, "setInterval(() => work(), 1000)  // listens to no server")
         self.check(True, "const { Worker } = require('bullmq'); new Worker('mail', send)")
         self.check(True, "require('./lib/queue')", "import { Client } from 'discord.js'")
 
     def test_doubts(self) -> None:
-        """Whatever may open a port is taken for a server."""
+        """A program that might open a port is treated as a server."""
         self.check(False, "")
         self.check(False, "console.log('done')")
         self.check(False, "require('bullmq'); require('express')().listen(3000)")

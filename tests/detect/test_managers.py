@@ -1,4 +1,4 @@
-"""Which package manager installs a project, and with what words."""
+"""Which package manager installs a project, and with which arguments."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ BUILD = {"scripts": {"build": "x"}}
 
 
 class ManagerTests(SynchronousTestCase):
-    """The lock file decides, and what ``packageManager`` says."""
+    """The lock file and ``packageManager`` decide."""
 
     def test_choice(self) -> None:
-        """Each lock file has its manager; a version is that of the lock file, or the named one."""
+        """The lock file selects the manager and its version, unless a version is named."""
         modern = "__metadata:\n  version: 8\n"
         for files, named, wanted in (
             ({}, None, ("npm", "", "package.json")),
@@ -98,7 +98,7 @@ class ManagerTests(SynchronousTestCase):
             self.assertEqual((found.name, found.version), ("pnpm", wanted), values)
 
     def test_install_scripts(self) -> None:
-        """All packages may run them, unless the project has a policy of its own."""
+        """All packages may run install scripts, unless the project has its own policy."""
         pnpm = {"pnpm-lock.yaml": ""}
         for files, values, wanted in (
             ({}, {}, True),
@@ -113,14 +113,14 @@ class ManagerTests(SynchronousTestCase):
             self.assertEqual(found.all_scripts, wanted, (files, values))
 
     def test_bun(self) -> None:
-        """bun installs where it is there."""
+        """bun is used for a bun.lock if it is installed."""
         tree = Tree({"package.json": package(), "bun.lock": ""})
         found = manager_of(Project(tree), {"bun"})
         assert found is not None
         self.assertEqual((found.name, found.because), ("bun", "bun.lock"))
 
     def test_own_program(self) -> None:
-        """A yarn among the sources is used, if it is there."""
+        """A yarn release checked into the project is used if the file exists."""
         settings = "nodeLinker: node-modules\nyarnPath: .yarn/releases/yarn-4.5.0.cjs\n"
         tree = Tree({"package.json": package(), "yarn.lock": "", ".yarnrc.yml": settings})
         for there, wanted in ((False, ""), (True, ".yarn/releases/yarn-4.5.0.cjs")):
@@ -131,7 +131,7 @@ class ManagerTests(SynchronousTestCase):
             self.assertEqual(found.file, wanted)
 
     def test_words(self) -> None:
-        """Everything for a build, only what runs without one; locked where there is a lock."""
+        """Dev dependencies are installed only for builds, and lock files are frozen."""
         for files, everything, production in (
             (
                 {"package-lock.json": ""},

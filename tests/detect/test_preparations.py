@@ -1,4 +1,4 @@
-"""What developers do by hand or in a Dockerfile, and their scripts take for granted."""
+"""Setup steps that scripts take for granted, usually done by hand or in a Dockerfile."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class BuildTests(SynchronousTestCase):
             self.assertEqual(found.count("client: install"), len(first), scripts)
 
     def test_scripts_of_a_dockerfile(self) -> None:
-        """Those that make files run once; tests and those of other directories don't."""
+        """A Dockerfile's generating scripts run once; tests and other directories' don't."""
         names = ("build", "build:other", "install:components", "test:build", "generate:ui")
         own = package("express", scripts=dict.fromkeys(names, "x"))
         image = (
@@ -60,13 +60,13 @@ class BuildTests(SynchronousTestCase):
             self.assertEqual(builds({"package.json": own, "prisma/schema.prisma": ""}), wanted)
 
     def test_warnings(self) -> None:
-        """Create React App fails on warnings where CI is set, also below another build."""
+        """Create React App gets CI=false, even when nested, or it would fail on warnings."""
         for client, env in ((package("react-scripts"), {"CI": "false"}), (VITE, {})):
             made = plan(Tree({"package.json": SERVER, "index.js": "", "web/package.json": client}))
             self.assertEqual(made.env, env)
 
     def test_built_server(self) -> None:
-        """A framework's built server comes before the script for development."""
+        """A framework's built server is preferred to the dev script."""
         own = package("@adonisjs/core", scripts={"dev": "node ace serve --hmr", "build": "x"})
         _, found = served({"package.json": own, "ace.js": ""}, {"build/bin/server.js": ""})
         self.assertEqual(found.serving.script, "build/bin/server.js")
@@ -79,7 +79,7 @@ class BuildTests(SynchronousTestCase):
 
 class PackageTests(SynchronousTestCase):
     def test_accessories(self) -> None:
-        """Documentation beside a site is no reason to ask; beside a library it is."""
+        """A docs package beside a site causes no question; beside a library it does."""
         docs = {"docs/package.json": package("@docusaurus/core", scripts={"start": "x"})}
         site = {"server/package.json": SERVER, "client/package.json": VITE}
         made = plan(Tree({**docs, **site}))
@@ -92,7 +92,7 @@ class PackageTests(SynchronousTestCase):
         self.assertEqual(plan(Tree(files)).frontend, "client")
 
     def test_plain_pages_of_the_server(self) -> None:
-        """Pages that the server publishes stay behind its logins."""
+        """Pages that the server serves itself stay behind its login."""
         for code, frontend in (("use(login, express.static('web'))", ""), ("'web'", "web")):
             files = {"package.json": SERVER, "index.js": code, "web/index.html": ""}
             self.assertEqual(plan(Tree(files)).frontend, frontend)
@@ -100,7 +100,7 @@ class PackageTests(SynchronousTestCase):
 
 class DataTests(SynchronousTestCase):
     def test_volumes(self) -> None:
-        """Paths for data outside of the project are found, and no others."""
+        """Only data paths outside the project are found."""
         image = (
             "FROM node\nWORKDIR /app\nENV FILES=/data/up STATE=/srv/state/a.db BASE_PATH=/shop\n"
             'ENV OWN=/app/own UP=/data/../etc\nVOLUME ["/srv/state", "/app/own"]'
@@ -111,7 +111,7 @@ class DataTests(SynchronousTestCase):
         self.assertEqual(found, {**wanted, "SQLITE_DB_LOCATION": "/etc/a/a.db"})
 
     def test_sqlite(self) -> None:
-        """Its tables are made before each start, unless the server makes them."""
+        """SQLite migrations run before each start, unless the server runs them itself."""
         migrating = "flock ood-start.sh knex migrate:latest && exec node index.js"
         for driver, code, wanted in (
             ("sqlite3", "", migrating),
@@ -130,7 +130,7 @@ class DataTests(SynchronousTestCase):
         self.assertEqual(migration(Project(Tree(files))), "drizzle-kit migrate")
 
     def test_prisma_7(self) -> None:
-        """The variable with the URL is in its configuration, no longer in the schema."""
+        """Prisma 7's URL variable is read from its config file instead of the schema."""
         for url in ('env("MY_DB")', "process.env.MY_DB", "process.env['MY_DB']"):
             files = {
                 "prisma/schema.prisma": 'datasource db { provider = "sqlite" }',

@@ -1,4 +1,4 @@
-"""What packages tell of an app with several workers."""
+"""What an app's packages imply for running several workers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ood.detect.core.scaling import sharing
 
 class SharingTests(TestCase):
     def test_packages(self) -> None:
-        """Each kind by an example, and what looks like it but is none."""
+        """Single-worker, sticky-session and SQLite packages are told from look-alikes."""
         for packages, known in (
             (("express",), (False, False, False)),
             (("node-red",), (True, False, False)),
