@@ -1,4 +1,4 @@
-"""What edges count arrives whole, whatever becomes of them."""
+"""Edges' counts reach the service completely, even when edges exit."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ EVENTS = st.lists(
 
 
 class Counting:
-    """An edge that counts, and the service's side of it."""
+    """An edge's counters, connected to the service's side."""
 
     def __init__(self, number: int, clock: Clock, counts: EdgeCounts) -> None:
         self.counters = ProxyCounters()
@@ -52,7 +52,7 @@ class Counting:
 class CountsTests(SynchronousTestCase):
     @given(EVENTS)
     def test_all(self, events: list[tuple[str, str, int, bool]]) -> None:
-        """Two edges, told of now and then, add up to what all requests were."""
+        """Periodic reports from two edges add up to the totals of all requests."""
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
         traffic, expected = Traffic(clock), Traffic(clock)
@@ -84,7 +84,7 @@ class CountsTests(SynchronousTestCase):
                     self.assertEqual(mine[key].size, counted.size)
 
     def test_an_app_that_is_made_again(self) -> None:
-        """A new app begins with nothing, whatever was counted for a deleted one of its name."""
+        """A new app starts from zero, even if a deleted app had the same name."""
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
         traffic = Traffic(clock)
@@ -100,7 +100,7 @@ class CountsTests(SynchronousTestCase):
         edge.reporter.stop()
 
     def test_requests_in_flight_of_a_deleted_app(self) -> None:
-        """They are not subtracted from those of a new app with the same name."""
+        """A deleted app's requests aren't subtracted from a new app of the same name."""
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]
         traffic = Traffic(clock)

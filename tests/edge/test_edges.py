@@ -18,7 +18,7 @@ from ood.proxy import messages as m
 
 
 class EdgesCase(SynchronousTestCase):
-    """Edges that are no processes."""
+    """Fake edges without processes."""
 
     def setUp(self) -> None:
         self.reactor = MemoryReactor()
@@ -44,10 +44,10 @@ class EdgesCase(SynchronousTestCase):
 
 
 class KeptTests(EdgesCase):
-    """One version of ood, and the next one."""
+    """Handing over from one version of ood to the next."""
 
     def test_renewal(self) -> None:
-        """What comes back when the old edges have been told to go reaches one of the new ones."""
+        """A connection returned after the old edges retired reaches a new edge."""
         old = self.edges({})
         old.retire()
         client, given = socket.socketpair()
@@ -68,10 +68,10 @@ class KeptTests(EdgesCase):
 
 
 class ReceivedTests(EdgesCase):
-    """What an edge tells that somebody has taken over."""
+    """Messages from a compromised edge."""
 
     def test_unknown_apps(self) -> None:
-        """Only apps that there are get lines in their logs, or are counted."""
+        """Log lines and counts for unknown apps are dropped."""
         edges = self.edges({})
         edges._document = Document(apps={"shop": App()})
         parts, edge = edges._parts, Mock(number=1)

@@ -1,4 +1,4 @@
-"""What edges get from the process that forks them."""
+"""What edges inherit from the helper process that forks them."""
 
 from __future__ import annotations
 
@@ -53,13 +53,13 @@ def writable_memory(pid: int) -> bytes:
 
 class HelperTests(SynchronousTestCase):
     def test_nothing_of_workers(self) -> None:
-        """An edge has neither the descriptors that the helper keeps, nor what proves a worker."""
+        """An edge inherits neither the helper's stored descriptors nor workers' tokens."""
         score = Path(self.mktemp())
         score.write_text("5")
-        self.patch(helper, "OOM_SCORE", score)  # not everybody may change the real one
+        self.patch(helper, "OOM_SCORE", score)  # the real one may be read-only
         reader, writer = os.pipe()
         launch, store = start_helper()
-        token = secrets.token_hex()  # only now, since the helper is a fork of the tests
+        token = secrets.token_hex()  # after the fork, or the helper would have it
         ours, theirs = socketpair()
         with ours, theirs:
             store.keep(replace(saved(os.getpid(), reader, writer), token=token))
@@ -82,5 +82,5 @@ class HelperTests(SynchronousTestCase):
         os.close(writer)
 
     def test_no_imports(self) -> None:
-        """An edge starts with what the helper has loaded, which all edges share."""
+        """An edge needs no imports beyond the helper's, which all edges share."""
         subprocess.run([sys.executable, "-c", NO_MORE_IMPORTS], check=True)

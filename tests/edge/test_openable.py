@@ -1,4 +1,4 @@
-"""What the service allows edges to have opened, and since when, and until when."""
+"""Which paths the service lets edges open, and for how long."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def site(root: str, **more: Any) -> App:
 
 class OpenableTests(SynchronousTestCase):
     def test_what(self) -> None:
-        """It is what running sites name, and nothing of the others."""
+        """Only paths named by running sites are allowed."""
         upstreams = UPSTREAMS.parse(
             ["unix:/run/api.sock", "https://a.example certFile=/c keyFile=/k", "10.0.0.1:80"]
         )
@@ -39,7 +39,7 @@ class OpenableTests(SynchronousTestCase):
         self.assertEqual(wanted, found)
 
     def test_when(self) -> None:
-        """The new is allowed at once, the old until edges need it no more."""
+        """New paths are allowed at once; old ones stay allowed for a grace period."""
         clock = Clock()
         told: list[Openable] = []
         news = AllowedFiles(clock, told.append)

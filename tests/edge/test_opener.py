@@ -1,4 +1,4 @@
-"""Edges get what sites need, though their own user may not open it, and nothing else."""
+"""The opener gives edges the files that sites need but edges can't open, and no others."""
 
 from __future__ import annotations
 
@@ -43,10 +43,10 @@ class ClosedTestCase(SynchronousTestCase):
 
 
 class EdgeTests(ClosedTestCase):
-    """An edge's own code in a process with an edge's rights; another process opens."""
+    """Edge code running with an edge's privileges, against a separate opener process."""
 
     def opener(self, **openable: str) -> Opener:
-        """Return what an edge asks for these, and only these."""
+        """Start an opener server that allows only ``openable``; return its client."""
         opener_server = OpenerServer()
         opener_server.openable = {kind: {place} for kind, place in openable.items()}  # type: ignore[misc]
         asking = opener_server.admit()
@@ -77,11 +77,11 @@ class EdgeTests(ClosedTestCase):
         (root / "out.txt").symlink_to(self.home / "diary.txt")
 
     def check_site(self, root: Path) -> None:
-        """Check that what everybody may read is shown, and nothing else."""
+        """Check that world-readable files are served, and nothing else."""
         opener = self.opener(site=str(root))
 
         def look(path: bytes) -> Any:
-            """Return what is sent of a file, and its coding; None for a directory."""
+            """Return a file's content and encoding, or None for a directory."""
             with Root(str(root), partial(opener.site_file, str(root))) as found:
                 file = found.open(path)
                 if file is None:
@@ -104,19 +104,19 @@ class EdgeTests(ClosedTestCase):
         self.assertIsInstance(found, NotADirectoryError)
 
     def test_a_site_below_a_closed_directory(self) -> None:
-        """Its files are shown if everybody may read them."""
+        """World-readable files are served from a site below a private directory."""
         self.site(self.home / "www")
         self.check_site(self.home / "www")
 
     def test_a_closed_site(self) -> None:
-        """So are those of a site that is closed itself."""
+        """World-readable files are served from a site whose own directory is private."""
         root = self.open / "www"
         self.site(root)
         root.chmod(0o750)
         self.check_site(root)
 
     def test_a_link_to_a_closed_site(self) -> None:
-        """A link, whose owner may be anybody, does not make a closed directory a site."""
+        """A symlink, which anyone could own, doesn't turn a private directory into a site."""
         self.site(self.home / "www")
         (self.open / "www").symlink_to(self.home / "www")
         opener = self.opener(site=str(self.open / "www"))
@@ -124,7 +124,7 @@ class EdgeTests(ClosedTestCase):
         self.assertIsInstance(found, NotADirectoryError)
 
     def test_a_closed_socket(self) -> None:
-        """A server's socket that others may not use is connected to; others are not."""
+        """An edge can connect to a private socket only if it is allowed."""
         path, other = self.open / "api.sock", self.open / "other.sock"
         opener = self.opener(socket=str(path))
 
@@ -149,7 +149,7 @@ class EdgeTests(ClosedTestCase):
         self.assertIsInstance(as_edge(opener.unix_socket, str(path)), FileNotFoundError)
 
     def test_a_link_to_another_socket(self) -> None:
-        """A site can't have a socket of root's connected to by a link in its own directory."""
+        """A symlink in a site's directory can't be used to connect to root's socket."""
         site = self.open / "site"
         site.mkdir()
         for place in (self.home / "root.sock", site / "own.sock"):
@@ -169,7 +169,7 @@ class EdgeTests(ClosedTestCase):
         self.assertIsInstance(as_edge(opener.unix_socket, str(link)), int)
 
     def test_a_closed_key(self) -> None:
-        """A file for TLS is read wherever it is; others are not."""
+        """An allowed TLS file can be read wherever it is; other files can't."""
         for directory in (self.home, self.open):
             key, other = directory / "key.pem", directory / "other.pem"
             for one in (key, other):
@@ -184,7 +184,7 @@ class EdgeTests(ClosedTestCase):
 
 
 class ServerTests(ClosedTestCase):
-    """The fork server's side, asked step by step."""
+    """The opener server, driven step by step."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -209,7 +209,7 @@ class ServerTests(ClosedTestCase):
             self.server.answer(*asked)
 
     def ask(self, place: Path, kind: Kind = "tls") -> int:
-        """Return the error of the answer."""
+        """Send a request and return the answer's errno."""
         self.edge.send(encode(Request(7, kind, str(place))))
         self.turn()
         data, descriptors, _, _ = socket.recv_fds(self.edge, 100, 1)
@@ -219,10 +219,10 @@ class ServerTests(ClosedTestCase):
         return answer.error
 
     def test_a_disk_that_hangs(self) -> None:
-        """What hangs is not tried again until it answers; meanwhile others get what they want."""
+        """A hung path isn't retried until it responds, and other paths are still served."""
         with (
             mock.patch.object(server, "OPEN_SECONDS", 0.05),
-            mock.patch.object(userfiles, "FILE_FLAGS", os.O_CLOEXEC),  # opening waits for a writer
+            mock.patch.object(userfiles, "FILE_FLAGS", os.O_CLOEXEC),  # open waits for a writer
         ):
             self.assertEqual(errno.ETIMEDOUT, self.ask(self.pipe))
         with mock.patch.object(server, "OPEN_SECONDS", 60):
@@ -233,7 +233,7 @@ class ServerTests(ClosedTestCase):
             self.assertEqual(errno.EINVAL, self.ask(self.pipe), "it is no file")
 
     def test_many_that_hang(self) -> None:
-        """When too much hangs, nothing is tried, so that no edge waits for long."""
+        """With too many hung opens, requests fail at once so that edges don't wait."""
         pipes = [self.home / str(number) for number in range(server.STUCK_MAX)]
         for pipe in pipes:
             os.mkfifo(pipe)
@@ -252,7 +252,7 @@ class ServerTests(ClosedTestCase):
                 self.assertEqual(errno.ETIMEDOUT, error)
 
     def test_a_helper_that_died(self) -> None:
-        """The next request gets another one."""
+        """A helper process that died is replaced after one failed request."""
         before = set(psutil.Process().children())
         self.assertEqual(0, self.ask(self.key))
         (one,) = set(psutil.Process().children()) - before
@@ -262,7 +262,7 @@ class ServerTests(ClosedTestCase):
         self.assertEqual(0, self.ask(self.key))
 
     def test_what_is_no_request(self) -> None:
-        """Who sends nonsense is not listened to any more; others are."""
+        """An edge that sends garbage is disconnected, and others are still served."""
         for data in (b"x", encode([1, "shell", "/bin/sh", b""]), b"\x94" + bytes(20_000)):
             other = self.server.admit()
             other.send(data)
@@ -273,7 +273,7 @@ class ServerTests(ClosedTestCase):
         self.assertEqual(errno.EACCES, self.ask(self.key, "socket"))
 
     def test_who_does_not_listen(self) -> None:
-        """Who asks on and takes no answers is given up, and keeps nobody waiting."""
+        """An edge that never reads its answers is dropped without blocking others."""
         greedy = self.server.admit()
         self.addCleanup(greedy.close)
         greedy.setblocking(False)
@@ -285,7 +285,7 @@ class ServerTests(ClosedTestCase):
 
 
 class AnswerTests(SynchronousTestCase):
-    """What an edge makes of answers."""
+    """The edge's handling of answers."""
 
     def setUp(self) -> None:
         ours, self.theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -294,7 +294,7 @@ class AnswerTests(SynchronousTestCase):
         self.opener = Opener(Clock(), ours)
 
     def test_a_late_answer(self) -> None:
-        """One to a question that was given up is not taken for the next one's."""
+        """A late answer to an abandoned request isn't mistaken for the next answer."""
         with open("/dev/null") as late, open("/dev/zero") as due:
             socket.send_fds(self.theirs, [encode(Answer(0))], [late.fileno()])
             socket.send_fds(self.theirs, [encode(Answer(1))], [due.fileno()])
@@ -302,7 +302,7 @@ class AnswerTests(SynchronousTestCase):
                 self.assertEqual(os.fstat(due.fileno()).st_rdev, os.fstat(found.fileno()).st_rdev)
 
     def test_no_answer(self) -> None:
-        """It is an error when none comes in time, or the other end is gone."""
+        """A request fails if it times out or the server is gone."""
         with mock.patch("ood.proxy.opener.ANSWER_SECONDS", 0.01):
             opener = Opener(Clock(), self.opener._sock)
         error = self.assertRaises(TimeoutError, opener.tls_file, "/key")

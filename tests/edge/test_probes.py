@@ -1,4 +1,4 @@
-"""Edges are asked whether they serve, and replaced when they cease to."""
+"""Edges are probed, and replaced when they stop serving."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from ood.proxy import messages as m
 
 
 class Edge:
-    """One that serves, is silent on a port, or hangs.
+    """A fake edge that can serve, fail its probes, or hang.
 
-    :ivar heard: the kinds of messages that it got.
+    :ivar heard: the types of the messages received.
     """
 
     draining = served = False
@@ -56,7 +56,7 @@ class EdgeProbesTests(SynchronousTestCase):
         self.clock.advance(PROBE_INTERVAL_SECONDS)
 
     def test_in_turn(self) -> None:
-        """While one is asked the other takes no visitors."""
+        """While one edge is probed, the other is paused."""
         self.look()
         first, second = self.edges
         self.assertEqual(first.heard, ["Probe", "Pause", "Resume"])
@@ -64,7 +64,7 @@ class EdgeProbesTests(SynchronousTestCase):
         self.assertTrue(first.served)
 
     def test_one_that_ceases_to_serve(self) -> None:
-        """It is replaced after a second try; one answer that was late costs nothing."""
+        """An edge is replaced after two failed probes in a row, but not after one."""
         first, _ = self.edges
         self.look()
         first.answers = ["late", ""]
@@ -76,14 +76,14 @@ class EdgeProbesTests(SynchronousTestCase):
         self.assertEqual(len(self.flushLoggedErrors()), 0)
 
     def test_one_that_never_served(self) -> None:
-        """It stays, since the next one would not do better, but is told of."""
+        """An edge that never served is reported but kept: a new one would do no better."""
         first, _ = self.edges
         first.answers = ["nobody answers"] * 2
         self.look()
         self.assertEqual((self.replaced, first.probe_error), ([], "nobody answers"))
 
     def test_one_that_hangs(self) -> None:
-        """Nothing is known then; that it hangs is seen elsewhere."""
+        """A hung edge gives no probe result, since hangs are detected elsewhere."""
         first, second = self.edges
         first.hangs = True
         self.look()

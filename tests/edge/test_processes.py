@@ -1,4 +1,4 @@
-"""Which edge does what any of them can do."""
+"""Choosing and supervising edge processes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class ProcessesTests(SynchronousTestCase):
             link.connectionLost(Failure(ConnectionDone()))
 
     def test_turns(self) -> None:
-        """Each in turn, but for those that are leaving: they may be gone any moment."""
+        """Edges are picked round-robin, except retiring ones, which may exit at any time."""
         edges = self.edges
         self.assertIsNone(edges.next())
         edges.scale_to(2)
@@ -63,7 +63,7 @@ class ProcessesTests(SynchronousTestCase):
         self.edges.retire()
 
     def test_obstacle(self) -> None:
-        """It is said why nobody takes connections; while they start, that is no trouble yet."""
+        """The reason why no edge accepts is reported, but starting up isn't trouble."""
         edges = self.edges
         edges.scale_to(1)
         self.assertIn("are starting", edges.obstacle())
@@ -88,7 +88,7 @@ class ProcessesTests(SynchronousTestCase):
         edges.retire()
 
     def test_one_that_ceases_to_serve(self) -> None:
-        """It is told where it is silent; once it is replaced, it takes nobody new."""
+        """A failed probe is reported as trouble; a replaced edge stops accepting."""
         edges = self.edges
         edges.scale_to(1)
         (edge,) = edges

@@ -1,4 +1,4 @@
-"""Files that are asked for again are open already, and never those of before."""
+"""The cache of recently opened files, which must never serve stale content."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class RecentTests(SynchronousTestCase):
             return os.pread(file.fileno(), 100, 0).decode()
 
     def test_again(self) -> None:
-        """It is asked for once a moment, whatever is there, or not."""
+        """A path is opened once per cache period, whether it exists or not."""
         (self.root / "a").write_text("one")
         for _ in range(3):
             self.assertEqual("one", self.content("a"))
@@ -48,7 +48,7 @@ class RecentTests(SynchronousTestCase):
         self.assertEqual(("one", "two"), (self.content("a"), self.content("b")))
 
     def test_changed(self) -> None:
-        """A file that was changed or replaced is shown as it is now."""
+        """A file that was changed or replaced is served with its new content."""
         (self.root / "a").write_text("one")
         self.content("a")
         (self.root / "a").write_text("two")
@@ -58,7 +58,7 @@ class RecentTests(SynchronousTestCase):
         self.assertEqual("three", self.content("a"))
 
     def test_other_errors(self) -> None:
-        """What may be over soon is not remembered."""
+        """Errors other than a missing file aren't cached, since they may be transient."""
         (self.root / "a").symlink_to("a")
         self.assertRaises(OSError, self.content, "a")
         (self.root / "a").unlink()
@@ -66,7 +66,7 @@ class RecentTests(SynchronousTestCase):
         self.assertEqual("one", self.content("a"))
 
     def test_many(self) -> None:
-        """Not more are kept open than a process can spare."""
+        """At most RECENT_MAX files are kept open."""
         for number in range(RECENT_MAX + 9):
             (self.root / str(number)).write_text("")
             self.content(str(number))

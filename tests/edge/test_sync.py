@@ -1,4 +1,4 @@
-"""What edges are told, and what they are not."""
+"""The state that is sent to edges, and what is withheld."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.proxy.state import EdgeState, Port, Update
 
 
 class Edge:
-    """An edge that remembers what it was told."""
+    """A fake edge that applies the updates it receives."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -30,7 +30,7 @@ class Edge:
 
 class SyncTests(SynchronousTestCase):
     def test_edges(self) -> None:
-        """Each is told once of what changes, and those that begin later of all."""
+        """Each edge gets each change once, and a new edge gets the full state."""
         early, late = Edge(1), Edge(2)
         edges = [early]
         sync = EdgeSync(lambda: edges)
@@ -54,7 +54,7 @@ class SyncTests(SynchronousTestCase):
 
 class ShownTests(SynchronousTestCase):
     def test_secrets(self) -> None:
-        """Edges don't learn what only the service and the app's program need."""
+        """Secrets that only the service and the app need aren't sent to edges."""
         secret = "s3cret"
         app = App(
             source=f"https://{secret}@git.example/shop",
@@ -72,7 +72,7 @@ class ShownTests(SynchronousTestCase):
 
 class AbsentTests(SynchronousTestCase):
     def test_absent(self) -> None:
-        """An app whose files are not here is a program without workers to edges."""
+        """To edges, an app whose files are absent looks like a Node app without workers."""
         sites = RedactedSites()
         document = Document(apps={"docs": App(cwd="/srv/docs", type="static", domains=("a.b",))})
         self.assertEqual(sites.redacted(document), document)
