@@ -1,7 +1,7 @@
-"""What was released keeps working: ``released/`` holds what users, scripts and plugins rely on.
+"""Backward compatibility: ``released/`` records what users, scripts and plugins rely on.
 
-Its files only ever grow with each release: command lines, the API's
-operations and fields, settings with the values that they take, Python names with their
-arguments, metrics, and stored data: ``data.tar.xz`` of the first release, with a home and a Raft
-log; ``data-2.tar.xz`` of the second; ``member.tar.xz`` with a machine that was in a cluster then.
+Its files only grow with each release. They hold command lines, the API's operations and fields,
+settings with their accepted values, Python names with their arguments, metrics, and stored data:
+``data.tar.xz`` (a home and a Raft log from the first release), ``data-2.tar.xz`` (a home from the
+second) and ``member.tar.xz`` (a cluster member from the second).
 """

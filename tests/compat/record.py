@@ -1,10 +1,7 @@
-"""Take what the API and the Python names offer now into ``released/``: done at each release.
+"""Record the current API and Python signatures in ``released/``.
 
-::
-
-    python -m tests.compat.record
-
-Other files of ``released/`` grow by hand, as does the list of names in ``python.txt``.
+Run ``python -m tests.compat.record`` at each release. The other files in ``released/``, and the
+list of names in ``python.txt``, are extended manually.
 """
 
 from __future__ import annotations
@@ -25,7 +22,7 @@ def _called(name: str) -> str:
 
 
 def main() -> None:
-    """Write the files anew."""
+    """Rewrite the recorded files."""
     document = openapi_document()
     for name, found in (("api.txt", offers(document)), ("api-needed.txt", needed(document))):
         _write(name, (f"{key}: {' '.join(sorted(words))}".rstrip() for key, words in found))

@@ -1,4 +1,4 @@
-"""What the API and Python modules offer, as the lines of ``released/``."""
+"""The public surface of the API and the Python modules, in the format of ``released/``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def released(name: str) -> list[str]:
 
 
 def samples(metrics: str) -> set[str]:
-    """Return the names of what the page ``/metrics`` has, each with its labels."""
+    """Return the sample names in a ``/metrics`` page, each with its label names."""
     return {
         " ".join([sample.name, *sorted(sample.labels)])
         for family in text_string_to_metric_families(metrics)
@@ -30,9 +30,10 @@ def samples(metrics: str) -> set[str]:
 
 
 def offers(document: Mapping[str, Any]) -> Iterator[tuple[str, set[str]]]:
-    """Yield the operations and fields of an OpenAPI document, each with what it offers.
+    """Yield the operations and fields of an OpenAPI document, each with its features.
 
-    That is parameters, body and good answers of an operation, types and values of a field.
+    For an operation these are its parameters, body and successful responses; for a field, its types
+    and values.
     """
     for path, methods in document["paths"].items():
         for method, operation in methods.items():
@@ -49,7 +50,7 @@ def offers(document: Mapping[str, Any]) -> Iterator[tuple[str, set[str]]]:
 
 
 def _and_more(document: Mapping[str, Any], schema: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return a schema, and those that it extends: who reads one of them can read it, too."""
+    """Return a schema and those it extends, since a client of a base schema can read it too."""
     extended = document["components"]["schemas"].get(_name(schema), {}).get("allOf", ())
     return [schema, *(one for one in extended if "$ref" in one)]
 
@@ -61,7 +62,7 @@ def _name(schema: Mapping[str, Any]) -> str:
 
 
 def _fields(name: str, schema: Mapping[str, Any]) -> Iterator[tuple[str, set[str]]]:
-    """Yield what a schema allows at ``name``, then the same of all that is within."""
+    """Yield the types and values that a schema allows at ``name``, then its nested fields."""
     words: set[str] = set()
     within: list[tuple[str, Mapping[str, Any]]] = []
     for one in _choices(schema):
@@ -79,7 +80,7 @@ def _fields(name: str, schema: Mapping[str, Any]) -> Iterator[tuple[str, set[str
 
 
 def _choices(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """Yield the schemas of which a value may follow any."""
+    """Yield the alternatives of a schema, flattening ``anyOf``."""
     if "anyOf" not in schema:
         yield schema
     for one in schema.get("anyOf", ()):
@@ -87,7 +88,7 @@ def _choices(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
 
 
 def needed(document: Mapping[str, Any]) -> Iterator[tuple[str, set[str]]]:
-    """Yield each schema that clients send, with the fields that they can't leave out."""
+    """Yield each request schema with its required fields."""
     schemas = document["components"]["schemas"]
     for name in sorted(_sent(document)):
         yield name, set(schemas[name].get("required", ()))
@@ -104,9 +105,9 @@ def _sent(document: Mapping[str, Any]) -> set[str]:
 
 
 def resolve(name: str) -> Any:
-    """Return what a dotted name stands for.
+    """Return the object that a dotted name refers to.
 
-    :raises AttributeError: nothing.
+    :raises AttributeError: if there is none.
     """
     parts = name.split(".")
     found: Any = import_module(parts[0])
@@ -126,14 +127,14 @@ def resolve(name: str) -> Any:
 
 
 def arguments(function: Any) -> str | None:
-    """Return the arguments that a function takes, as ``a, b=..., *, c``; None if it is none."""
+    """Return a function's parameters as ``a, b=..., *, c``, or None for a non-function."""
     if isinstance(function, Method):
         return function.getSignatureString()[1:-1]
     if isinstance(function, InterfaceClass) or not callable(function):
         return None
     try:
         signature = inspect.signature(function)
-    except ValueError:  # an exception of its base's arguments
+    except ValueError:  # an exception class without its own signature
         return None
     plain = [
         one.replace(

@@ -9,14 +9,14 @@ from tests.compat.surface import needed, offers, released
 
 
 def read(name: str) -> dict[str, set[str]]:
-    """Return what a file of ``released/`` says of each name."""
+    """Parse a file in ``released/`` into a set of words for each name."""
     parts = [line.rpartition(":" if line.endswith(":") else ": ") for line in released(name)]
     return {name: set(words.split(" ")) - {""} for name, _, words in parts}
 
 
 class ApiTests(SynchronousTestCase):
     def test_nothing_is_gone(self) -> None:
-        """Whatever clients may send or read is as it was; there may be more."""
+        """Everything that clients could send or read still exists; additions are allowed."""
         now = dict(offers(openapi_document()))
         then = read("api.txt")
         gone = {name: words - now.get(name, set()) for name, words in then.items()}
@@ -24,7 +24,7 @@ class ApiTests(SynchronousTestCase):
         self.assertLessEqual(set(then), set(now))
 
     def test_nothing_more_is_needed(self) -> None:
-        """What clients could leave out, they still can."""
+        """Request fields that were optional still are."""
         now = dict(needed(openapi_document()))
         more = {name: now[name] - words for name, words in read("api-needed.txt").items()}
         self.assertEqual({name: words for name, words in more.items() if words}, {})

@@ -13,11 +13,11 @@ from tests.support.machines import Machine, Machines, why_not
 from tests.support.ood import wait_until
 
 PLACE = "/srv"
-"""Where its paths begin, on a machine of its own."""
+"""The root of the backup's paths, bind-mounted on the test machine."""
 
 
 def restore(machine: Machine, archive: str) -> None:
-    """Unpack an archive on a machine that has users of its own, and use the home in it."""
+    """Unpack an archive on a machine with its own user database, and use the home in it."""
     home = "example/home"
     own = machine.directory / "etc"
     machine.shell("cp", "-a", "/etc", str(own))
@@ -29,9 +29,9 @@ def restore(machine: Machine, archive: str) -> None:
 
 
 class RestoredCase(SynchronousTestCase):
-    """A machine with a home of the second release.
+    """A machine with a home from the second release.
 
-    :cvar archive: where that is.
+    :cvar archive: the name of the archive with that home.
     """
 
     archive = ""
@@ -52,7 +52,7 @@ class RestoredCase(SynchronousTestCase):
             return get(80, host).body.decode()
 
     def check_metrics(self, name: str) -> None:
-        """What was measured then is measured now, with the same labels."""
+        """Check that every released metric still exists, with the same labels."""
         token = (self.machine.home / "api-token").read_text().strip()
         with self.machine.network():
             host = f"127.0.0.1:{self.machine.api_port}"
@@ -61,12 +61,12 @@ class RestoredCase(SynchronousTestCase):
 
 
 class BackupTests(RestoredCase):
-    """The home of a machine by itself."""
+    """The home of a standalone machine."""
 
     archive = "data-2.tar.xz"
 
     def run_as(self, app: str, user: str, uid: int) -> None:
-        """Have an app be one that ran as a user whom ood had not made."""
+        """Make an app look as if it had run as a user that ood didn't create."""
         document = self.machine.home / "config.json"
         changed = json.loads(document.read_text(encoding="utf-8"))
         changed["apps"][app]["user"] = user
@@ -85,7 +85,7 @@ class BackupTests(RestoredCase):
         command = re.search(r"user ann .*: ood (config [^)]*)\)", status)
         assert command is not None, status
         machine.ood(*command[1].split())
-        self.assertIn("<html", self.answer("api.example"))  # which shop answers for
+        self.assertIn("<html", self.answer("api.example"))  # served by shop
 
         def states():
             return [one["state"] for one in machine.json("status")["apps"]]
@@ -96,7 +96,7 @@ class BackupTests(RestoredCase):
         self.check_kept()
 
     def check_kept(self) -> None:
-        """What else a home has is there, too."""
+        """Check that users, settings, releases, crash history and metrics survived."""
         machine = self.machine
         users = {one["name"]: one["readOnly"] for one in machine.json("user", "list")["users"]}
         self.assertEqual(users, {"ann": False, "bob": True})
@@ -108,13 +108,13 @@ class BackupTests(RestoredCase):
 
 
 class MemberTests(RestoredCase):
-    """The home of a member of a cluster, which begins without the others."""
+    """The home of a cluster member that starts without its peers."""
 
     archive = "member.tar.xz"
     programs = ("node", "etcd")
 
     def test_alone(self) -> None:
-        """Its sites and its etcd run, it waits for the others, and can leave them."""
+        """The member runs its sites and etcd, waits for a majority, and can leave."""
         machine = self.machine
         machine.shell("ip", "address", "add", "10.97.0.1/24", "dev", "eth0")
         machine.start()

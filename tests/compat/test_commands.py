@@ -30,7 +30,7 @@ class CommandTests(CliCase):
             self.addCleanup(Path(name).unlink)
 
     def test_command_lines(self) -> None:
-        """Each command takes the arguments and options that it took, in both spellings."""
+        """Each command still accepts its released arguments and options, in both spellings."""
         understood: list[str] = []
 
         def invoke(command: click.Command, _: click.Context) -> None:

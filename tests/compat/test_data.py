@@ -1,4 +1,4 @@
-"""What the first release wrote opens whole: a home with everything in it, and a Raft log."""
+"""Data written by the first release still loads: a complete home and a Raft log."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ NEWER, OLDER = "20261218-041634-28a5", "20261218-041628-3041"
 
 
 def unpack(directory: Path) -> Path:
-    """Unpack what the release wrote below ``directory``; return where it is."""
+    """Unpack the first release's data into ``directory``; return its location."""
     with tarfile.open(RELEASED / "data.tar.xz") as archive:
-        archive.extraction_filter = lambda member, _: member  # with its modes
+        archive.extraction_filter = lambda member, _: member  # keep file modes
         archive.extractall(directory)
     return directory / "example"
 
 
 def move(example: Path) -> list[int]:
-    """Make its paths and ports those of this machine; return the ports."""
+    """Rewrite the example's paths and ports for this machine; return the new ports."""
     ports = free_ports(len(OLD_PORTS))
     changes = {OLD_DIRECTORY: str(example), **dict(zip(OLD_PORTS, map(str, ports), strict=True))}
     pattern = re.compile("|".join(changes))
@@ -77,7 +77,7 @@ class HomeTests(SynchronousTestCase):
         return status, hashlib.sha256(certificate).hexdigest()
 
     def test_home(self) -> None:
-        """Everything in it is there, serves, and can be changed."""
+        """Everything in the home loads, is served, and can be changed."""
         self.check_apps()
         self.check_records()
         self.check_certificates()
@@ -129,7 +129,7 @@ class HomeTests(SynchronousTestCase):
         self.assertEqual(get(self.balanced, "shop.example").status, 200)
 
     def check_metrics(self) -> None:
-        """What was measured then is measured now, with the same labels."""
+        """Check that every released metric still exists, with the same labels."""
         api = self.service.api_port
         token = (self.service.home / "api-token").read_text().strip()
         text = get(api, f"127.0.0.1:{api}", "/metrics", Authorization=f"Bearer {token}").body
@@ -155,7 +155,7 @@ class HomeTests(SynchronousTestCase):
 
 class RaftTests(TestCase):
     async def test_log(self) -> None:
-        """A member finds every value that it had."""
+        """A Raft node recovers every value from the old log."""
         sys.path.insert(0, str(ROOT / "examples" / "raft-kv"))
         self.addCleanup(sys.path.pop, 0)
         from machine import KeyValue

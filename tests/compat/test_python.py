@@ -10,7 +10,7 @@ from tests.compat.surface import arguments, released, resolve, takes
 
 class PythonTests(SynchronousTestCase):
     def test_names(self) -> None:
-        """Each function and class can be called in every way that worked."""
+        """Each function and class still accepts every call that used to work."""
         for line in released("python.txt"):
             name, called, wanted = line.removesuffix(")").partition("(")
             try:
@@ -23,7 +23,7 @@ class PythonTests(SynchronousTestCase):
                 self.assertTrue(takes(found, wanted), f"{line}: {arguments(found)}")
 
     def test_plugins_are_complete(self) -> None:
-        """No interface wants more of those who provide it."""
+        """No interface requires new members from its providers."""
         names = {line.partition("(")[0] for line in released("python.txt")}
         for name in names:
             interface = resolve(name)

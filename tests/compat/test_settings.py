@@ -1,4 +1,4 @@
-"""Settings take the values that they took, and store the same."""
+"""Settings still accept their released values and store them the same way."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ BASES: dict[str, dict[str, Any]] = {
 
 class SettingsTests(SynchronousTestCase):
     def test_values(self) -> None:
-        """Each key means what it meant; what was the default then is only taken."""
+        """Each released value is stored as before; former defaults need only be accepted."""
         for table, keys in json.loads("\n".join(released("settings.json"))).items():
             for key, values in keys.items():
                 for given, stored in values:
