@@ -1,5 +1,5 @@
 'use strict';
-/** A certificate and its key for tests, worth nothing anywhere else. */
+/** A throwaway certificate and key for tests. */
 exports.key = `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgylUJSaJuThFuoHHl
 EtK9EMNImLZ0iw93vARXyndbM7ahRANCAARnkfyLEdgU+9OQLTOu7ebfpNsaiQVs

@@ -1,5 +1,5 @@
 'use strict';
-/** Draining: connections go on elsewhere, and none is cut. */
+/** Draining: connections move to another worker, and none is dropped. */
 const assert = require('assert');
 const events = require('events');
 const net = require('net');
@@ -17,7 +17,7 @@ http.createServer((q, r) => {
   if (q.url === '/slow') console.log('asked');
 }).listen(3000).keepAliveTimeout = 60000;`;
 
-/** Two workers, so that what one sends back goes on in the other. */
+/** Start two workers, so that connections returned by one can continue in the other. */
 async function two(t, source) {
   const ood = await FakeOod.start(t);
   const old = await ood.serve(source);
@@ -25,7 +25,7 @@ async function two(t, source) {
   return { ood, old, fresh };
 }
 
-/** Hand everything that comes back from one member to another. */
+/** Hand every connection that `from` returns to `to`. */
 function passOn(from, to) {
   from.on('message', (message, handle) => {
     if (message.ood === 'back') to.give(0, handle);
@@ -41,7 +41,7 @@ test('idle connections come back with their descriptor, and go on elsewhere', as
     assert.strictEqual((await client.reader.answer()).body, String(old.app.child.pid));
     clients.push(client);
   }
-  const silent = await ood.visit(old.member); // never sent anything yet
+  const silent = await ood.visit(old.member); // has sent nothing yet
   clients.push(silent);
   passOn(old.member, fresh.member);
   old.member.tell({ ood: 'drain' });
@@ -102,7 +102,7 @@ test('pipelined and split requests lose nothing, however the drain falls', async
 });
 
 test('more connections than the pipe holds at once come back while ood is slow to read', async (t) => {
-  // Node itself ends connections that are idle for 5 s, which a busy machine needs for so many.
+  // Node closes connections that are idle for 5 s, and a busy machine can take that long to open so many.
   const patient = HELLO.replace(/createServer\(/, 'createServer({ keepAliveTimeout: 120000 }, ');
   const { ood, old } = await two(t, patient);
   const clients = [];
@@ -115,7 +115,7 @@ test('more connections than the pipe holds at once come back while ood is slow t
   old.member.pipe.readStop();
   old.member.tell({ ood: 'drain' });
   const probe = await ood.visit(old.member);
-  probe.socket.write(get('/probe')); // answered by the old worker: it goes on while the pipe is full
+  probe.socket.write(get('/probe')); // the old worker keeps serving while its pipe is full
   assert.strictEqual((await probe.reader.answer()).body, '/probe');
   old.member.pipe.readStart();
   assert.strictEqual((await old.member.message('drained')).left, 0);

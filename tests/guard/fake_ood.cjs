@@ -1,7 +1,7 @@
 'use strict';
 /**
- * A small ood for the guard's tests: it speaks docs/join-protocol.md from the other side, on a port and sockets of
- * its own, and runs apps with the guard preloaded.
+ * A fake ood for the guard's tests. It implements ood's side of docs/join-protocol.md on its own port and sockets,
+ * and runs apps with the guard preloaded.
  */
 const { spawn } = require('child_process');
 const events = require('events');
@@ -19,10 +19,10 @@ const { WriteWrap, streamBaseState, kReadBytesOrError, kArrayBufferOffset, kLast
 process.noDeprecation = noDeprecation;
 
 const GUARD = path.resolve(__dirname, '../../ood/procmon/guard/guard.cjs');
-/** No test waits longer for anything: a failure, not a measurement. */
+/** Timeout for any wait. It detects failures and is not a performance limit. */
 const PATIENCE_MILLISECONDS = 60000;
 
-/** Handles whose descriptor a pipe took over: collected, they would close a number that is another's by then. */
+/** Handles whose descriptor a pipe took over. If garbage-collected, they would close a reused descriptor number. */
 const abandoned = [];
 
 /** One process that joined. */
@@ -67,7 +67,7 @@ class Member extends events.EventEmitter {
     this.ended = true;
   }
 
-  /** Write text, a handle going with its last byte. */
+  /** Write text, attaching `handle` to its last byte. */
   write(text, handle) {
     const request = new WriteWrap();
     const done = () => handle && handle.close();
@@ -88,7 +88,7 @@ class Member extends events.EventEmitter {
     return ++this.given;
   }
 
-  /** Wait until `condition(member)` is true, or return what it returned. */
+  /** Wait until `condition(member)` is truthy, and return its value. */
   async until(condition, what = condition.toString()) {
     return within(PATIENCE_MILLISECONDS, what, this, () => condition(this));
   }
@@ -103,7 +103,7 @@ class Member extends events.EventEmitter {
   }
 }
 
-/** The app's process as the test started it. */
+/** An app process that the test started. */
 class App extends events.EventEmitter {
   constructor(child) {
     super();
@@ -133,7 +133,7 @@ class App extends events.EventEmitter {
   }
 }
 
-/** ood, as far as a guard can tell. */
+/** A fake of the parts of ood that a guard can see. */
 class FakeOod extends events.EventEmitter {
   constructor() {
     super();
@@ -142,7 +142,7 @@ class FakeOod extends events.EventEmitter {
     this.backPath = path.join(this.directory, 'back');
     this.members = [];
     this.apps = [];
-    this.accepted = []; // handles of clients, nothing read from them
+    this.accepted = []; // client handles, not yet read from
     this.files = 0;
     this.hosts = null; // sent to each member after hello
   }
@@ -207,7 +207,7 @@ class FakeOod extends events.EventEmitter {
     return app;
   }
 
-  /** Never let go of a socket whose handle is given away. */
+  /** Keep a socket whose handle is given away from being garbage-collected. */
   keep(socket) {
     abandoned.push(socket);
   }
@@ -231,7 +231,7 @@ class FakeOod extends events.EventEmitter {
     return { app, member };
   }
 
-  /** Open a client's connection; the server's side of it lies in `accepted` until it is given away. */
+  /** Open a client connection. Its server side stays in `accepted` until it is handed off. */
   async client() {
     const socket = net.connect(this.front.address().port, '127.0.0.1');
     await events.once(socket, 'connect');
@@ -240,8 +240,8 @@ class FakeOod extends events.EventEmitter {
   }
 
   /**
-   * Listen where requests go that are not the app's.  A request's `socket.visitor` is who asks, as the kernel knows the
-   * socket that the guard sent before.
+   * Listen for misrouted requests. A request's `socket.visitor` is the client's address, as the kernel reports it for
+   * the socket that the guard sent ahead.
    */
   async back(t, onRequest) {
     const server = http.createServer(onRequest);
@@ -315,7 +315,7 @@ class Reader extends events.EventEmitter {
     return within(PATIENCE_MILLISECONDS, () => `${what}; got ${JSON.stringify(this.text)}`, this, () => condition(this));
   }
 
-  /** Wait for one answer and take it out. */
+  /** Wait for one response and remove it from the buffer. */
   async answer() {
     return this.until(() => {
       const answer = parse(this.text);
@@ -325,7 +325,7 @@ class Reader extends events.EventEmitter {
   }
 }
 
-/** Parse the answer that a text begins with; null if it is not whole. */
+/** Parse the response at the start of `text`; return null if it is incomplete. */
 function parse(text) {
   const match = /^HTTP\/1\.1 (\d+)[^]*?\r\n\r\n/.exec(text);
   if (match === null) return null;
@@ -383,7 +383,7 @@ function get(url, host = 'a.test', headers = '') {
 
 const ports = (process.env.OOD_TEST_PORTS || '').split(',').filter(Boolean).map(Number);
 
-/** A port for a server that is really bound: below the ephemeral ones, and nobody else's if tests.test_guard runs this. */
+/** Return a port to really bind: below the ephemeral range, and reserved if tests.test_guard runs this. */
 function somePort() {
   return ports.shift() || 10000 + Math.floor(Math.random() * 20000);
 }

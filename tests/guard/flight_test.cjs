@@ -1,5 +1,5 @@
 'use strict';
-/** What a guarded process leaves of its requests when it dies. */
+/** The record of in-flight requests that a guarded process leaves when it dies. */
 const assert = require('assert');
 const fs = require('fs');
 const path = require('path');

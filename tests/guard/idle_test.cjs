@@ -1,5 +1,5 @@
 'use strict';
-/** How long nobody has visited a process, and what it does by itself. */
+/** A process's idle time and background work. */
 const assert = require('assert');
 const net = require('net');
 const test = require('node:test');
@@ -9,7 +9,7 @@ const HOSTS = { own: ['a.test'], foreign: [], default: false, port: 1, idle: tru
 
 const TRIES = 1000;
 
-/** Ask until the answer is as wanted: an app may still be starting. */
+/** Poll until `right` accepts the report, since the app may still be starting. */
 async function work(member, right) {
   for (let tries = 0; ; tries++) {
     assert.ok(tries < TRIES, 'it is never as wanted');

@@ -1,5 +1,5 @@
 'use strict';
-/** Joining: who joins and when, what is said, and how connections are settled. */
+/** Joining: which processes join and when, their messages, and how connections are acknowledged. */
 const assert = require('assert');
 const { execFileSync } = require('child_process');
 const test = require('node:test');
@@ -37,7 +37,7 @@ test('acknowledgements are cumulative and fewer than connections', async (t) => 
   const { app, member } = await ood.serve(HELLO);
   const clients = [];
   for (let i = 0; i < 50; i++) clients.push(await ood.client());
-  app.child.kill('SIGSTOP'); // it finds them all at once, however fast it is
+  app.child.kill('SIGSTOP'); // so that all hand-offs arrive in one batch
   for (const client of clients) member.give(0, client.handle);
   app.child.kill('SIGCONT');
   await member.until((m) => m.messages.some((message) => message.ood === 'ack' && message.n === 50));

@@ -153,7 +153,7 @@ test('numbers: requests, answers by kind, what is open, and a heartbeat', async 
   hanging.socket.destroy();
   await member.until((m) => m.messages.some((x) => x.ood === 'stats' && x.inFlight === 0 && x.connections === 1));
   const before = member.count('stats');
-  await member.message('stats', before + 2); // the first may still bring news
+  await member.message('stats', before + 2); // the first may still report earlier activity
   assert.strictEqual(app.status, null);
 });
 

@@ -8,7 +8,7 @@ const net = require('net');
 const test = require('node:test');
 const { FakeOod, get, somePort } = require('./fake_ood.cjs');
 
-/** Run a script with the guard and without; return what both print. */
+/** Run a script with and without the guard; return both outputs. */
 async function both(ood, source) {
   const guarded = ood.run(source);
   await guarded.exit();

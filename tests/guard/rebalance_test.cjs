@@ -1,5 +1,5 @@
 'use strict';
-/** Rebalancing: a process gives back the connections that bring a part of its load, and loses no request. */
+/** Rebalancing: a process returns connections for a share of its load, and loses no request. */
 const assert = require('assert');
 const test = require('node:test');
 const tls = require('tls');
@@ -15,7 +15,7 @@ server.on('upgrade', (q, s) => { s.write('HTTP/1.1 101 Go\\r\\n\\r\\n'); s.pipe(
 server.keepAliveTimeout = 60000;
 server.listen(3000);`;
 
-/** Open a connection and ask so many times. */
+/** Open a connection and make `times` requests. */
 async function ask(ood, member, times) {
   const client = await ood.visit(member);
   for (let i = 0; i < times; i++) await again(client);
@@ -27,7 +27,7 @@ async function again(client) {
   return (await client.reader.answer()).body;
 }
 
-/** Wait until the process has told of all that came so far. */
+/** Wait for the next stats message, which covers all requests so far. */
 async function settled(member) {
   await member.message('stats', member.count('stats') + 1);
 }
@@ -70,7 +70,7 @@ test('what has a request under way goes after its answer, what was upgraded stay
   busy.socket.write(get('/slow'));
   await app.says(/asked/);
   member.tell({ ood: 'return', share: 1 });
-  const other = await ood.visit(member); // was dealt with after that
+  const other = await ood.visit(member); // handled after the message above
   await again(other);
   assert.strictEqual(member.count('back'), 0);
   app.child.kill('SIGUSR2');

@@ -1,5 +1,5 @@
 'use strict';
-/** Each request: whose it is, whose address it shows, and the way of those that are another app's. */
+/** Requests: which app each belongs to, its client address, and how misrouted ones are returned. */
 const assert = require('assert');
 const events = require('events');
 const http = require('http');
@@ -33,7 +33,7 @@ test('Host decides, on every request of a connection', async (t) => {
     assert.strictEqual(await ask(host), `back ${host} /`);
   }
   assert.strictEqual(await ask('a.test', 'http://b.test/x'), 'back a.test http://b.test/x');
-  // ood reads whose it is, and what the app is to see of it
+  // ood decides which app it belongs to and what that app sees
   assert.strictEqual(await ask('a.test', 'http://a.test/x'), 'back a.test http://a.test/x');
 });
 
@@ -63,7 +63,7 @@ test('the default app takes every host but foreign ones; changes count at once',
   assert.strictEqual(await ask('b.test'), 'back');
   assert.strictEqual(await ask('x.other.test'), 'back');
   member.tell({ ood: 'hosts', ...OURS, own: ['b.test'] });
-  await member.message('stats'); // whatever was written before has been read by then
+  await member.message('stats'); // all earlier messages have been read by now
   assert.strictEqual(await ask('unknown.test'), 'back');
   assert.strictEqual(await ask('b.test'), '/');
 });
@@ -107,7 +107,7 @@ test('a connection stays only for requests with which ood would have handed it o
   const told = async (hosts, ...expected) => {
     member.tell({ ood: 'hosts', ...OURS, ...hosts });
     member.tell({ ood: 'count' });
-    await member.message('taken', member.count('taken') + 1); // it has read what came before
+    await member.message('taken', member.count('taken') + 1); // all earlier messages have been read by now
     for (const url of ['/x', '/ood/x']) client.socket.write(get(url));
     assert.deepStrictEqual([(await client.reader.answer()).body, (await client.reader.answer()).body], expected, JSON.stringify(hosts));
   };
@@ -164,7 +164,7 @@ test('ten thousand made-up hosts leave no trace', async (t) => {
   await client.reader.until((reader) => client.reader.text.endsWith('/last'), 'the last answer');
 });
 
-/** @returns {string[]} the raw headers by which the guard tells who asks */
+/** @returns {string[]} the raw headers in which the guard identifies the client */
 function toldBy(address, scheme, host, port = scheme === 'https' ? 443 : 80) {
   const node = address.includes(':') ? `"[${address}]"` : address;
   return ['X-Forwarded-For', address, 'X-Forwarded-Proto', scheme, 'X-Forwarded-Host', host, 'X-Forwarded-Port', String(port),
@@ -197,7 +197,7 @@ test('only ood says what proxies say: an app that trusts its proxy must not beli
   const head = get('/', 'a.test', `${said.map((name) => `${name}: 6.6.6.6\r\n`).join('')}Origin: o\r\nX-Forwarded: x\r\nx_ood_peer: 1\r\napi_key: k\r\nX_Kept: 1\r\n`);
   const client = await ood.visit(member);
   const { socket, reader } = await ood.pipe(t, member);
-  const direct = net.connect(own); // a proxy of the app's own
+  const direct = net.connect(own); // the app's own proxy
   t.after(() => direct.destroy());
   const kept = ['Origin', 'X-Forwarded', 'api_key', 'X_Kept'];
   const told = toldBy('', '', '', '').filter((_, i) => i % 2 === 0);

@@ -1,12 +1,12 @@
 'use strict';
-/** Clients of every kind through several replacements of the worker: no failure, no close. */
+/** All kinds of clients survive several worker replacements without an error or a close. */
 const assert = require('assert');
 const test = require('node:test');
 const { FakeOod, get } = require('./fake_ood.cjs');
 
 const CLIENTS_PER_STYLE = 8;
 const ROLLS = 4;
-/** Each client makes at least so many exchanges with each worker. */
+/** Minimum number of exchanges between each client and each worker. */
 const EXCHANGES_PER_ROLL = 3;
 
 const APP = `
@@ -28,7 +28,7 @@ require('http').createServer((q, r) => {
 
 const pause = (milliseconds) => new Promise((resolve) => { setTimeout(resolve, milliseconds); });
 
-/** One request and what must come back. */
+/** Return a request and its expected response. */
 function exchange(path, body) {
   if (body === undefined) return { text: get(path), answer: `GET ${path} ` };
   const head = `POST ${path} HTTP/1.1\r\nHost: a.test\r\nContent-Length: ${body.length}\r\n\r\n`;
@@ -56,7 +56,7 @@ const STYLES = {
   },
 };
 
-/** One client: exchanges until it is told to stop. */
+/** Run one client's exchanges until it is told to stop. */
 async function client(state, style, { socket, reader }, number) {
   let rounds = 0;
   while (!state.over || rounds < EXCHANGES_PER_ROLL) {

@@ -1,5 +1,5 @@
 'use strict';
-/** What ood is told of finished requests: counts always, each one where there is an access log. */
+/** Reports of finished requests: always as counts, and individually if there is an access log. */
 const assert = require('assert');
 const test = require('node:test');
 const { FakeOod, get } = require('./fake_ood.cjs');

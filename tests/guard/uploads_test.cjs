@@ -1,5 +1,5 @@
 'use strict';
-/** Request bodies: as long as they move they take any time. */
+/** A request body may take any time as long as it makes progress. */
 const assert = require('assert');
 const events = require('events');
 const http = require('http');
@@ -11,7 +11,7 @@ const { Uploads } = require('../../ood/procmon/guard/uploads.cjs');
 const HEAD = 'POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1000000\r\n\r\n';
 const MINUTE = 60000;
 
-/** Listen, with a look at uploads whenever a test says so, and send the beginning of one. */
+/** Start a server whose upload check the test triggers, and send the beginning of an upload. */
 async function upload(t, onRequest, head = HEAD) {
   const server = http.createServer(onRequest).listen(0);
   await events.once(server, 'listening');
@@ -33,7 +33,7 @@ async function upload(t, onRequest, head = HEAD) {
   return { uploads, client, request, response };
 }
 
-/** Send so much of a body, and wait until it is read. */
+/** Send `size` more bytes of the body, and wait until the server has read them. */
 async function more(client, request, size) {
   const read = request.socket.bytesRead + size;
   client.write('x'.repeat(size));
