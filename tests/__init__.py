@@ -1,6 +1,6 @@
-"""Tests by package, as ``ood/`` has them; ``tests/integration`` runs the whole service.
+"""Tests, in packages that mirror ``ood/``; ``tests/integration`` runs the whole service.
 
-What they find must not depend on who runs them, in which shell, on which machine.
+Results must not depend on the user, shell or machine that runs them.
 """
 
 import os
@@ -10,8 +10,8 @@ import time
 
 from hypothesis import HealthCheck, settings
 
-# A machine that is busy with other things is slow, and that is no failure. Each run has the
-# same examples, so that what it says is about what was changed; OOD_TEST_EXPLORE=1 looks for more.
+# No deadlines, because a busy machine is slow. Examples are the same in every run, so that a
+# failure points to a code change; set OOD_TEST_EXPLORE=1 to search for new ones.
 _explore = bool(os.environ.get("OOD_TEST_EXPLORE"))
 settings.register_profile(
     "ood",
@@ -22,17 +22,17 @@ settings.register_profile(
 )
 settings.load_profile("ood")
 
-# As the service does: where 1024 files are the custom, some tests need more.
+# Raise the open file limit as the service does: some tests need more than the usual 1024.
 _, _most = resource.getrlimit(resource.RLIMIT_NOFILE)
 resource.setrlimit(resource.RLIMIT_NOFILE, (min(_most, 65_536), _most))
-# What apps of other users shall read is readable, whatever the caller's own files are.
+# Apps that run as other users must be able to read test files, whatever the caller's umask.
 os.umask(0o022)
-# Whatever TMPDIR says: unix sockets have 107 bytes for their path, and every user may enter it.
+# Ignore TMPDIR: Unix socket paths are limited to 107 bytes, and every user needs access.
 tempfile.tempdir = "/tmp"
-# A proxy that leads out of here does not lead to a server of a test.
+# An outbound HTTP proxy can't reach the tests' local servers.
 for _name in ("no_proxy", "NO_PROXY"):
     os.environ[_name] = f"127.0.0.1,localhost,.localhost,::1,{os.environ.get(_name, '')}".strip(",")
-# What a person sets for the own commands is not meant for these.
+# Keep the developer's own environment settings out of the tests.
 for _name in (
     "NO_COLOR",
     "FORCE_COLOR",

@@ -1,7 +1,7 @@
-"""schemathesis against a real service: does the API keep what its OpenAPI document says?
+"""Run schemathesis against a real service to check the API against its OpenAPI document.
 
-Run by ``scripts/api-fuzz``, which cuts the network off first: whatever the fuzzer
-configures, nothing leaves this machine.
+``scripts/api-fuzz`` runs this with the network cut off, so that nothing the fuzzer configures can
+reach beyond this machine.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ parameters = { "query.seconds" = 0 }
 include-operation-id = "move_app"
 enabled = false
 """
-"""What is expected, and for endless answers their end."""
+"""The expected statuses, and parameters that make streaming responses end."""
 EXISTING = """
 [[operations]]
 include-operation-id = "{name}"
 parameters = {{ "path.app" = "shop" }}
 """
-"""Has an operation be tried on an app that is there."""
+"""Points an operation at an app that exists."""
 REFUSED = """
 [[operations]]
 include-operation-id = "{name}"
@@ -54,7 +54,7 @@ checks.positive_data_acceptance.expected-statuses = [
     "2xx", "3xx", "400", "401", "403", "404", "409", "502"
 ]
 """
-"""Where an answer with 400 to what the schema allows is no fault."""
+"""Allows an operation to answer a schema-valid request with 400."""
 MAY_BE_REFUSED = {
     "init_app": "a program needs a script, a proxy upstreams; values may be written as texts",
     "change_app": "the same",
@@ -69,7 +69,7 @@ MAY_BE_REFUSED = {
     "add_server": "an app, or a host and a port",
     "set_servers": "the same",
 }
-"""Operations, and what their schemas can't say."""
+"""Operations with constraints that their schemas can't express."""
 ON_THE_APP = (
     "get_app",
     "change_app",
@@ -80,7 +80,7 @@ ON_THE_APP = (
     "deploy_app",
 )
 HOOKS = "tests.api_fuzz_hooks"
-"""Keeps deployments within a directory of the test's own."""
+"""Confines deployments to the test's own directory."""
 
 
 def fuzz(program: str, seconds: int, extra: list[str]) -> int:

@@ -1,4 +1,4 @@
-"""What the fuzzer may do: schemathesis loads this before its run, without ood's own packages."""
+"""Hooks that constrain the fuzzer. schemathesis loads them without ood's own packages."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import Any
 
 SOURCES = "OOD_FUZZ_SOURCES"
-"""The variable with the directory in which everything is that may be deployed."""
+"""Environment variable with the directory of deployable sources."""
 INSTANCES = "OOD_FUZZ_INSTANCES"
-"""The variable with the number of workers that the API allows: what is more has to be refused."""
+"""Environment variable with the API's worker limit; larger numbers must be refused."""
 WORKERS_MAX = 2
 SERVER = 'require("http").createServer((q, r) => r.end("new")).listen(process.env.PORT);\n'
 
 
 def make_sources(directory: Path) -> Path:
-    """Make what is deployed: a directory, an archive of it, one that can't run, and nothing."""
+    """Create the sources: good, broken and empty directories, an archive, and a non-archive."""
     good, bad = directory / "good", directory / "bad"
     for place in (good, bad, directory / "empty"):
         place.mkdir(parents=True)
@@ -29,7 +29,7 @@ def make_sources(directory: Path) -> Path:
 
 
 def before_call(_context: Any, case: Any, _arguments: Any) -> None:
-    """Lead each deployment to one of the sources, and keep apps to a few workers."""
+    """Redirect each deployment to one of the sources, and limit apps to a few workers."""
     body = case.body
     if not isinstance(body, dict):
         return
@@ -43,7 +43,7 @@ def before_call(_context: Any, case: Any, _arguments: Any) -> None:
 
 
 def _many(instances: Any) -> bool:
-    """Tell whether so many workers, or so many more, would be too much for this machine."""
+    """Return whether ``instances`` is allowed by the API but too many for this machine."""
     digits = str(instances).strip().lstrip("+")
     return digits.isdigit() and int(os.environ[INSTANCES]) >= int(digits) > WORKERS_MAX
 
@@ -51,6 +51,6 @@ def _many(instances: Any) -> bool:
 try:
     import schemathesis
 except ImportError:
-    pass  # the service's side of the run needs the sources only
+    pass  # the service's side needs only the sources
 else:
     schemathesis.hook(before_call)

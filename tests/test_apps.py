@@ -1,4 +1,4 @@
-"""Where every app is found, whatever its type."""
+"""Looking up apps of any type."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ood.traffic.traffic import Traffic
 
 
 class AppsTests(SynchronousTestCase):
-    """Two apps that ood runs no program for."""
+    """A proxy app and a static app."""
 
     def setUp(self) -> None:
         clock = Clock()
@@ -33,7 +33,7 @@ class AppsTests(SynchronousTestCase):
         self.apps.converge(Document(apps={"api": self.api, "files": self.files}))
 
     def test_interfaces(self) -> None:
-        """Each keeps the contracts, and so do those that tests use."""
+        """The real apps and the test doubles provide their interfaces."""
         memory = MemoryMonitor()
         memory.converge(Document(apps={"files": self.files}))
         for apps in (self.apps, memory):
@@ -43,14 +43,14 @@ class AppsTests(SynchronousTestCase):
         verifyObject(IBackends, FakeWorkerPool().backends("site"))
 
     def test_status(self) -> None:
-        """Each tells of itself, and where it answers."""
+        """Each app reports its state, type and URLs."""
         files = self.apps.find("files").status()
         self.assertEqual((files.state, files.type), ("online", STATIC))
         self.assertIn("http://127.0.0.1:3001", files.urls)
         self.assertEqual(self.apps.find("api").status().state, "stopped")
 
     def test_another_type(self) -> None:
-        """An app whose type is changed is another one from then on."""
+        """Changing an app's type replaces it with an app of the new type."""
         self.apps.converge(Document(apps={"api": self.files}))
         self.assertEqual(self.apps.find("api").status().type, STATIC)
 

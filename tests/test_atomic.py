@@ -1,4 +1,4 @@
-"""Files that are replaced whole."""
+"""Atomic file replacement."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class ReplaceTests(SynchronousTestCase):
         self.path = self.directory / "file"
 
     def test_replaced(self) -> None:
-        """The content and the mode are as wanted, whatever was there; nothing else stays."""
+        """The file gets the requested content and mode, and no temporary file remains."""
         self.path.write_text("old")
         self.path.chmod(0o666)
         self.addCleanup(os.umask, os.umask(0o077))
@@ -30,7 +30,7 @@ class ReplaceTests(SynchronousTestCase):
         self.assertEqual(list(self.directory.iterdir()), [self.path])
 
     def test_remedy(self) -> None:
-        """A full disk and a full quota want room, whatever else might help otherwise."""
+        """For a full disk or quota, the hint to free space overrides the default hint."""
         for number, wanted in (
             (errno.ENOSPC, "free some disk space"),
             (errno.EDQUOT, "free some disk space"),
@@ -40,14 +40,14 @@ class ReplaceTests(SynchronousTestCase):
             self.assertEqual(remedy(error, "look at its owner"), wanted)
 
     def test_readers_keep_the_old_one(self) -> None:
-        """Whoever has the file open goes on reading what it was."""
+        """A reader that has the file open keeps reading the old content."""
         self.path.write_text("old")
         with self.path.open() as reader:
             replace_file(self.path, b"new")
             self.assertEqual(reader.read(), "old")
 
     def test_a_link_in_its_way(self) -> None:
-        """A symbolic link where the new file is made is not followed."""
+        """A symlink at the temporary file's path is not followed."""
         victim = self.directory / "victim"
         victim.write_text("mine")
         (self.directory / ".file.new").symlink_to(victim)

@@ -1,4 +1,4 @@
-"""Work that goes on although nobody waits for it any more."""
+"""Work that runs to completion even when its caller is cancelled."""
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -16,7 +16,7 @@ class ToTheEndTests(SynchronousTestCase):
         return work, Deferred.fromCoroutine(to_the_end(value_of(work), **options))
 
     def test_cancelled(self):
-        """The work is done first, and what would follow it is cancelled."""
+        """Cancellation takes effect only after the work has finished."""
         work, waiting = self.begin()
         waiting.cancel()
         self.assertNoResult(waiting)
@@ -24,7 +24,7 @@ class ToTheEndTests(SynchronousTestCase):
         self.failureResultOf(waiting, CancelledError)
 
     def test_too_late(self):
-        """What can't be undone any more counts."""
+        """With ``final``, the result is delivered despite the cancellation."""
         work, waiting = self.begin(final=True)
         waiting.cancel()
         work.callback("done")

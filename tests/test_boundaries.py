@@ -1,4 +1,4 @@
-"""What may follow names on the disk and start programs: ood is root, and sites choose both."""
+"""Which modules may resolve paths or start programs: ood is root, and sites control both."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SITES = (
     "ood/edge/opener",
     "ood/procmon",
 )
-"""Packages that handle sites' directories; their way to a file is ood.common.userfiles."""
+"""Packages that handle sites' directories; they must open files via ood.common.userfiles."""
 OWN_FILES: Mapping[str, str] = {
     "ood/backups/*.py": "ood's home, places of root's choice, and what only root can change",
     "ood/control/builds.py": "ood's home",
@@ -73,14 +73,14 @@ OS = {one.__name__ for one in os.supports_dir_fd | os.supports_fd} | {"makedirs"
 OS_PATH = {"exists", "getmtime", "getsize", "isdir", "isfile", "islink", "lexists", "realpath"}
 PURE = {"absolute", "cwd", "expanduser", "home", "open", "replace"}
 PATH = {name for name in {*dir(Path)} - {*dir(PurePath)} - PURE if name[0] != "_"}
-"""What a path asks the disk; strings and others have methods that are called ``replace``, too."""
+"""Path methods that access the disk, minus names that other types share, such as ``replace``."""
 STARTS = {"Popen", "spawnProcess"} | {
     name for name in (*dir(os), *dir(utils)) if re.match("exec|posix_spawn|spawn|getProcess", name)
 }
 
 
 def calls(module: ast.AST) -> Iterator[tuple[str, str, ast.Call]]:
-    """Yield object and function of each call."""
+    """Yield the receiver, function name and node of each call."""
     for node in ast.walk(module):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name):
             yield "", node.func.id, node
@@ -120,7 +120,7 @@ def modules(package: str) -> Iterator[tuple[str, ast.AST]]:
 
 class BoundaryTests(SynchronousTestCase):
     def check(self, found: Iterable[str], allowed: Mapping[str, str], way: str) -> None:
-        """Check that the modules that are listed do something, and no others."""
+        """Check that ``found`` matches the allow list exactly."""
         listed = {name: [one for one in allowed if fnmatch(name, one)] for name in found}
         others = [name for name, patterns in listed.items() if not patterns]
         self.assertEqual(others, [], f"use {way}, or say here why it is right")
@@ -138,6 +138,6 @@ class BoundaryTests(SynchronousTestCase):
         self.check(found, OWN_FILES, "ood.common.userfiles")
 
     def test_programs(self) -> None:
-        """Whoever starts a program says as whom, where, and in which environment."""
+        """Only listed modules start programs, with an explicit user, cwd and environment."""
         found = {name for name, module in modules("ood") if starts_programs(module)}
         self.check(found, STARTERS, "ood.common.programs or ood.procmon.system.runner")

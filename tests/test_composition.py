@@ -1,4 +1,4 @@
-"""The service as a whole: how a start that fails ends."""
+"""The service as a whole: announcing readiness, and failing to start."""
 
 from pathlib import Path
 
@@ -25,7 +25,7 @@ class Starting(SynchronousTestCase):
     """:meth:`OodService.startService`."""
 
     def test_what_is_ready(self):
-        """Who reads the terminal or the journal sees which ood serves, and where."""
+        """The ready message gives ood's version, ports and home."""
         said = []
         globalLogPublisher.addObserver(said.append)
         self.addCleanup(globalLogPublisher.removeObserver, said.append)
@@ -38,7 +38,7 @@ class Starting(SynchronousTestCase):
         self.assertEqual(formatEvent(said[-1]), f"{line}{home.path}")
 
     def test_ready_when_it_can_be_stopped(self):
-        """Nobody is told of it before the reactor runs, which takes signals only then."""
+        """Readiness is announced only once the reactor runs and can handle signals."""
         home = Home(Path(self.mktemp()))
         home.open()
         self.addCleanup(home.close)
@@ -51,7 +51,7 @@ class Starting(SynchronousTestCase):
         self.assertTrue((home.run / "api.json").exists())
 
     def test_part_that_can_not_be_started(self):
-        """The process ends with one line that says what to do, and nothing is announced."""
+        """The process exits with one line that says what to do, and announces nothing."""
         home = Home(Path(self.mktemp()))
         home.open()
         self.addCleanup(home.close)

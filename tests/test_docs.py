@@ -1,4 +1,4 @@
-"""The documentation names what there is."""
+"""The documentation matches the code."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ _MODULE = re.compile(r"`(ood/[a-z0-9_/]+(?:\.py|/))`")
 
 class DocumentationTests(SynchronousTestCase):
     def test_links(self) -> None:
-        """Every link to a file leads to one."""
+        """Every relative link points to an existing file."""
         for page in PAGES:
             for target in _LINK.findall(page.read_text()):
                 self.assertTrue((page.parent / target).exists(), f"{page.name}: {target}")
 
     def test_package(self) -> None:
-        """Nobody is sent to PyPI for ood: the package of that name there is another one."""
+        """No page says ``pip install ood``: that PyPI package is a different project."""
         for page in (*PAGES, *ROOT.glob("*/**/README.md")):
             if not {".venv", ".venv-test", "node_modules"} & {*page.relative_to(ROOT).parts}:
                 self.assertNotRegex(page.read_text(), r"pip install[^`\n]* ['\"]?ood\b", str(page))
 
     def test_every_page_is_listed(self) -> None:
-        """The README leads to every page."""
+        """The README links to every page."""
         readme = PAGES[0].read_text()
         for page in PAGES[1:]:
             self.assertIn(f"(docs/{page.name})", readme)
 
     def test_modules(self) -> None:
-        """Files of the code that a page names are there."""
+        """Source files that a page names exist."""
         for page in PAGES:
             for name in _MODULE.findall(page.read_text()):
                 self.assertTrue((ROOT / name).exists(), f"{page.name}: {name}")
 
     def test_security(self) -> None:
-        """Every line of the table on security names tests, and there are such tests."""
+        """Every row of the security table names tests that exist."""
         page = (ROOT / "docs" / "security.md").read_text()
         rows = [line for line in page.splitlines() if line.startswith("|")][2:]
         self.assertTrue(rows)
@@ -54,7 +54,7 @@ class DocumentationTests(SynchronousTestCase):
                 self.assertIn(f" def {test}(self", (ROOT / file).read_text(), row)
 
     def test_dependencies(self) -> None:
-        """Every dependency of setup.cfg has its reason."""
+        """Every dependency in setup.cfg is justified in docs/dependencies.md."""
         setup = configparser.ConfigParser()
         setup.read(ROOT / "setup.cfg")
         told = (ROOT / "docs" / "dependencies.md").read_text()
@@ -65,7 +65,7 @@ class DocumentationTests(SynchronousTestCase):
             self.assertRegex(told, rf"(?m)^\|[^|]*\b{re.escape(match[0])}\b", line)
 
     def test_backup(self) -> None:
-        """A cron job that makes a backup fails with tar, not because a file has changed."""
+        """The documented backup commands fail on a tar error, but not on a changed file."""
         page = (ROOT / "docs" / "service.md").read_text()
         commands = page.split("## Backups")[1].split("```")[1].removeprefix("sh")
         for of_tar, expected in ((0, 0), (1, 0), (2, 1)):
@@ -74,7 +74,7 @@ class DocumentationTests(SynchronousTestCase):
             self.assertEqual(done.returncode, expected, f"tar ends with status {of_tar}")
 
     def test_layers(self) -> None:
-        """The page on the architecture shows the layers that import-linter holds."""
+        """The architecture page shows the layers that import-linter enforces."""
         setup = configparser.ConfigParser()
         setup.read(ROOT / "setup.cfg")
         contract = setup["importlinter:contract:layers"]["layers"].strip().splitlines()

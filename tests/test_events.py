@@ -10,18 +10,15 @@ from ood.events import EVENTS_KEPT, Event, EventBus
 
 
 def at_noon() -> datetime:
-    """Return a moment."""
     return datetime(2026, 1, 2, 12, 0, 0, 5000, timezone.utc)
 
 
 class EventBusTests(SynchronousTestCase):
-    """Tests of the bus."""
-
     def setUp(self) -> None:
         self.bus = EventBus(at_noon)
 
     def test_told_in_order_with_growing_ids(self) -> None:
-        """A subscriber gets each event with its time and data, until it ends that."""
+        """A subscriber gets each event with its time and data until it unsubscribes."""
         got: list[Event] = []
         end = self.bus.subscribe(got.append)
         self.bus.publish("death", "worker 0 died", "shop", signal="SIGKILL")
@@ -33,7 +30,7 @@ class EventBusTests(SynchronousTestCase):
         self.assertEqual(got[0].data, {"signal": "SIGKILL"})
 
     def test_a_failing_subscriber_hinders_nobody(self) -> None:
-        """The error is logged, and the next subscriber is told."""
+        """A subscriber's error is logged, and the next subscriber still gets the event."""
 
         def fail(_event: Event) -> None:
             raise RuntimeError("broken")
@@ -46,7 +43,7 @@ class EventBusTests(SynchronousTestCase):
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
 
     def test_a_reader_catches_up_or_learns_that_it_cannot(self) -> None:
-        """What is kept is given; ids that are too old, or not given yet, are told apart."""
+        """``after`` returns retained events, or None for an id that is too old or too new."""
         self.assertEqual(self.bus.after(0), [])
         for number in range(EVENTS_KEPT + 2):
             self.bus.publish("worker", str(number))

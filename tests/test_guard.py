@@ -17,7 +17,7 @@ HERE = Path(__file__).parent / "guard"
 
 
 class GuardTests(TestCase):
-    """Each file passes with the oldest and the newest Node that are there."""
+    """Each file passes with the oldest and the newest available Node."""
 
     #: Some tests wait for limits of seconds, and every test starts several processes.
     timeout = 600
@@ -32,7 +32,7 @@ class GuardTests(TestCase):
         self.assertEqual([], [problem for _, problem in done if problem])
 
     async def _failure(self, node: str, name: str) -> str:
-        """Run a file with one Node; return what it said if it failed."""
+        """Run a test file with one Node; return its output if it failed."""
         arguments = ["--test", str(HERE / f"{name}_test.cjs")]
         ports = ",".join(map(str, free_ports(8)))
         env = {**os.environ, "OOD_TEST_PORTS": ports, "TMPDIR": tempfile.gettempdir()}
@@ -40,45 +40,45 @@ class GuardTests(TestCase):
         return f"{node} {name}\n{out.decode()}\n{err.decode()}" if status else ""
 
     def test_join(self) -> Deferred[None]:
-        """Processes join, say what the protocol wants, and settle each connection."""
+        """Processes join, follow the protocol, and acknowledge or refuse each connection."""
         return Deferred.fromCoroutine(self._passes("join"))
 
     def test_listen(self) -> Deferred[None]:
-        """The app sees of ``listen()`` what it sees in plain Node."""
+        """``listen()`` behaves for the app as it does in plain Node."""
         return Deferred.fromCoroutine(self._passes("listen"))
 
     def test_requests(self) -> Deferred[None]:
-        """Requests for other hosts go back to ood, and addresses are true."""
+        """Requests for other hosts go back to ood, and client addresses are correct."""
         return Deferred.fromCoroutine(self._passes("requests"))
 
     def test_drain(self) -> Deferred[None]:
-        """A draining worker cuts no connection."""
+        """A draining worker drops no connections."""
         return Deferred.fromCoroutine(self._passes("drain"))
 
     def test_idle(self) -> Deferred[None]:
-        """A process tells visitors from health checks, and a site from an app that has work."""
+        """A process tells visitors from health checks, and reports its background work."""
         return Deferred.fromCoroutine(self._passes("idle"))
 
     def test_rebalance(self) -> Deferred[None]:
-        """A process gives back what brings a part of its load, and loses no request."""
+        """A process returns connections for a share of its load without losing requests."""
         return Deferred.fromCoroutine(self._passes("rebalance"))
 
     def test_life(self) -> Deferred[None]:
-        """Readiness, numbers, and the end of a process."""
+        """Readiness, statistics, and process exit."""
         return Deferred.fromCoroutine(self._passes("life"))
 
     def test_traffic(self) -> Deferred[None]:
-        """Requests are counted, and told one by one where there is an access log."""
+        """Requests are counted, and reported individually if there is an access log."""
         return Deferred.fromCoroutine(self._passes("traffic"))
 
     def test_flight(self) -> Deferred[None]:
-        """What a process was doing is known after its death."""
+        """A process's in-flight requests can be read after its death."""
         return Deferred.fromCoroutine(self._passes("flight"))
 
     def test_uploads(self) -> Deferred[None]:
-        """Request bodies take any time as long as they move."""
+        """A request body may take any time as long as it makes progress."""
         return Deferred.fromCoroutine(self._passes("uploads"))
 
     def test_stress(self) -> Deferred[None]:
-        """Clients of every kind outlive several workers without a failure or a close."""
+        """All kinds of clients survive several worker replacements without an error or close."""
         return Deferred.fromCoroutine(self._passes("stress"))

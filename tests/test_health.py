@@ -1,4 +1,4 @@
-"""What is asked over HTTP, and what counts as an answer."""
+"""HTTP health check requests and responses."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ood.health import health_request, is_check, read_status
 
 class HttpTests(SynchronousTestCase):
     def test_request(self) -> None:
-        """It is whole, and ends the connection."""
+        """The request is complete and asks to close the connection."""
         asked = health_request("/up", "example.com")
         self.assertTrue(asked.startswith(b"GET /up HTTP/1.1\r\nHost: example.com\r\n"))
         self.assertTrue(asked.endswith(b"Connection: close\r\n\r\n"))
@@ -17,7 +17,7 @@ class HttpTests(SynchronousTestCase):
         self.assertTrue(piped.endswith(b"\r\nX-Ood-Peer: 127.0.0.1 1 80\r\n\r\n"))
 
     def test_status(self) -> None:
-        """A status is known when its line is complete; what is no HTTP has none."""
+        """The status is known once its line is complete; a non-HTTP response gives 0."""
         self.assertIsNone(read_status(b"HTTP/1.1 20"))
         self.assertEqual(read_status(b"HTTP/1.1 204 No Content\r\n"), 204)
         self.assertEqual(read_status(b"HTTP/1.0 503\r\n"), 503)
@@ -25,13 +25,13 @@ class HttpTests(SynchronousTestCase):
             self.assertEqual(read_status(wrong), 0, wrong)
 
     def test_interim(self) -> None:
-        """What comes before the answer is not the answer."""
+        """Interim (1xx) responses are skipped."""
         hints = b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n"
         for more, status in ((b"", None), (b"\r\n", None), (b"\r\nHTTP/1.1 200 OK\r\n", 200)):
             self.assertEqual(read_status(hints + more), status)
 
     def test_checks(self) -> None:
-        """Monitoring programs are told from visitors by their name, or by the path for them."""
+        """Monitors are distinguished from visitors by User-Agent or by the health path."""
         for agent, found in (
             (b"Mozilla/5.0+(compatible; UptimeRobot/2.0)", True),
             (b"ood", True),

@@ -1,4 +1,4 @@
-"""Commands that ood suggests can be pasted into a shell, whatever a repository calls its parts."""
+"""Suggested commands are safe to paste into a shell, whatever names a repository uses."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ SOURCES = Path(ood.__file__).parent
 NAMES = "|".join(name for section in SECTIONS.values() for name in section)
 COMMAND = re.compile(rf"\b(?:ood (?:-|(?:{NAMES})\b)|sudo |ch(?:own|mod) |rm -|ssh |npm run )")
 END = re.compile(r"[;)]|: |, |\. ")
-"""What ends a command in a sentence."""
+"""Punctuation that ends a command within a sentence."""
 TYPED = frozenset({"command", "typed"})
-"""Variables of these names hold what is quoted already."""
+"""Variables with these names hold text that is already quoted."""
 CONFIGURATION = {SOURCES / "cli/systemd.py", SOURCES / "cluster/address/configuration.py"}
-"""Modules that write other programs' files, which have rules of their own."""
+"""Modules that write other programs' config files, which have their own quoting rules."""
 
 
 def unquoted(text: ast.JoinedStr) -> Iterator[ast.expr]:
@@ -57,6 +57,6 @@ class HintTests(SynchronousTestCase):
         self.assertEqual(found, [])
 
     def test_choices(self) -> None:
-        """A directory of a repository can have any name."""
+        """A repository's directory name is quoted in the hint."""
         error = QuestionError("which one?", "directory", (Choice("apps/$(id)", ""),))
         self.assertEqual(error.hint, "answer with --directory 'apps/$(id)'")

@@ -1,4 +1,4 @@
-"""ood's home: who may look at it, and one service to a home."""
+"""ood's home directory: its permissions, and one service per home."""
 
 import json
 import os
@@ -21,7 +21,7 @@ STRANGER = 54321
 
 
 class Opening(SynchronousTestCase):
-    """What :meth:`Home.open` makes and what it refuses."""
+    """Tests of :meth:`Home.open`."""
 
     def setUp(self):
         self.path = Path(self.mktemp()).absolute()
@@ -32,7 +32,7 @@ class Opening(SynchronousTestCase):
         return stat.S_IMODE(path.stat().st_mode)
 
     def test_modes(self):
-        """Logs are for ood's user; others pass through to the sockets only for root."""
+        """Logs are private; other users can reach the sockets only if ood runs as root."""
         previous = os.umask(0)
         self.addCleanup(os.umask, previous)
         self.home.open()
@@ -43,7 +43,7 @@ class Opening(SynchronousTestCase):
         )
 
     def test_one_service(self):
-        """A second service on the same home is told who has it."""
+        """A second service on the same home fails with the first one's pid."""
         self.home.open()
         self.home.announce(2016)
         second = Home(self.path)
@@ -65,11 +65,11 @@ class Opening(SynchronousTestCase):
         self.assertFalse(file.exists())
 
     def test_announcement_on_a_full_disk(self):
-        """It is found by a link, which takes no room, until there is some."""
+        """On a full disk the port is announced by a symlink, which needs no space."""
         self.home.open()
         self.home.announce(2017)
         full = self.home.run / ".api.json.new"
-        full.mkdir()  # stands for a disk that takes nothing
+        full.mkdir()  # simulates a full disk
         self.assertFalse(self.home.announce(2018))
         self.assertEqual(api_port(self.path), 2018)
         full.rmdir()
@@ -77,7 +77,7 @@ class Opening(SynchronousTestCase):
         self.assertEqual(json.loads((self.home.run / "api.json").read_text())["port"], 2018)
 
     def test_announcement_that_cannot_be_made(self):
-        """Without even a link ood goes on: it says so, and nobody is led astray."""
+        """If even the symlink fails, ood logs that and removes the stale announcement."""
         self.home.open()
         self.home.announce(2017)
         (self.home.run / ".api.json.new").mkdir()
@@ -90,7 +90,7 @@ class Opening(SynchronousTestCase):
         self.assertIn("api.json", formatEvent(said[-1]))
 
     def test_no_place_for_it(self):
-        """A home that can't be made is one clear error that names it."""
+        """A home that can't be created gives an error that names it."""
         file = Path(self.mktemp())
         file.write_text("")
         error = self.assertRaises(StartupError, Home(file / "home").open)
@@ -98,7 +98,7 @@ class Opening(SynchronousTestCase):
         self.assertIn("--home", error.hint)
 
     def test_certificates_that_can_not_be_read(self):
-        """A directory of ood's own is made its own again, and one of others is named."""
+        """ood fixes the mode of its own certs directory, and reports a file in its place."""
         certificates = self.path / "certs"
         certificates.mkdir(parents=True)
         certificates.chmod(0)
@@ -111,10 +111,10 @@ class Opening(SynchronousTestCase):
         self.assertIn(str(certificates), error.message)
 
     def test_directory_of_another_user(self):
-        """After a start by root it is said who can mend what: not by another home."""
+        """If root left files in the home, the hint is to chown them, not to use a new home."""
         if os.geteuid() != 0:
             raise SkipTest("only root can give directories to others and be one of them")
-        path = Path(tempfile.mkdtemp(prefix="ood-home-", dir="/tmp"))  # everybody gets there
+        path = Path(tempfile.mkdtemp(prefix="ood-home-", dir="/tmp"))  # reachable by all users
         self.addCleanup(shutil.rmtree, path)
         (path / "certs").mkdir(mode=0o700)
         os.chown(path, STRANGER, STRANGER)
@@ -127,9 +127,9 @@ class Opening(SynchronousTestCase):
         self.assertIn(f"chown -R --reference={path} {path}", error.hint)
 
     def test_hidden_home(self):
-        """Apps are never in a hidden directory: Express finds no files there."""
-        (self.path / ".ood" / "apps" / "shop").mkdir(parents=True)  # as an earlier ood left it
-        (self.path / "ood-apps" / "shop").mkdir(parents=True)  # somebody's own
+        """Apps are kept out of hidden directories, where Express won't serve files."""
+        (self.path / ".ood" / "apps" / "shop").mkdir(parents=True)  # left by an earlier ood
+        (self.path / "ood-apps" / "shop").mkdir(parents=True)  # the user's own
         home = Home(self.path / ".ood")
         for _ in range(2):
             home.open()
@@ -139,7 +139,7 @@ class Opening(SynchronousTestCase):
         self.assertEqual(os.listdir(self.path / "ood-apps-2"), ["shop"])
 
     def test_hidden_home_after_a_crash(self):
-        """A start that was killed between two steps is gone on with."""
+        """An interrupted move of the apps directory is completed at the next start."""
         home = Home(self.path / ".ood")
         crash = self.patch(Path, "rename", lambda *_: os.stat("/nowhere"))
         home.open()
@@ -151,7 +151,7 @@ class Opening(SynchronousTestCase):
         self.assertEqual(home.apps, self.path / "ood-apps")
 
     def test_default(self):
-        """OOD_HOME names it; else it depends on who runs ood."""
+        """The home is OOD_HOME, or else depends on the user who runs ood."""
         self.patch(os, "environ", {**os.environ, "OOD_HOME": "/srv/ood"})
         self.assertEqual(default_home(), Path("/srv/ood"))
         self.patch(os, "environ", {"HOME": "/home/test"})

@@ -40,7 +40,7 @@ SERVICE_ONLY = (
     "sqlite3",
     "twisted.web",
 )
-"""Packages to import after the helper is forked: pages from before exist twice once written to."""
+"""Packages imported after the helper forks, since earlier pages are copied on write."""
 SERVICE = """
 import sys
 from ood.service import Options, makeService

@@ -1,4 +1,4 @@
-"""The examples for Prometheus and Grafana use metrics that there are; the page names them all."""
+"""The Prometheus and Grafana examples use real metrics, and all metrics are documented."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OF_HISTOGRAMS = ("_bucket", "_sum", "_count")
 
 
 def documented() -> set[str]:
-    """Return the names in docs/metrics.md; ``..._x`` stands beside the name it belongs to."""
+    """Return the metric names in docs/metrics.md, expanding the ``..._x`` shorthand."""
     text = (ROOT / "docs" / "metrics.md").read_text()
     names = set(NAME.findall(text))
     for family in ("service", "server"):
@@ -27,14 +27,14 @@ def documented() -> set[str]:
 
 
 def used(text: str) -> set[str]:
-    """Return the names that expressions use, without what histograms add to them."""
+    """Return the metric names in ``text``, without histogram suffixes."""
     found = NAME.findall(text)
     ends = "|".join(OF_HISTOGRAMS)
     return {re.sub(f"({ends})$", "", name) if "duration" in name else name for name in found}
 
 
 def exported() -> set[str]:
-    """Return the names in ood's own sources, as far as they are written whole there."""
+    """Return the metric names that appear as whole string literals in ood's source."""
     names: set[str] = set()
     for path in (ROOT / "ood").rglob("*.py"):
         names |= set(re.findall(r'"(ood_[a-z0-9_]+[a-z0-9])"', path.read_text()))
@@ -42,8 +42,6 @@ def exported() -> set[str]:
 
 
 class ExampleTests(SynchronousTestCase):
-    """Every name is one that ood has."""
-
     def test_alerts(self) -> None:
         """Alert rules use documented metrics."""
         text = (EXAMPLES / "alerts.yml").read_text()
@@ -54,7 +52,7 @@ class ExampleTests(SynchronousTestCase):
         self.assertLessEqual(names, documented())
 
     def test_dashboard(self) -> None:
-        """So does every panel of the dashboard; none overlaps another."""
+        """Dashboard panels use documented metrics and don't overlap."""
         dashboard = json.loads((EXAMPLES / "grafana-dashboard.json").read_text())
         places = set()
         for panel in dashboard["panels"]:
@@ -68,12 +66,12 @@ class ExampleTests(SynchronousTestCase):
             places |= cells
 
     def test_page_is_complete(self) -> None:
-        """What ood exports is on the page, and totals are called what Prometheus calls them."""
+        """Every exported metric is documented, counters under their ``_total`` name."""
         for name in exported():
             self.assertTrue({name, f"{name}_total"} & documented(), name)
 
     def test_promtool(self) -> None:
-        """Prometheus' own tool has nothing to say against the rules."""
+        """promtool accepts the alert rules."""
         promtool = shutil.which("promtool")
         if promtool is None:
             raise SkipTest("promtool is not installed (prometheus)")

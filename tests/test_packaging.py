@@ -1,4 +1,4 @@
-"""What pip makes of a checkout."""
+"""Building the package from a checkout."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ROOT = Path(__file__).parent.parent
 DIRECTORIES = ("ood", "twisted")
 FILES = ("LICENSE", "README.md", "pyproject.toml", "setup.cfg", "setup.py")
 BUILD_SECONDS_MAX = 300
-"""Only what hangs takes so long."""
+"""Only a hung build takes this long."""
 
 
 class BuildTests(SynchronousTestCase):
@@ -40,11 +40,11 @@ class BuildTests(SynchronousTestCase):
             shutil.copy(ROOT / name, self.checkout)
 
     def files(self) -> set[Path]:
-        """Return what lies in the checkout, but for Python's caches."""
+        """Return the checkout's paths, except Python's caches."""
         return {path for path in self.checkout.rglob("*") if "__pycache__" not in path.parts}
 
     def test_nothing_stays_in_the_checkout(self) -> None:
-        """The next build finds nothing that an update has removed, nor files of another user."""
+        """A build leaves no files behind, which could be stale or another user's next time."""
         before = self.files()
         done = self.run_python("setup.py", "-q", "egg_info", "build")
         self.assertEqual(done.returncode, 0, done.stderr)
@@ -62,7 +62,7 @@ class BuildTests(SynchronousTestCase):
         )
 
     def test_a_module_that_is_gone(self) -> None:
-        """Whoever moves a module learns that it is to be compiled."""
+        """The build fails if a module listed for compilation no longer exists."""
         if find_spec("mypyc") is None:
             raise SkipTest("mypy is not installed")
         setup = self.checkout / "setup.cfg"
@@ -73,7 +73,7 @@ class BuildTests(SynchronousTestCase):
         self.assertIn("setup.cfg: [mypyc] modules: there is no ood/gone.py\n", done.stderr)
 
     def test_without_a_compiler(self) -> None:
-        """A line says so, and ood is what it is without compiling."""
+        """Without a C compiler, the build says so and produces plain Python."""
         before = self.files()
         done = self.run_python("setup.py", "-q", "build", OOD_COMPILE="1", CC="no-such-compiler")
         self.assertEqual(done.returncode, 0, done.stderr)
@@ -83,7 +83,7 @@ class BuildTests(SynchronousTestCase):
 
 
 def compiled_modules() -> set[str]:
-    """Return the names of the modules that setup.cfg has compiled."""
+    """Return the names of the modules that setup.cfg lists for compilation."""
     config = ConfigParser()
     config.read(ROOT / "setup.cfg")
     files = config["mypyc"]["modules"].split()
@@ -91,7 +91,7 @@ def compiled_modules() -> set[str]:
 
 
 def decoded_classes(found: object) -> Iterator[type]:
-    """Yield the classes of which a message consists, as msgspec describes it."""
+    """Yield the classes in a message, given its msgspec type info."""
     if isinstance(found, msgspec.inspect.StructType | msgspec.inspect.DataclassType):
         yield found.cls
     if isinstance(found, tuple):
@@ -113,7 +113,7 @@ def native_classes(module: str) -> Iterator[type]:
 
 class NativeClassTests(SynchronousTestCase):
     def test_subclasses(self) -> None:
-        """A class says so if others that are not compiled inherit from it; else they can't."""
+        """A compiled class with interpreted subclasses must explicitly allow them."""
         compiled = compiled_modules()
         for module in pkgutil.walk_packages(ood.__path__, "ood."):
             import_module(module.name)
@@ -127,7 +127,7 @@ class NativeClassTests(SynchronousTestCase):
                     self.assertIn(said, source.read_text(), f"{heir} inherits from it")
 
     def test_messages(self) -> None:
-        """What edges and the service tell each other has types, which mypyc leaves out."""
+        """Edge messages use no compiled classes, since mypyc drops their type annotations."""
         compiled = compiled_modules()
         for message in vars(messages).values():
             if isinstance(message, type) and issubclass(message, msgspec.Struct):

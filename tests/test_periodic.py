@@ -1,4 +1,4 @@
-"""Work that is done again and again."""
+"""Periodic calls."""
 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,7 +13,7 @@ class PeriodicTests(SynchronousTestCase):
         self.work = Periodic(self.clock, 10, lambda: self.calls.append(self.clock.seconds()))
 
     def test_intervals(self):
-        """Calls come at each interval, from one that was asked for at once on."""
+        """Calls come at each interval, and ``now()`` calls at once and restarts the interval."""
         self.work.start()
         self.clock.pump([5] * 5)
         self.assertEqual(self.calls, [10, 20])
@@ -22,7 +22,7 @@ class PeriodicTests(SynchronousTestCase):
         self.assertEqual(self.calls, [10, 20, 25, 35, 45])
 
     def test_stop(self):
-        """Nothing is left, also if the work itself ends it."""
+        """Stopping leaves no timer, even from within the call itself."""
         self.work.start()
         self.work.stop()
         self.assertEqual(self.clock.getDelayedCalls(), [])
@@ -36,7 +36,7 @@ class PeriodicTests(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_failure(self):
-        """A call that fails is not the last one."""
+        """Calls continue after one raises."""
         failing = Periodic(self.clock, 10, lambda: self.calls.append(1 / len(self.calls)))
         failing.start()
         self.assertRaises(ZeroDivisionError, self.clock.advance, 10)

@@ -1,4 +1,4 @@
-"""Programs that are run to their end: by whom, where, and with which environment."""
+"""Running programs to completion: their user, directory and environment."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ood.common.userfiles import Identity, user_of
 
 class ProgramTests(SynchronousTestCase):
     def test_environment(self) -> None:
-        """It has the system's environment and directory, not those of who runs it."""
+        """A program gets a clean environment and directory, not the caller's."""
         self.patch(os, "environ", {**os.environ, "LD_PRELOAD": "/nowhere.so"})
         done = run_program(["sh", "-c", "cat; env | sort; pwd"], text="given\n", timeout=20)
         self.assertEqual(done.stdout.splitlines()[0], "given")
@@ -25,7 +25,7 @@ class ProgramTests(SynchronousTestCase):
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
     def test_owner(self) -> None:
-        """What others can change runs as they, in a directory that they may enter."""
+        """A file that another user can change runs as that user, in a cwd they can enter."""
         top = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, top)
         script = top / "script"

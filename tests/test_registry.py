@@ -1,4 +1,4 @@
-"""Plugins: found by interface and name; whatever is wrong with one is an error with its name."""
+"""Plugin lookup by interface and name; any problem is an error that names the plugin."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ood.common.registry import PluginError, plugin, plugins
 
 
 class IGreeting(Interface):
-    """What the plugins of this test are for."""
+    """The interface of this module's test plugins."""
 
 
 GOOD = """
@@ -48,20 +48,20 @@ class RegistryTests(SynchronousTestCase):
         return importlib.import_module(name)
 
     def test_found(self) -> None:
-        """By name, from all modules; the same object under two names is one plugin."""
+        """Plugins are found by name in all modules; an aliased object counts once."""
         package = self.package(one=GOOD.format(name="hello"), two=GOOD.format(name="bye"))
         self.assertEqual(set(plugins(IGreeting, package)), {"hello", "bye"})
         self.assertEqual(plugin(IGreeting, "bye", package).name, "bye")
 
     def test_missing(self) -> None:
-        """The error names those that are there."""
+        """The error for an unknown name lists the available plugins."""
         package = self.package(one=GOOD.format(name="hello"))
         error = self.assertRaises(PluginError, plugin, IGreeting, "ciao", package)
         self.assertIn("ciao", error.message)
         self.assertIn("hello", error.hint)
 
     def test_doubled(self) -> None:
-        """Two of one name are refused: nobody could tell which one runs."""
+        """Two plugins with the same name are refused as ambiguous."""
         package = self.package(one=GOOD.format(name="hello"), two=GOOD.format(name="hello"))
         error = self.assertRaises(PluginError, plugins, IGreeting, package)
         self.assertIn("two plugins hello", error.message)

@@ -1,4 +1,4 @@
-"""Directories that are removed until something interrupts it."""
+"""Interruptible removal of directory trees."""
 
 from pathlib import Path
 from threading import Event
@@ -10,7 +10,7 @@ from ood.common.userfiles import remove_tree
 
 class RemovalTests(SynchronousTestCase):
     def test_links(self) -> None:
-        """What links lead to stays."""
+        """Symlinks are removed without touching their targets."""
         top = Path(self.mktemp())
         (top / "tree/inner").mkdir(parents=True)
         (top / "kept").mkdir()

@@ -1,4 +1,4 @@
-"""Asking for another version of ood, without one: what happens if it can't take over."""
+"""Handing over to a new version of ood, with fakes, including when the handover fails."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class RenewalTests(SynchronousTestCase):
         )
 
     def test_twice(self) -> None:
-        """Whoever else asks for it meanwhile gets the same answer, and it happens once."""
+        """Concurrent requests all succeed and cause a single handover."""
         become = Mock()
         self.patch(renewal, "exec_next", become)
         for _ in range(2):
@@ -49,7 +49,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertEqual(self.signals, [])
 
     def test_half_way(self) -> None:
-        """Whatever fails when parts have stopped: ood ends, so that it is started again."""
+        """After a failure with parts already stopped, ood exits so that it gets restarted."""
         for failing in (self.edges.listening, self.edges.retire):
             failing.side_effect = RuntimeError("broken")
             self.successResultOf(self.make().renew())

@@ -1,4 +1,4 @@
-"""What failed for something that passes is tried until it succeeds."""
+"""Retrying transient failures until they succeed."""
 
 from __future__ import annotations
 
@@ -10,15 +10,13 @@ from ood.common.background import RETRY_SECONDS, Retries
 
 
 class RetriesTests(SynchronousTestCase):
-    """A service with a Clock."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.retries = Retries(self.clock)
         self.retries.startService()
 
     def test_until_it_succeeds(self) -> None:
-        """Each is tried as often as it takes, and no more."""
+        """Each task is retried until it succeeds, and no further."""
         quick, slow = [False, True], [False, False, True]
         self.retries.add("quick", lambda: succeed(quick.pop(0)))
         self.retries.add("slow", lambda: succeed(slow.pop(0)))
@@ -27,7 +25,7 @@ class RetriesTests(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_stopped(self) -> None:
-        """The end of the service gives it up."""
+        """Stopping the service cancels pending retries."""
         self.retries.add("never", lambda: succeed(False))
         self.clock.advance(RETRY_SECONDS)
         self.successResultOf(self.retries.stopService())

@@ -1,4 +1,4 @@
-"""What every service of ood promises: after ``stopService`` nothing of it is left."""
+"""Every service leaves nothing behind after ``stopService``."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from tests.support.proxy import ProxyAlone
 
 
 class EveryService(TestCase):
-    """One promise, each service.  Trial itself finds delayed calls that are left."""
+    """The same check for each service. Trial itself detects leftover delayed calls."""
 
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
@@ -48,11 +48,11 @@ class EveryService(TestCase):
         self.clock = MonotonicClock(reactor)
 
     def watched(self) -> set[Any]:
-        """Return what the reactor watches."""
+        """Return the reactor's readers and writers."""
         return {*reactor.getReaders(), *reactor.getWriters()}
 
     async def keeps_its_promise(self, make: Callable[[], Any]) -> None:
-        await deferLater(reactor, 0, lambda: None)  # the reactor's own descriptors are there
+        await deferLater(reactor, 0, lambda: None)  # let the reactor add its own descriptors
         before = self.watched()
         service = make()
         verifyObject(IService, service)
@@ -65,11 +65,9 @@ class EveryService(TestCase):
         return Deferred.fromCoroutine(self.keeps_its_promise(make))
 
     def test_logs(self) -> Deferred[None]:
-        """The apps' logs."""
         return self.check(lambda: Logs(self.directory, self.clock, execute))
 
     def test_process_monitor(self) -> Deferred[None]:
-        """The process monitor."""
 
         def make() -> ProcessMonitor:
             logs = Logs(self.directory / "logs", self.clock, execute)
@@ -87,7 +85,7 @@ class EveryService(TestCase):
         return self.check(make)
 
     def test_remotes(self) -> Deferred[None]:
-        """Apps whose servers are elsewhere, with a check and a look-up under way."""
+        """External upstreams, with a health check and a DNS lookup in progress."""
 
         def make() -> ExternalApps:
             remotes = ExternalApps(reactor, self.clock, lambda _: None, b"secret")
@@ -101,7 +99,6 @@ class EveryService(TestCase):
         return self.check(make)
 
     def test_api(self) -> Deferred[None]:
-        """The API."""
 
         def make() -> ApiService:
             site = ApiSite(
@@ -113,7 +110,7 @@ class EveryService(TestCase):
         return self.check(make)
 
     def test_notifier(self) -> Deferred[None]:
-        """Notifications, with a program that is being run."""
+        """The notifier, while it is running a command."""
 
         def make() -> Notifier:
             events = EventBus()
@@ -150,7 +147,7 @@ class EveryService(TestCase):
         return self.check(make)
 
     def test_certificates(self) -> Deferred[None]:
-        """The certificates, in the middle of asking a CA that does not answer."""
+        """The certificate manager, while it is contacting a CA that doesn't answer."""
         (port,) = free_ports(1)
         url = f"https://127.0.0.1:{port}/dir"
         settings = Settings(https_port=8443, acme_agree_tos=True, acme_directory=url)
@@ -166,7 +163,7 @@ class EveryService(TestCase):
         return self.check(make)
 
     def test_everything(self) -> Deferred[None]:
-        """The whole of ood; its home is free again for the next one."""
+        """The whole service, twice, to show that it releases its home."""
 
         def make() -> IService:
             http, api = free_ports(2)

@@ -1,4 +1,4 @@
-"""With which document a service starts."""
+"""Which document a service starts with."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ood.store.file import WorkingDocument
 
 
 class StartupTests(SynchronousTestCase):
-    """A home whose document is not always right, on a machine where port 90 is taken."""
+    """A home with a possibly invalid document, on a machine where port 90 is taken."""
 
     def setUp(self) -> None:
         self.home = Path(self.mktemp())
@@ -35,7 +35,7 @@ class StartupTests(SynchronousTestCase):
         return started.listening
 
     def test_falls_back(self) -> None:
-        """Whatever keeps a document from working, the last one that worked takes its place."""
+        """If the document doesn't work for any reason, the last working one is used."""
         worked = Settings(http_port=81)
         WorkingDocument(self.home).keep(Document(settings=Settings(http_port=90)), worked)
         for text in (
@@ -48,7 +48,7 @@ class StartupTests(SynchronousTestCase):
         self.assertEqual(self.start('{"settings": {"httpPort": 83}}'), 83)
 
     def test_nothing_to_fall_back_on(self) -> None:
-        """The first fault is the one to tell."""
+        """If the fallback fails too, the original error is reported."""
         self.assertRaises(OodError, self.start, "{")
         taken = Settings(http_port=90)
         WorkingDocument(self.home).keep(Document(settings=taken), taken)
@@ -56,7 +56,7 @@ class StartupTests(SynchronousTestCase):
         self.assertIn("{ begins here", error.message)
 
     def test_options(self) -> None:
-        """Ports that options take the place of do no harm."""
+        """A port conflict is harmless if an option overrides the port."""
         http, _ = Settings().ports(root=os.geteuid() == 0)
         text = f'{{"settings": {{"httpsPort": {http}}}}}'
         self.assertRaises(OodError, self.start, text)

@@ -1,4 +1,4 @@
-"""File work where others than root can change names."""
+"""File access in directories that users other than root can modify."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common import userfiles
 
 ANN, BOB = 64_101, 64_102
-"""Users that no machine has: numbers are all that the kernel needs."""
+"""Uids without accounts; the kernel needs only the numbers."""
 
 READS = """
 import os, sys
@@ -35,7 +35,7 @@ as_root = skipUnless(os.geteuid() == 0, "only root becomes somebody else")
 
 
 class Trees(SynchronousTestCase):
-    """A directory of root's that everybody may pass."""
+    """Provides a root-owned directory that everyone can traverse."""
 
     def setUp(self) -> None:
         self.top = Path(tempfile.mkdtemp())
@@ -78,7 +78,7 @@ class OrdinaryTests(Trees):
             self.assertEqual(sorted(os.listdir(handle)), ["current", "new", "page"])
 
     def test_errors_name_the_path(self) -> None:
-        """What is missing or in a circle is told by the path that was asked for."""
+        """Errors for missing files and symlink loops name the requested path."""
         (self.top / "circle").symlink_to("circle")
         for name, number in (
             ("missing", errno.ENOENT),
@@ -90,7 +90,7 @@ class OrdinaryTests(Trees):
             self.assertEqual((error.errno, error.filename), (number, str(path)))
 
     def test_special_files(self) -> None:
-        """Nothing waits for a pipe, and no device or directory is taken for a file."""
+        """FIFOs, devices and directories are refused, without blocking."""
         os.mkfifo(self.top / "pipe")
         self.assertRaises(IsADirectoryError, userfiles.open_file, self.top)
         for path in (self.top / "pipe", Path("/dev/zero")):
@@ -110,7 +110,7 @@ class RightsTests(Trees):
         self.assertEqual((os.geteuid(), self.secret.read_text()), (0, "secret"))
 
     def test_links_lead_where_their_owner_could_go(self) -> None:
-        """Neither a link of the user's, nor one on the way, nor a hard link opens root's files."""
+        """A user can't reach root's files by a symlink anywhere in the path or a hard link."""
         (self.home / "file").symlink_to(self.secret)
         (self.home / "directory").symlink_to(self.top)
         os.link(self.secret, self.home / "same")
@@ -119,7 +119,7 @@ class RightsTests(Trees):
             self.refused(self.top / path)
 
     def test_who_counts(self) -> None:
-        """The owner of the directory does, or of the one above it where that is root."""
+        """Access uses the directory owner's rights, or the parent's owner's if that is root."""
         self.directory("home/bob", BOB, 0o700)
         self.file("home/bob/page", BOB, 0o600)
         self.directory("home/root")
@@ -138,14 +138,14 @@ class RightsTests(Trees):
         self.refused(self.home / "link")
 
     def test_behind_a_closed_directory(self) -> None:
-        """A site below a directory of root's that its owner can't pass is found, as by root."""
+        """A site is reachable below a root-owned directory that its owner can't traverse."""
         self.directory("closed", 0, 0o700)
         self.directory("closed/site", ANN, 0o700)
         self.file("closed/site/page", ANN, 0o600)
         self.assertEqual(self.read(self.top / "closed/site/page"), "closed/site/page")
 
     def test_shared_directories(self) -> None:
-        """Where others may write, the owner of an entry counts; root keeps what is its own."""
+        """In a shared writable directory, each entry's owner counts, including root."""
         for name, mode in (("sticky", 0o1777), ("group", 0o2775)):
             shared = self.directory(name, 0, mode)
             self.file(f"{name}/own", 0, 0o600)
@@ -157,7 +157,7 @@ class RightsTests(Trees):
                 self.assertRaises(PermissionError, os.open, "own", os.O_RDONLY, dir_fd=handle)
 
     def test_new_files(self) -> None:
-        """What is made belongs to who could have made it, and never comes out elsewhere."""
+        """A new file belongs to the directory's owner and can't be redirected by a symlink."""
         (self.home / "out").symlink_to(self.top)
         flags = os.O_WRONLY | os.O_CREAT
         os.close(userfiles.open_file(self.home / "log", flags))
@@ -165,7 +165,7 @@ class RightsTests(Trees):
         self.assertRaises(PermissionError, userfiles.open_file, self.home / "out/log", flags)
 
     def test_swapped_meanwhile(self) -> None:
-        """A directory that becomes a link while it is used still is that directory."""
+        """An open directory stays the same even if it is swapped for a symlink."""
         (self.home / "site").mkdir()
         os.chown(self.home / "site", ANN, ANN)
         with userfiles.entry(self.home / "site/secret") as (above, name):
@@ -174,7 +174,7 @@ class RightsTests(Trees):
             self.assertRaises(FileNotFoundError, os.stat, name, dir_fd=above)
 
     def test_one_thread(self) -> None:
-        """Other threads keep their rights, this one has its own again, and groups change too."""
+        """``acting_as`` switches user and groups for one thread only, then restores them."""
         identity = userfiles.Identity(ANN, ANN, (BOB,))
         self.file("for-bob", 0, 0o640)
         os.chown(self.top / "for-bob", 0, BOB)
@@ -213,7 +213,7 @@ class RightsTests(Trees):
                 client.connect(f"/proc/self/fd/{above}/{name}")
 
     def test_keys(self) -> None:
-        """A key that root made in a user's directory is root's to use; no other file of root's."""
+        """A key that root created in a user's directory is readable; other root files aren't."""
         ssl = self.directory("home/ssl", 0, 0o700)
         self.file("home/ssl/key", 0, 0o600)
         self.file("home/own", ANN, 0o600)
@@ -231,7 +231,7 @@ class RightsTests(Trees):
 
     @skipUnless(shutil.which("setpriv"), "there is no setpriv")
     def test_without_rights(self) -> None:
-        """Where root may do no more than others, as on NFS, it reads with the owner's rights."""
+        """Without root's overrides, as on NFS, files are read with the owner's rights."""
         self.directory("home/site", ANN, 0o700)
         self.file("home/site/page", ANN, 0o600)
         path = self.home / "site/page"
@@ -240,7 +240,7 @@ class RightsTests(Trees):
 
     @skipUnless(shutil.which("setpriv"), "there is no setpriv")
     def test_without_other_users(self) -> None:
-        """In a container where root can't become anybody else, it reads as before."""
+        """In a container where root can't switch users, files are read as root."""
         path = self.file("home/page", ANN, 0o600)
         (self.home / "link").symlink_to(self.secret)
         rights = ("setpriv", "--bounding-set=-setuid", "--inh-caps=-all")
@@ -248,7 +248,7 @@ class RightsTests(Trees):
         self.assertEqual(self.told(*rights, self.home / "link"), "secret\n")
 
     def told(self, *command: str | Path) -> str:
-        """Return what a process prints of the file that its command ends with."""
+        """Run READS under a wrapper command on the last argument; return its output."""
         *rights, path = command
         done = subprocess.run(
             (*rights, sys.executable, "-c", READS, path), check=True, capture_output=True, text=True
