@@ -45,8 +45,6 @@ OOM_SCORE_ADJUSTMENT = "-900"
 PRELOADED = (
     "brotli",
     "encodings.idna",
-    "ood.proxy.http2.connection",
-    "ood.proxy.http2.fast",
     "ood.proxy.http2.upstream",
     "zstandard",
 )

@@ -12,7 +12,6 @@ from ood.interfaces import IBackends
 from ood.net.ktls import LocalKtlsSocket, as_ktls
 from ood.net.listen import RawSocket
 from ood.net.returned import visitor_of
-from ood.proxy import http2
 from ood.proxy.client import ClientConnection
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
@@ -22,6 +21,7 @@ from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
 from ood.proxy.core.heads import Preface, Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.fastpath import serve_fast
+from ood.proxy.http2.connection import serve_http2
 from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection, peek
 from ood.proxy.pending import Head, PendingConnection, ProxyProtocolConnection, classify_head
 
@@ -133,7 +133,7 @@ class Dispatcher:
         ):
             self.hand_off(context.apps.backends(app), incoming.sock)
         elif preface is Preface.HTTP2 and incoming.entry.scheme == b"http":
-            http2.serve(context, incoming)
+            serve_http2(context, incoming)
         elif preface is Preface.HTTP2:
             page = localreply.malformed(505, "HTTP/2 is not supported")
             self._client(incoming).refuse(page, peeked)

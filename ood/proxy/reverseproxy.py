@@ -19,6 +19,7 @@ from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.dispatch import Dispatcher
 from ood.proxy.handedback import HandedBackStream
+from ood.proxy.http2.connection import Http2Connection
 from ood.proxy.listener import EntryPoint, Listener, Peers, Receiver
 from ood.proxy.state import ClusterState
 from ood.proxy.tls.acceptor import TlsAcceptor
@@ -161,8 +162,6 @@ class ReverseProxy(Service):
 
         Each gets an answer to its next request, the last one on that connection.
         """
-        from ood.proxy.http2.connection import Http2Connection  # noqa: PLC0415 - loads ngh2
-
         self._close_ports()
         self.context.draining = True
         self.context.cached_sites.stop()  # the service no longer sends this edge invalidations

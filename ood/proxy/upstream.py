@@ -403,7 +403,7 @@ class UpstreamPool:
         if http2 is None:
             http2 = connections.grpc and not upstream.pipe
         if http2:
-            from ood.proxy.http2.upstream import Http2Upstream  # noqa: PLC0415 - loads ngh2
+            from ood.proxy.http2.upstream import Http2Upstream  # noqa: PLC0415 - a subclass
 
             kind, connections.http2 = Http2Upstream, True
             if upstream.handshake is not None:

@@ -17,6 +17,7 @@ from ood.proxy.core.h2frames import FrameReader
 from ood.proxy.core.heads import Request
 from ood.proxy.core.minrate import BODY_CREDIT, HEAD_CREDIT_BYTES, FrameFlood, ReadDeadline
 from ood.proxy.handle import handle
+from ood.proxy.http2.fast import FastSession
 from ood.proxy.http2.session import (
     RESET_BURST,
     RESETS_PER_SECOND,
@@ -404,3 +405,9 @@ class Http2Connection(ClientStream):
 def _key() -> bytes:
     """Return a Sec-WebSocket-Key, which HTTP/1.1 requires and HTTP/2 lacks."""
     return base64.b64encode(os.urandom(16))
+
+
+def serve_http2(context: ProxyContext, incoming: UnreadConnection) -> Http2Connection:
+    connection = Http2Connection(context, incoming, FastSession())
+    connection.start()
+    return connection

@@ -14,12 +14,13 @@ from twisted.logger import Logger
 from ood.common.clock import Throttle
 from ood.interfaces import Certificate
 from ood.model.document import Document
-from ood.proxy import counters, http2
+from ood.proxy import counters
 from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.clienthello import NO_APPLICATION_PROTOCOL, UNRECOGNIZED_NAME, ClientHello
 from ood.proxy.dispatch import Dispatcher
+from ood.proxy.http2.connection import serve_http2
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.pending import ProxyProtocolConnection
 from ood.proxy.tls.contexts import (
@@ -175,7 +176,7 @@ class TlsAcceptor(TlsServer):
         """Serve a connection from which ``data`` was read already."""
         incoming = msgspec.structs.replace(incoming, sock=as_raw(sock))
         if sock.protocol == HTTP2:
-            http2.serve(self.context, incoming).received(data)
+            serve_http2(self.context, incoming).received(data)
         else:
             ClientConnection(self.context, incoming).received(data)
 
