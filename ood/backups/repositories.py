@@ -142,7 +142,7 @@ class Repositories:
         :raises OodError: there are no backups, or the key is missing or wrong.
         """
         if not is_elsewhere(place) and not (Path(place) / "config").exists():
-            hint = f"is its disk mounted? To begin anew there: ood backup --to {quote(place)}"
+            hint = f"is its disk mounted? To start over there: ood backup --to {quote(place)}"
             raise NoRepositoryError(f"there are no backups in {place}", hint)
         file = recovery_key(self._home, place)
         if key and as_key(key) != self.key(place):

@@ -119,7 +119,7 @@ class Schedule:
         record = self._file.record
         times = {"good": record.good, "tried": record.tried, "checked": record.checked}
         known = {kind: stamp(time) for kind, time in times.items() if time is not None}
-        last = f"The last good one is of {known['good'][:10]}" if record.good else "There is none"
+        last = f"The last good one is from {known['good'][:10]}" if record.good else "There is none"
         self._events.publish("backup", f"{text}. {last}.", outcome="failed", **known)
 
     def report_recovery(self) -> None:

@@ -128,7 +128,7 @@ class Controller:
         errors: list[OodError] = []
         for one in (name, *parts) if site_first else (*parts, name):
             try:
-                states[one] = await self._carry_out(one, verb, partial(here, one))
+                states[one] = await self._execute(one, verb, partial(here, one))
             except OodError as error:
                 errors.append(error)
         if errors:
@@ -136,7 +136,7 @@ class Controller:
         return states[name]
 
     @deferred
-    async def _carry_out(
+    async def _execute(
         self,
         name: str,
         verb: str,
@@ -154,7 +154,7 @@ class Controller:
             return msgspec.structs.replace(status, advice=advice or status.advice)
 
         ask = RemoteRequest("POST", f"/apps/{name}/{verb}", body)
-        return await self.machines.carry_out(name, executed, ask, AppStatus)
+        return await self.machines.execute(name, executed, ask, AppStatus)
 
     def _with_missed(self, status: AppStatus) -> AppStatus:
         """Add the machines that a command didn't reach."""
@@ -175,14 +175,14 @@ class Controller:
                 await self.machines.settled(name)
             return advice
 
-        return self._carry_out(name, "scale", here, instances=instances)
+        return self._execute(name, "scale", here, instances=instances)
 
     def notify(self, name: str, signal: str) -> Deferred[AppStatus]:
         async def here() -> None:
             check_has_workers(name, self._app(name))
             await self.machines.notify(name, signal)
 
-        return self._carry_out(name, "signal", here, signal=signal)
+        return self._execute(name, "signal", here, signal=signal)
 
     def found_exclusive(self, name: str) -> None:
         """Record that an app's workers can't overlap, unless a user has set that explicitly."""
@@ -202,44 +202,44 @@ class Controller:
         return Deferred.fromCoroutine(self._configuration.add(name, values))
 
     def init_from(
-        self, name: str, order: Order, values: Mapping[str, Any], told: OnStep
+        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[AppStatus]:
-        async def work(told: OnStep) -> AppStatus:
+        async def work(report: OnStep) -> AppStatus:
             await self._initial.init(
-                name, order, values, DeploymentProgress(told, self._parts.clock)
+                name, order, values, DeploymentProgress(report, self._parts.clock)
             )
             return self._statuses.of(name)
 
-        return self._recorded(name, order, told, work)
+        return self._recorded(name, order, report, work)
 
-    def deploy(self, name: str, order: Order, told: OnStep) -> Deferred[AppStatus]:
+    def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
         async def here() -> AppStatus:
             return self._statuses.of(name)
 
-        async def work(told: OnStep) -> AppStatus:
-            await self._deployments.deploy(name, order, told)
+        async def work(report: OnStep) -> AppStatus:
+            await self._deployments.deploy(name, order, report)
             ask = RemoteRequest("GET", f"/apps/{name}")
-            return self._with_missed(await self.machines.carry_out(name, here, ask, AppStatus))
+            return self._with_missed(await self.machines.execute(name, here, ask, AppStatus))
 
-        return self._recorded(name, order, told, work)
+        return self._recorded(name, order, report, work)
 
     def _recorded(
         self,
         name: str,
         order: Order,
-        told: OnStep,
+        report: OnStep,
         work: Callable[[OnStep], Coroutine[Any, Any, AppStatus]],
     ) -> Deferred[AppStatus]:
         if self._parts.builds is None:
-            return Deferred.fromCoroutine(work(told))
-        return self._parts.builds.record(name, order, told, work)
+            return Deferred.fromCoroutine(work(report))
+        return self._parts.builds.record(name, order, report, work)
 
     def rollback(
         self, name: str, release: str | None, copy: str | None = None
     ) -> Deferred[AppStatus]:
         here = partial(self._deployments.rollback, name, release, copy)
         body = {"release": release} if copy is None else {"copy": copy}
-        return self._carry_out(name, "rollback", here, **body)
+        return self._execute(name, "rollback", here, **body)
 
     @deferred
     async def copies(self, name: str) -> list[KeptCopy]:
@@ -247,7 +247,7 @@ class Controller:
             return {"copies": self._copies.listed(name)}
 
         ask = RemoteRequest("GET", f"/apps/{name}/copies")
-        answer = await self.machines.carry_out(name, here, ask, dict[str, list[KeptCopy]])
+        answer = await self.machines.execute(name, here, ask, dict[str, list[KeptCopy]])
         return answer["copies"]
 
     def releases(self, name: str) -> list[Release]:
@@ -316,7 +316,7 @@ class Controller:
         if name is None or not NEEDS_FILES & set(changes):
             return await here()
         ask = RemoteRequest("PATCH", f"/apps/{name}", changes)
-        return await self.machines.carry_out(name, here, ask, dict[str, Any])
+        return await self.machines.execute(name, here, ask, dict[str, Any])
 
     def reload(self) -> Deferred[dict[str, Any]]:
         return Deferred.fromCoroutine(self._configuration.reload())

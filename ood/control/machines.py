@@ -37,7 +37,7 @@ class RemoteRequest:
 class Cluster(Protocol):
     """Performs the operations of :class:`Machines` on all reachable machines of a cluster."""
 
-    def deputy(self, name: str, app: App) -> str | None:
+    def executor(self, name: str, app: App) -> str | None:
         """Return the machine that has to execute a command; None if this one can.
 
         :raises UnavailableError: none of the machines that run the app responds.
@@ -53,8 +53,8 @@ class Cluster(Protocol):
     def runs_here(self, app: App) -> bool: ...
     def trouble(self, name: str) -> Sequence[str]: ...
     def missed(self, name: str) -> Sequence[str]: ...
-    async def ask(self, machine: str, verb: RemoteRequest) -> Any: ...
-    async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]: ...
+    async def ask(self, machine: str, request: RemoteRequest) -> Any: ...
+    async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]: ...
     async def settled(self, name: str, *, again: bool, now: bool) -> None: ...
     async def notify(self, name: str, signal: str) -> None: ...
     async def clear_cache(self, name: str, path: str) -> None: ...
@@ -136,14 +136,14 @@ class Machines:
         if self.cluster is not None:
             await self.cluster.clear_cache(name, path)
 
-    async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
+    async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]:
         """Provision other machines for ``app``.
 
         :param app: the app as it will appear in the new document.
         :return: paths that it has written there, which its releases have to share.
         :raises OodError: it failed on one of them.
         """
-        return () if self.cluster is None else await self.cluster.prepare(name, app, told)
+        return () if self.cluster is None else await self.cluster.prepare(name, app, warn)
 
     async def agree(self, name: str) -> None:
         """Wait until other machines have the document that describes what they run."""
@@ -237,25 +237,29 @@ class Machines:
 
     # -- on a machine that has the app
 
-    async def carry_out(
-        self, name: str, here: Callable[[], Awaitable[T]], verb: RemoteRequest, understood: type[T]
+    async def execute(
+        self,
+        name: str,
+        here: Callable[[], Awaitable[T]],
+        request: RemoteRequest,
+        response_type: type[T],
     ) -> T:
         """Execute a command on a machine that has the app's files.
 
         :param here: executes the command locally.
-        :param verb: the equivalent request to another machine.
-        :param understood: the type of that machine's response.
+        :param request: the equivalent request to another machine.
+        :param response_type: the type of that machine's response.
         """
         if self.cluster is not None:
-            machine = self.cluster.deputy(name, self._store.document.app(name))
+            machine = self.cluster.executor(name, self._store.document.app(name))
             if machine is not None:
-                return msgspec.convert(await self.cluster.ask(machine, verb), understood)
+                return msgspec.convert(await self.cluster.ask(machine, request), response_type)
         return await here()
 
-    async def ask(self, machine: str, verb: RemoteRequest) -> Any:
+    async def ask(self, machine: str, request: RemoteRequest) -> Any:
         """Have another machine of the cluster execute a command."""
         assert self.cluster is not None, "there is no other machine"
-        return await self.cluster.ask(machine, verb)
+        return await self.cluster.ask(machine, request)
 
     def check_source(self, name: str, app: App, source: str | None) -> None:
         """Check that this machine has the source of a new release.
@@ -311,7 +315,7 @@ class Apps:
         self._here = here
         self.converge(self._document)
 
-    def look_again(self) -> None:
+    def reconverge(self) -> None:
         """Check again which apps this machine can run."""
         self.converge(self._document)
 

@@ -28,8 +28,8 @@ class NodejsVersions:
         for name in names:
             ask = RemoteRequest("POST", "/node/update", {"app": name})
             here = partial(self._update_one, name)
-            told = await self._machines.carry_out(name, here, ask, dict[str, list[NodeUpdate]])
-            done += told["updates"]
+            answer = await self._machines.execute(name, here, ask, dict[str, list[NodeUpdate]])
+            done += answer["updates"]
         await self.prune()
         return done
 

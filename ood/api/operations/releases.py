@@ -28,7 +28,7 @@ FOLLOWERS_MAX = 64
 
 
 Begin = Callable[[OnStep], "Deferred[AppStatus]"]
-"""``begin(told)`` starts a deployment."""
+"""``begin(report)`` starts a deployment."""
 
 
 DETACHED_QUERY = (

@@ -95,7 +95,7 @@ class ClusterApps(BackgroundService):
     def _is_away(self, machine: str) -> bool:
         return machine not in {self._members.me, *self._members.answering}
 
-    def deputy(self, name: str, app: App) -> str | None:
+    def executor(self, name: str, app: App) -> str | None:
         here = self.runs_here(app)
         if here and not self._local.lacks(name):
             return None
@@ -107,8 +107,8 @@ class ClusterApps(BackgroundService):
         reason = f"{name} runs on {names}, which can't be reached now"
         raise UnavailableError(reason, f"to run it on this one: {command}")
 
-    async def ask(self, machine: str, verb: RemoteRequest) -> Any:
-        return await self._ask(machine, verb.method, f"{PREFIX}{verb.path}", verb.body)
+    async def ask(self, machine: str, request: RemoteRequest) -> Any:
+        return await self._ask(machine, request.method, f"{PREFIX}{request.path}", request.body)
 
     async def _ask(self, machine: str, method: str, path: str, body: Any) -> Any:
         """Send a request to a machine; cancel it if the machine goes away."""
@@ -188,7 +188,7 @@ class ClusterApps(BackgroundService):
                 timer.cancel()
         return lease.release
 
-    async def prepare(self, name: str, app: App, told: Callable[[str], None]) -> Sequence[str]:
+    async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]:
         if app.release is not None:
             await self._local.releases.offer(name, app, app.release)
         found = await self._on_each(
@@ -197,7 +197,7 @@ class ClusterApps(BackgroundService):
         obstacles = {one: answer["obstacle"] for one, answer in found.items() if answer}
         for machine, obstacle in obstacles.items():
             if obstacle:
-                told(f"{name} will not run on {machine}: {obstacle}")
+                warn(f"{name} will not run on {machine}: {obstacle}")
         if obstacles and all(obstacles.values()):
             hint = f"deploy it from a machine that runs it: {', '.join(obstacles)}"
             raise ReleaseError(f"no machine can run it: {next(iter(obstacles.values()))}", hint)

@@ -146,7 +146,7 @@ class LocalApps(BackgroundService):
 
     def _recheck(self) -> None:
         """Check again after changes of machines or releases."""
-        self._apps.look_again()
+        self._apps.reconverge()
         self._follow()
 
     def _follow(self) -> None:
@@ -209,7 +209,7 @@ class LocalApps(BackgroundService):
             await self._provision(name, app)
             await self._provisioner.link_data(name, app, self._active.get(name))
             self._ready[name] = str(app.release)
-        self._apps.look_again()
+        self._apps.reconverge()
         status = self._apps.find(name).status()
         if status.running and status.pending_restart:
             await self._machines.restart_here(name, None)
@@ -308,7 +308,7 @@ class LocalApps(BackgroundService):
         if not self._apps.find(name).status().running:
             return
         if candidate is None:
-            self._apps.look_again()
+            self._apps.reconverge()
             await self._machines.restart_here(name, None)
             self.problems.pop(name, None)
             return

@@ -161,11 +161,11 @@ class SharedReleases(BackgroundService):
         """Return the releases of an app that some machine has."""
         return [one.release for one in self._known.get(name, {}).values()]
 
-    async def publish(self, name: str, app: App, release: Release, told: Progress) -> None:
+    async def publish(self, name: str, app: App, release: Release, on_step: Progress) -> None:
         """Publish a complete release of this machine."""
         if not self._runs_elsewhere(app):
             return
-        told("copying it to the other machines", "")
+        on_step("copying it to the other machines", "")
         archive = await self._copies.pack(name, release.name)
         node = await self._node_for(name, app, release)
         shared = SharedRelease(release=release, archive=archive, node=node)
