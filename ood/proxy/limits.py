@@ -102,7 +102,7 @@ PASSWORD_SECONDS: Final = 30.0
 """Timeout of a password check, which only a stalled machine reaches."""
 BUFFER_BUDGET_BYTES: Final = 268_435_456
 """Buffers of all HTTP/2 connections and buffered bodies together: responses that wait for their
-clients, and bodies that wait for their apps. One connection can reach 18 MB, and clients open many.
+clients, and bodies that wait for their apps. One connection can reach 25 MB, and clients open many.
 """
 BUFFERED_BODY_BYTES_MAX = 67_108_864
 """Longest body that is received before its app gets the request. It is kept in memory, because

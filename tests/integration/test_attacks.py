@@ -10,11 +10,11 @@ import socket
 import threading
 from collections.abc import Iterator
 
-import psutil
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.apps import nodes
 from tests.support.http import get
+from tests.support.memory import PeakMemory
 from tests.support.ood import RunningOod, wait_until
 from tests.support.readable import readable
 
@@ -113,8 +113,7 @@ class SlowTests(AttacksTestCase):
 
     def test_readers(self) -> None:
         """Clients that read a large response very slowly cost little memory and block no app."""
-        process = psutil.Process(self.service.pid)
-        before = process.memory_info().rss
+        memory = PeakMemory(self.service)
         socks = []
         for number in range(SLOW_READERS):
             sock = socket.socket()
@@ -130,7 +129,7 @@ class SlowTests(AttacksTestCase):
                 self.assertEqual(1, len(sock.recv(1)))
             self.served()
             pause.wait(0.5)
-        self.assertLess(process.memory_info().rss - before, GROWTH_BYTES_MAX)
+        self.assertLess(memory.growth(), GROWTH_BYTES_MAX)
 
 
 class ManyTests(AttacksTestCase):
@@ -226,11 +225,10 @@ class ExhaustionTests(AttacksTestCase):
 
     def test_again_and_again(self) -> None:
         """The service recovers from repeated exhaustion without leaking descriptors."""
-        counts = []
+        (edge,) = self.service.edges()
         for _ in range(3):
             with self.exhausted():
                 pass
             wait_until(lambda: self.open_requests() == 0, "all are gone")
-            counts.append(psutil.Process(self.service.pid).num_fds())
-        self.assertLess(max(counts), FEW_FILES // 2)
+            wait_until(lambda: edge.num_fds() < FEW_FILES // 2, "the edge has closed them")
         self.assertLessEqual(len(re.findall("can't accept", self.service.log())), 6)

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.procmon.support import node_runtimes
 from tests.support.http import get
+from tests.support.memory import PeakMemory
 from tests.support.ood import RunningOod, wait_until
 
 FLOOD_BYTES = 100 << 20
@@ -64,25 +65,10 @@ class FloodTests(SynchronousTestCase):
     def state(self, path: str = "/") -> Any:
         return json.loads(get(self.port, "flood", path).body)
 
-    def forget_peak(self) -> None:
-        """Reset the kernel's record of the service's peak memory."""
-        try:
-            Path(f"/proc/{self.service.pid}/clear_refs").write_text("5")
-        except OSError as error:
-            self.skipTest(f"this kernel does not forget a peak of memory: {error}")
-
-    def peak(self) -> int:
-        """Return the service's peak memory in bytes."""
-        status = Path(f"/proc/{self.service.pid}/status").read_text()
-        match = re.search(r"VmHWM:\s+(\d+) kB", status)
-        assert match is not None
-        return int(match[1]) << 10
-
     def test_flood(self) -> None:
         """The worker keeps answering and finishes writing; the service's memory is bounded."""
         self.state()
-        self.forget_peak()
-        before = self.peak()
+        memory = PeakMemory(self.service)
         self.state("/flood")
         answers: list[Any] = []
         wait_until(
@@ -90,7 +76,7 @@ class FloodTests(SynchronousTestCase):
         )
         begun = [one for one in answers if 0 < one["written"] < FLOOD_BYTES]
         self.assertGreater(len(begun), 10, "it answered in the middle of it")
-        self.assertLess(self.peak() - before, GROWTH_BYTES_MAX)
+        self.assertLess(memory.growth(), GROWTH_BYTES_MAX)
         self.check_log()
 
     def check_log(self) -> None:

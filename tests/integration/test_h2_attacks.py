@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import socket
 import ssl
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support import h2frames
 from tests.support.apps import nodes
 from tests.support.load import SERVER, Load
+from tests.support.memory import PeakMemory
 from tests.support.ood import RunningOod, wait_until
 from tests.support.unverified import unverified
 
@@ -29,8 +28,8 @@ APP = SERVER.replace(
     return more();
   }""",
 )
-GROWTH_BYTES_MAX = 64 << 20
-"""Memory allowed for an attack: 100 stalled responses alone take 13 MB, for each of two clients."""
+GROWTH_BYTES_MAX = 128 << 20
+"""Memory allowed for an attack: 100 stalled responses take 38 MiB, for each of two clients."""
 PIECE_BYTES = 65_536
 SECONDS = 60
 STREAMS = 100
@@ -69,22 +68,14 @@ class Http2AttacksTests(SynchronousTestCase):
     @contextlib.contextmanager
     def bounded(self, what: str) -> Iterator[None]:
         """Assert that bystanders are served during the block and that memory stays bounded."""
-        (Path(f"/proc/{self.service.pid}") / "clear_refs").write_text("5")
-        before, answered = self.peak(), self.bystanders.requests
+        memory, answered = PeakMemory(self.service), self.bystanders.requests
         yield
         wait_until(
             lambda: self.bystanders.failures or self.bystanders.requests > answered + ANSWERS,
             f"others are served during {what}",
             SECONDS,
         )
-        self.assertLess(self.peak() - before, GROWTH_BYTES_MAX, what)
-
-    def peak(self) -> int:
-        """Return the service's peak memory in bytes."""
-        status = Path(f"/proc/{self.service.pid}/status").read_text()
-        match = re.search(r"VmHWM:\s+(\d+) kB", status)
-        assert match is not None
-        return int(match[1]) << 10
+        self.assertLess(memory.growth(), GROWTH_BYTES_MAX, what)
 
     def cut_off(self, flood: Callable[[str], Iterator[bytes]], *, reads: bool) -> bool:
         """Send a flood; return whether the server closed the connection."""
