@@ -1,6 +1,6 @@
 'use strict';
 /**
- * Requests at a given rate, whether they are answered or not: as visitors come.
+ * Open-loop load: sends requests at a fixed rate, whether or not earlier ones were answered.
  *
  * node load.cjs PORT HOST RATE NORMAL-SECONDS RISE-SECONDS HIGH-SECONDS: begins with RATE requests a second, which rise
  * to ten times as many.  Prints for each second `[second, requests, errors, median ms]`.
