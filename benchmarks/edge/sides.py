@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from loads import Ports
 
+from tests import FOR_REGISTRY
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
 from tests.support.ports import free_ports
@@ -297,7 +298,8 @@ class HttpProxySide(RivalSide):
         """Install the package and return the command line."""
         npm = [self.program("npm"), "install", "--no-audit", "--no-fund", "--silent", HTTP_PROXY]
         (self.directory / "package.json").write_text("{}")
-        subprocess.run(npm, cwd=self.directory, check=True, timeout=INSTALL_SECONDS)
+        env = {**os.environ, **FOR_REGISTRY}
+        subprocess.run(npm, cwd=self.directory, env=env, check=True, timeout=INSTALL_SECONDS)
         shutil.copy(HERE / "http-proxy.js", self.directory)
         return [self.program("node"), str(self.directory / "http-proxy.js")]
 

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from tests import FOR_REGISTRY
 from tests.support.ood import RunningOod, wait_until
 from tests.support.ports import free_ports
 
@@ -146,7 +147,7 @@ def pm2_program(given: str | None, directory: Path) -> str:
     if given:
         return given
     command = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(directory), "pm2"]
-    subprocess.run(command, check=True, capture_output=True)
+    subprocess.run(command, env={**os.environ, **FOR_REGISTRY}, check=True, capture_output=True)
     return str(directory / "node_modules/.bin/pm2")
 
 

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from tests import FOR_REGISTRY
 from tests.support.apps import SOURCES, UNREACHABLE
 from tests.support.http import get
 from tests.support.ood import RunningOod
@@ -124,7 +125,7 @@ class ProjectTests(SynchronousTestCase):
     """Each project is purged after its test."""
 
     def setUp(self) -> None:
-        self.service = RunningOod()
+        self.service = RunningOod(environment=FOR_REGISTRY)
         self.addCleanup(self.service.close)
         self.service.start()
 

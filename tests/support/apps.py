@@ -15,6 +15,8 @@ from typing import NoReturn
 
 from twisted.trial.unittest import SkipTest
 
+from tests import FOR_REGISTRY
+
 SOURCES = Path(__file__).parent.parent / "apps"
 INSTALL_SECONDS = 180
 INSTALLED = ".installed"
@@ -82,6 +84,7 @@ def _npm_ci(npm: str, directory: Path) -> subprocess.CompletedProcess[str]:
             [*command, "--fetch-timeout=60000"],
             check=False,
             cwd=directory,
+            env={**os.environ, **FOR_REGISTRY},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
