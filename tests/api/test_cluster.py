@@ -66,9 +66,11 @@ class ClusterRouteTests(ApiCase):
         )
 
     def test_leave(self) -> None:
-        """Leaving is not forced by default, and an invalid ``force`` value is rejected."""
+        """Leaving is forced only by ``force=true``, and an invalid value is rejected."""
         self.cluster.machines = (HERE, OTHER)
         self.assertEqual(self.ask("POST", f"{ROOT}/leave?force=perhaps").status, 400)
-        self.assertEqual(self.ask("POST", f"{ROOT}/leave").status, 200)
-        self.assertEqual(self.cluster.orders, [False])
-        self.assertEqual(self.ask("GET", ROOT).status, 404)
+        for query in ("", "?force=true"):
+            self.cluster.machines = (HERE, OTHER)
+            self.assertEqual(self.ask("POST", f"{ROOT}/leave{query}").status, 200)
+            self.assertEqual(self.ask("GET", ROOT).status, 404)
+        self.assertEqual(self.cluster.orders, [False, True])

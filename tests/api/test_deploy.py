@@ -103,8 +103,11 @@ class DeployTests(ApiCase):
         self.assertEqual([one["current"] for one in listed], [False, True])
 
     def test_purge(self) -> None:
-        """Deleting an app with ``purge=true`` purges it. Other values and parameters get 400."""
+        """Only ``purge=true`` purges a deleted app. Invalid values and parameters get 400."""
         self.assertEqual(self.ask("DELETE", f"{APP}?purge=yes").status, 400)
         self.assertEqual(self.ask("DELETE", f"{APP}?lines=1").status, 400)
-        self.assertEqual(self.ask("DELETE", f"{APP}?purge=true").status, 204)
-        self.assertEqual(self.controller.calls, [("delete", "shop.example", "purge")])
+        for query, purge in (("", ()), ("?purge=false", ()), ("?purge=true", ("purge",))):
+            self.controller.calls.clear()
+            self.assertEqual(self.ask("DELETE", APP + query).status, 204)
+            self.assertEqual(self.controller.calls, [("delete", "shop.example", *purge)])
+            self.successResultOf(self.controller.init("shop.example", {"cwd": "/srv/shop"}))

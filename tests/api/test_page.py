@@ -7,9 +7,13 @@ import re
 from pathlib import Path
 from typing import Any
 
+from treq import content
+from treq.testing import RequestTraversalAgent
+from twisted.web.http_headers import Headers
+
 from ood.api.adminpage import FILES, POLICY, TYPES, Assets
 from ood.events import KINDS
-from tests.api.support import Answer, ApiCase
+from tests.api.support import BASE, Answer, ApiCase
 
 SENT_BYTES_MAX = 80 * 1024
 """All views together, compressed: about one second on a slow mobile connection."""
@@ -67,12 +71,20 @@ class PageFilesTests(ApiCase):
             self.assertEqual(answer.header("content-type"), TYPES[path.suffix])
 
     def test_compressed(self) -> None:
-        """With ``Accept-Encoding: gzip``, the response has Vary and decodes to the file."""
-        answer = self.get("/ui/page.js", Accept_Encoding="br, gzip")
-        self.assertEqual(answer.header("vary"), "Accept-Encoding")
-        if answer.header("content-encoding") == "gzip":
-            answer.body = gzip.decompress(answer.body)
-        self.assertEqual(answer.body, (FILES / "page.js").read_bytes())
+        """A file is compressed only for clients that accept gzip."""
+        agent = RequestTraversalAgent(self.api.root)  # treq would decompress it
+        for accepted, encoding, decode in (
+            ("br, gzip", ["gzip"], gzip.decompress),
+            ("br", None, bytes),
+        ):
+            headers = Headers({"Accept-Encoding": [accepted]})
+            sent = agent.request(b"GET", f"{BASE}/ui/page.js".encode(), headers)
+            agent.flush()
+            response = self.successResultOf(sent)
+            self.assertEqual(response.headers.getRawHeaders("vary"), ["Accept-Encoding"])
+            self.assertEqual(response.headers.getRawHeaders("content-encoding"), encoding)
+            body = self.successResultOf(content(response))
+            self.assertEqual(decode(body), (FILES / "page.js").read_bytes())
 
     def test_size(self) -> None:
         """The compressed total and the files of the first view stay within their size budgets."""

@@ -304,14 +304,14 @@ class MembershipTests(SynchronousTestCase):
         self.assertEqual(made.counts(key(1)), (0, 0, 0))
 
     def test_those_who_left_are_forgotten(self):
-        """A removed server whose last connection has ended comes back with zero counts."""
+        """A removed server is dropped once its last connection has ended."""
         made = pool("rr", 1)
         connection = made.open(flow())
         made.remove(key(1))
         connection.release()
         made.expire(0.0)
         made.add(key(1), ServerSettings(0, 1))
-        self.assertEqual(made.counts(key(1)), (0, 0, 0))
+        self.assertIsNot(made.targets[0], connection.target)
 
     def test_another_scheduler(self):
         """A service's scheduler can be changed while it has connections."""

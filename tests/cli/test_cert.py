@@ -122,9 +122,11 @@ class CertTests(CliCase):
         self.assertEqual(self.certificate_admin.kept, {})
 
     def test_help(self) -> None:
-        """Every subcommand's help mentions its command line."""
+        """Every subcommand has its own help, with an example."""
         for verb in ("list", "show", "add", "renew", "revoke", "remove"):
-            self.assertIn(f"ood cert {verb}", self.ood("cert", verb, "--help").out)
+            out = self.ood("cert", verb, "--help").out
+            self.assertIn(f"Usage: ood cert {verb} ", out)
+            self.assertIn(f"  ood cert {verb}", out.partition("\nExample")[2])
 
 
 class TermsTests(CliCase):

@@ -220,7 +220,7 @@ class ViewTests(SynchronousTestCase):
         self.assertIn("2 of 3 apps OK   3 workers   cpu 50%", self.lines()[0])
 
     def test_choice(self) -> None:
-        """The arrow keys select an app and stop at both ends of the list."""
+        """The arrow keys select an app, which gets the marker, and stop at both ends."""
         for key, name in (
             ("up", "api"),
             ("down", "shop"),
@@ -230,7 +230,8 @@ class ViewTests(SynchronousTestCase):
         ):
             self.view.press(key)
             self.assertEqual(self.view.selected, name)
-            self.assertEqual([line for line in self.lines() if f"▸ {name}" in line][1:], [])
+            (marked,) = (line for line in self.lines() if "▸" in line)
+            self.assertIn(f"▸ {name}", marked)
         self.view.update(self.view.apps[:1], "")
         self.assertEqual(self.view.selected, "api")
         self.view.update([], "")

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import socket
+import ssl
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.move.command import server_of
 from ood.cli.move.moving import PASSTHROUGH, UnreachableError, check_reachable, upstream_of
+from ood.testing.certificates import make_certificate
 from tests.support.ports import free_ports
 
 
@@ -23,7 +30,7 @@ class MoveTests(SynchronousTestCase):
             self.assertEqual(server_of(typed), expected)
 
     def test_upstream(self) -> None:
-        """Traffic is forwarded over TLS only if the target's certificate can be verified."""
+        """A target without TLS gets plain HTTP, and passthrough goes to its HTTPS port."""
         http, https = free_ports(2)
         target = {"httpPort": http, "httpsPort": https}
         self.assertRaises(UnreachableError, check_reachable, "127.0.0.1", target)
@@ -34,3 +41,30 @@ class MoveTests(SynchronousTestCase):
         )
         self.assertEqual(upstream_of("::1", target, ""), f"http://[::1]:{http}")
         self.assertEqual(upstream_of("::1", target, PASSTHROUGH), f"[::1]:{https}")
+
+    def test_verified_upstream(self) -> None:
+        """Traffic is forwarded over TLS only if the certificate is trusted and has the name."""
+        certificate = make_certificate("shop.example")
+        pem = Path(self.mktemp())
+        pem.write_bytes(certificate.chain_pem + certificate.key_pem)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(pem)
+        listener = context.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True)
+        self.addCleanup(listener.close)
+        listener.settimeout(60)
+        port = listener.getsockname()[1]
+
+        def shake_hands() -> None:
+            with contextlib.suppress(OSError):
+                listener.accept()[0].close()
+
+        def upstream(name: str) -> str:
+            with ThreadPoolExecutor() as server:
+                server.submit(shake_hands)
+                return upstream_of("127.0.0.1", {"httpPort": 80, "httpsPort": port}, name)
+
+        self.assertEqual(upstream("shop.example"), "http://127.0.0.1:80")
+        with mock.patch.dict(os.environ, SSL_CERT_FILE=str(pem)):
+            self.assertEqual(upstream("blog.example"), "http://127.0.0.1:80")
+            verified = upstream("shop.example")
+        self.assertEqual(verified, f"https://127.0.0.1:{port} serverName=shop.example")

@@ -98,7 +98,7 @@ class ProcessTests(ProcessCase):
         """Settings can be changed, with the usual validation, while the service isn't running."""
         change = ("config", "--set", "httpPort", "18490")
         status, out, _ = await self.ood(*change)
-        self.assertNotIn("does not run", out)
+        self.assertNotIn("isn't running", out)
         await self.service.stopService()
         home = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, home)

@@ -39,4 +39,4 @@ class RemarkTests(CliCase):
         """Settings that need a restart of the service are pointed out."""
         out = self.ood("config", "-s", "httpPort", "8081", "-s", "acmeEmail", "a@b.example").out
         self.assertIn("httpPort is saved, and takes effect when the service restarts", out)
-        self.assertNotIn("acmeEmail is kept", out)
+        self.assertNotIn("acmeEmail is saved", out)

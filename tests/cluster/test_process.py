@@ -1,6 +1,7 @@
 """The etcd process that ood manages: it runs as long as the service and survives upgrades."""
 
 import os
+import pwd
 import signal
 import subprocess
 import sys
@@ -116,13 +117,13 @@ class EtcdProcessTests(TestCase):
         self.assertRegex(self.etcd.process.problem, r"it has ended \(.*wal.*\); see ")
 
     async def test_rights(self):
-        """Under root, etcd runs as its own user, which can't read the cluster's other files."""
+        """Under root, etcd has its own user and group, and can't read the cluster's other files."""
         process = psutil.Process(self.pid())
         if os.geteuid() != 0:
             self.assertEqual(process.uids().real, os.geteuid())
             return
         self.assertEqual(process.username(), ETCD_USER)
-        self.assertEqual(process.gids().real, process.uids().real and process.gids().effective)
+        self.assertEqual(set(process.gids()), {pwd.getpwnam(ETCD_USER).pw_gid} - {0})
         for path in (self.etcd.directory, self.etcd.directory / "ca.key"):
             self.assertEqual((path.stat().st_uid, path.stat().st_mode & 0o077), (0, 0))
         for path in self.directory.iterdir():

@@ -511,11 +511,15 @@ class Deployments(ControllerCase):
         self.successResultOf(self.deploy())
 
     def test_cancel_while_it_is_made(self):
-        """Cancelling during the build lets another deployment proceed."""
+        """Cancelling during the build changes nothing, and lets another deployment proceed."""
+        self.start_app()
+        before = self.store.document
         self.releases.held = []
         first = self.deploy()
         first.cancel()
         self.failureResultOf(first, CancelledError)
+        self.assertEqual(self.store.document, before)
+        self.assertEqual((self.monitor.restarted, self.names()), ([], []))
         self.releases.held = None
         self.successResultOf(self.deploy())
 

@@ -176,9 +176,10 @@ class Clients(OneService):
         self.assertIn(b"nobody.example", answer.body)
 
     def test_stopped_app(self) -> None:
-        """A stopped app's host gets 503."""
+        """A stopped app's host gets a 503 page that says why."""
         answer = get(self.service.http_port, "other.example")
         self.assertEqual(answer.status, 503)
+        self.assertIn(b"other.example is stopped", answer.body)
 
     def test_clients_that_do_not_read(self) -> None:
         """Clients that don't read don't block the worker, whether handed off or proxied."""

@@ -63,11 +63,12 @@ class Refused(SynchronousTestCase):
         self.assertNotIn(" object at 0x", self.service.log())
 
     def test_occupied_port(self) -> None:
-        """The error names the occupied port, and the other ports are released."""
+        """The error names the occupied port, its occupant and a remedy; nothing stays bound."""
         for port in (self.service.http_port, self.service.api_port):
             with socket.create_server(("127.0.0.1", port)):
                 line = self.refused()
-            self.assertIn(str(port), line)
+            self.assertRegex(line, rf":{port} is in use by .* \(pid {os.getpid()}\)")
+            self.assertIn("stop that, or choose another port", line)
         self.service.start()
 
     def test_occupied_port_as_daemon(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import socket
+import subprocess
 import urllib.request
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.support.http import Client, get
 from tests.support.ipv6 import IPV4
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import OOD, RunningOod, wait_until
 
 APP = """
 require('http').createServer((q, r) => {
@@ -188,11 +189,19 @@ class TrafficTests(SynchronousTestCase):
         wait_until(told, "the status tells of the last seconds")
 
     def test_followed(self) -> None:
-        """``ood log --access`` shows requests, and plain ``ood log`` doesn't."""
+        """``ood log --access -f`` shows past and new requests; plain ``ood log`` shows none."""
         self.service.ood("config", "-s", "accessLog", "common")
         self.started()
         get(self.service.http_port, HOST, "/one")
         path = Path(self.service.home / "logs" / HOST / "access" / "current.log")
         wait_until(path.exists, "an access log")
-        self.assertIn("/one", self.service.ood("log", HOST, "--access", "-n", "5"))
+        shown = self.service.directory / "shown"
+        with shown.open("w") as file:
+            command = [*OOD, "log", HOST, "--access", "-f"]
+            follower = subprocess.Popen(command, env=self.service.environment, stdout=file)
+        self.addCleanup(follower.wait)
+        self.addCleanup(follower.kill)
+        wait_until(lambda: "/one" in shown.read_text(), "the past request")
+        get(self.service.http_port, HOST, "/two")
+        wait_until(lambda: "/two" in shown.read_text(), "the new request")
         self.assertNotIn("/one", self.service.ood("log", HOST))

@@ -68,7 +68,6 @@ def page(name: str = "a/index.html") -> tuple[str, bytes, str]:
 DANGEROUS = (
     ((page("../x"),), "../x points outside the archive"),
     ((page("a/../../x"),), "points outside the archive"),
-    ((page(), ("a/x", tarfile.SYMTYPE, "/etc")), "the link a/x points outside the archive: /etc"),
     ((page(), ("a/x", tarfile.SYMTYPE, "../../x")), "the link a/x points outside"),
     ((page(), ("x", tarfile.SYMTYPE, "a"), page("x/y")), "x is both a link and something else"),
     (
@@ -79,7 +78,7 @@ DANGEROUS = (
         ),
         "the link a/x points outside",
     ),
-    ((page(), ("a/x", tarfile.LNKTYPE, "../../etc/passwd")), "points outside the archive"),
+    ((page(), ("a/x", tarfile.LNKTYPE, "../archive")), "points outside the archive"),
     ((page(), ("a/x", tarfile.LNKTYPE, "etc/passwd")), "which is not in the archive"),
     ((page(), ("a/x", tarfile.CHRTYPE, "")), "a/x is a device or a pipe"),
     ((page(), ("a/x", tarfile.FIFOTYPE, "")), "a/x is a device or a pipe"),
@@ -202,11 +201,17 @@ class TreeTests(ArchiveCase):
     """The unpacked file tree."""
 
     def test_dangerous(self) -> None:
-        """Members that escape the release, special files and conflicting entries are refused."""
-        for members, words in DANGEROUS:
+        """Escaping, special and conflicting members are refused, and nothing is written outside."""
+        link = ("a/x", tarfile.SYMTYPE, str(self.directory))
+        for members, words in (
+            *DANGEROUS,
+            ((page(), link), f"the link a/x points outside the archive: {self.directory}"),
+            ((link, page("a/x/y")), "a/x is both a link and something else"),
+        ):
             with self.subTest(words):
                 self.refused(tar(*members), words)
-        self.assertEqual(set(os.listdir("/etc")) & {"x"}, set())
+        outside = [path.name for path in self.directory.iterdir() if not path.is_dir()]
+        self.assertEqual(outside, ["archive"])
 
     def test_links(self) -> None:
         """Links within the archive are kept, such as those in node_modules/.bin."""

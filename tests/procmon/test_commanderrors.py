@@ -18,7 +18,7 @@ def heard(lines: Iterable[str]) -> CommandErrors:
 
 class CommandErrorsTests(SynchronousTestCase):
     def test_reasons(self) -> None:
-        """Known error messages map to a reason."""
+        """Known error messages map to a reason, and others to none."""
         for line, reason in (
             ("npm error code ENOSPC", "the disk is full"),
             ("fatal: couldn't find remote ref v9", "no such branch"),
@@ -51,9 +51,9 @@ class CommandErrorsTests(SynchronousTestCase):
                 "too new to compile",
             ),
             ("Error: SHOP_KEY is required", "variable that is not set: SHOP_KEY"),
-            ("boom", ""),
         ):
             self.assertIn(reason, heard(["first", line]).explain()[0])
+        self.assertEqual(heard(["first", "boom"]).explain(), ("", "see the lines above"))
 
     def test_stack(self) -> None:
         """A long stack trace doesn't push out the error line."""

@@ -78,10 +78,10 @@ class TalkTests(SynchronousTestCase):
         self.assertEqual(session.requests, ())
 
     def test_deep(self) -> None:
-        """A very deep stack is cut to FRAMES_MAX frames."""
+        """A very deep stack is cut to its innermost frames."""
         session = self.session()
         session.feed(UPGRADED + paused(*(call("f", "1", line) for line in range(900))))
-        self.assertEqual(len(session.stack), FRAMES_MAX)
+        self.assertEqual(session.stack, tuple(f"f (?:{n + 1}:5)" for n in range(FRAMES_MAX)))
 
     def test_refused(self) -> None:
         """Anything that isn't the inspector protocol raises DevtoolsError."""

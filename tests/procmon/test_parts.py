@@ -206,12 +206,16 @@ class ReturnedTests(ConnectionTestCase):
         self.assertTrue(untouched(self.ours))
 
     def test_others(self) -> None:
-        """Connections on other ports, and Unix, unconnected and UDP sockets, are refused."""
+        """Connections on other ports, listeners, and Unix and UDP sockets are refused."""
         self.assertIsNone(returned_socket(self.ours, {1}))
         left, right = socket.socketpair()
-        with left, right, socket.socket() as fresh, socket.socket(type=socket.SOCK_DGRAM) as udp:
-            for sock in (left, fresh, udp):
-                self.assertIsNone(returned_socket(sock, {self.port, 0}))
+        listener = socket.create_server(("127.0.0.1", 0))
+        with left, right, listener, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            udp.bind(("127.0.0.1", 0))
+            udp.connect(udp.getsockname())
+            ports = {listener.getsockname()[1], udp.getsockname()[1]}
+            for sock in (left, listener, udp):
+                self.assertIsNone(returned_socket(sock, ports))
 
 
 class CongestedSocket(socket.socket):

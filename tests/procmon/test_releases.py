@@ -144,18 +144,19 @@ class MakingTests(ReleasesCase):
         self.assertFalse(release.is_symlink())
         self.assertTrue((release / "server.js").is_file())
 
-    def git(self, *arguments: str, at: str = "site") -> None:
+    def git(self, *arguments: str, at: str = "site") -> str:
         identity = ("-c", "user.name=x", "-c", "user.email=x@example.com")
         command = ("git", "-C", str(self.directory / at), *identity, *arguments)
-        subprocess.run(command, check=True, capture_output=True)
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
     @run
     async def test_git(self) -> None:
-        """A repository's default branch, a tag or a branch is fetched; bad refs are explained."""
+        """The default branch, a tag, a branch or a commit is fetched; bad refs are explained."""
         self.git("init", "-q", "-b", "main")
         self.git("add", ".")
         self.git("commit", "-qm", "1 | first")
         self.git("tag", "v1")
+        first = self.git("rev-parse", "HEAD")
         self.write("site/server.js", "// newer")
         self.git("commit", "-qam", "2")
         url = f"file://{self.site}"
@@ -164,12 +165,13 @@ class MakingTests(ReleasesCase):
             ({"source": str(self.directory / "bare")}, "// newer"),
             ({"source": url, "ref": "v1"}, "// a server"),
             ({"source": str(self.site), "ref": "main"}, "// newer"),
+            ({"source": url, "ref": first}, "// a server"),
         ):
             release = await self.made(**order)
             self.assertEqual((release / "server.js").read_text(), text)
         commits = [one.commit for one in self.releases.listed(release.parents[1].name, None)]
         told = [(one.author, one.message) for one in commits if one is not None]
-        self.assertEqual(told, [("x", "2"), ("x", "1 | first"), ("x", "2")])
+        self.assertEqual(told, [("x", "1 | first"), ("x", "2")] * 2)
         shutil.rmtree(self.apps)
         error = await self.refused(ReleaseError, source=url, ref="v2")
         self.assertIn("no such branch, tag or commit", error.message)

@@ -234,11 +234,15 @@ class TreeTests(SynchronousTestCase):
         self.assertIn("ignoreWatch", on_problem)
 
     def test_unreadable(self) -> None:
-        """An unreadable directory is reported by name."""
+        """Each unreadable directory is reported by name, and the rest is still watched."""
+        self.write("views/a.js")
         self.refuse(errno.EACCES, after=2)
         self.watch()
-        self.assertEqual(len(self.problems), 1)
-        self.assertIn("lib: Permission denied", self.problems[0])
+        lib, views = sorted(self.problems)
+        self.assertIn("lib: Permission denied", lib)
+        self.assertIn("views: Permission denied", views)
+        self.write("server.js", "y")
+        self.assertEqual(self.changed(), ["server.js"])
 
     def test_overflow(self) -> None:
         """Lost events count as a change, even if all the others concern ignored files."""

@@ -1,9 +1,10 @@
 from __future__ import annotations
 
-from ood.interfaces import Backend
+from ood.interfaces import Backend, BackendConnection
 from ood.proxy.limits import RETRY_PAUSE_SECONDS
 from ood.testing.workerpool import FakeBackend
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Server, Wire
+from tests.support.ports import free_port
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
@@ -443,13 +444,19 @@ class PlainUpstreamTests(ProxyTestCase):
 
     async def test_one_of_two_listens(self) -> None:
         """Even a POST is retried after a failed connect, because nothing was sent."""
-        dead = self.pool.add("dead", ("127.0.0.1", 1)).backends[0]
-        dead.worker.pipes = -1  # looks least busy, once
+        dead = self.pool.add("dead", (LOOPBACK, free_port())).backends[0]
         self.app.backends.insert(0, dead)
+        connect = self.pool.connect
+
+        def dead_first(app: str, worker: Backend | None = None) -> BackendConnection | None:
+            dead.worker.accepting = not self.pool.connects
+            return connect(app, worker)
+
+        self.patch(self.pool, "connect", dead_first)
         client = await self.client()
         client.send(POST + b"Content-Length: 3\r\n\r\nabc")
-        dead.worker.pipes = 5
         wire = await self.backend.next()
         await wire.until(b"abc")
         wire.send(OK)
         self.assertEqual(OK, await client.take(len(OK)))
+        self.assertEqual(2, self.pool.connects)

@@ -11,7 +11,9 @@ from typing import Any
 from unittest import SkipTest
 
 import msgspec
+from twisted.internet import reactor
 from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -250,8 +252,15 @@ class PasswordTests(SitesTestCase):
         await self.eventually(lambda: bool(self.checks))
         second.send(self.request("ann:2"))
         self.assertIn(b" 503 ", await second.response())
+        endpoint = TCP4ClientEndpoint(reactor, LOOPBACK, self.port, bindAddress=("127.0.0.2", 0))
+        other = await connectProtocol(endpoint, Wire())
+        self.addCleanup(other.abort)
+        other.send(self.request("ann:3"))
+        await self.settle()
+        self.held = False
         self.checks[0].callback(True)
-        self.assertIn(b" 401 ", await first.response())
+        for client in (first, other):
+            self.assertIn(b" 401 ", await client.response())
 
     async def test_a_check_that_fails(self) -> None:
         """A check that raises an error results in 503 and is not retried."""

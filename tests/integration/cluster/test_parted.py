@@ -35,6 +35,7 @@ class PartedTests(MachinesCase):
             wait_until(partial(lambda one: email in self.email(one), one), f"{one.name}: {email}")
 
     def test_parted(self) -> None:
+        """Only a majority can make changes, and no partition disturbs visitors."""
         one, two, three = self.machines.values()
         self.machines.start()
         one.add_script("shop", SITE)
@@ -49,8 +50,10 @@ class PartedTests(MachinesCase):
             "two of three go on",
         )
         self.assertIn("first", self.email(one))
+        self.assertPleased(visitor)  # killing the service may cost requests
         one.kill_service()
         one.start()  # without a majority it starts from its last known state
+        visitor = self.visit(one.address)
         self.assertIn("first", self.email(one))
         self.assertRefused(one)
         self.machines.heal()
@@ -68,5 +71,4 @@ class PartedTests(MachinesCase):
         config.write_text(config.read_text().replace("third@", "edited@"))
         two.ood("config", "--reload")
         wait_until(lambda: "edited" in self.email(one), "what was edited is shared")
-        visitor.leave()
-        self.assertTrue(visitor.texts)
+        self.assertPleased(visitor)

@@ -120,16 +120,18 @@ class PassageTests(HttpsTestCase):
         self.assertIn(b"/a ", await self.ask(request("/a")))
 
     async def test_drain(self) -> None:
-        """Shutdown closes passthrough connections, which ood can't inspect."""
+        """Shutdown closes passthrough connections at once, as ood can't see their requests."""
 
         def open_one() -> ssl.SSLSocket:
             return self.connect(trusting(trusted=[OWN]), "own.org")
 
         stood = await self.blocking(open_one)
-        await self.stop()
+        stopped = self.proxy.stopService()
         # the connection has ended, whether or not the TLS library calls that an error
-        with closing(stood), contextlib.suppress(ssl.SSLError, OSError):
+        with closing(stood), contextlib.suppress(ssl.SSLError, ConnectionError):
             self.assertEqual(b"", await self.blocking(lambda: read_all(stood)))
+        self.clock.advance(0)
+        await stopped
 
 
 def client_hello(host: str) -> bytes:

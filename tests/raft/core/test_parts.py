@@ -275,13 +275,14 @@ class SessionTests(SynchronousTestCase):
     def test_snapshot_carries_everything(self) -> None:
         """A snapshot restores state, sessions in their order, and index."""
         self._apply(0)
+        self._apply(0, session="a")
         self._apply(1)
-        other = SessionMachine(Registers())
-        other.restore(self.machine.snapshot())
-        self.machine = other
+        original, self.machine = self.machine, SessionMachine(Registers())
+        self.machine.restore(original.snapshot())
+        self.assertEqual(self.machine.index, 3)
+        self.assertEqual(self.machine.sessions.dump(), original.sessions.dump())
         self.assertEqual(self._apply(1), 0)
         self.assertEqual(self._apply(2), 1)
-        self.assertEqual(other.snapshot()[:1], self.machine.snapshot()[:1])
 
     def test_a_gap_is_noticed(self) -> None:
         """Entries can't be applied out of order."""

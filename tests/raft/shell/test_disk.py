@@ -82,12 +82,14 @@ class DiskTests(SynchronousTestCase):
         self.assertEqual(self.leader.stats().status.term, term)
 
     def test_slow_minority(self) -> None:
-        """A single slow disk doesn't slow down the cluster, even if it is the leader's."""
+        """A single slow disk delays only its own node, even if that is the leader."""
         self.disks[self.leader.id].seconds = 5.0
-        begin = self.cluster.clock.seconds()
-        self.assertEqual(self.cluster.result(self.leader.command(b"x")), 1)
-        # The followers commit the entry, but the leader applies it only once it has saved it.
-        self.assertLess(self.cluster.clock.seconds() - begin, 11)
+        index = self.leader.stats().status.last_index + 1
+        done = self.leader.command(b"x")
+        self.cluster.pass_time(1)
+        for node in self.cluster.nodes.values():
+            self.assertEqual(node.stats().status.applied >= index, node is not self.leader)
+        self.assertEqual(self.cluster.result(done), 1)
 
     def test_broken(self) -> None:
         """A failed save stops the node without a retry; the others continue."""

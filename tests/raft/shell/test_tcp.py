@@ -228,22 +228,22 @@ class SocketTests(TestCase):
         connection.listen(lambda type, body, reply: reply(None, body))
 
     async def test_bad_frame(self) -> None:
-        """A peer that sends anything other than frames is disconnected."""
+        """A peer that sends an oversized or undecodable frame is disconnected; others aren't."""
         address = await self.listening(TcpTransport(reactor, plaintext=True))
-        host, port = split_address(address)
+        good = TcpTransport(reactor, plaintext=True)
+        self.addCleanup(good.stop)
+        connection = await good.connect(address)
 
-        def talk() -> bytes:
-            with socket.create_connection((host, port), 60) as plain:
-                plain.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        def talk(data: bytes) -> bytes:
+            with socket.create_connection(split_address(address), 60) as plain:
+                plain.sendall(data)
                 try:
                     return plain.recv(100)
                 except ConnectionResetError:
                     return b""
 
-        self.assertEqual(await deferToThread(talk), b"")
-        good = TcpTransport(reactor, plaintext=True)
-        self.addCleanup(good.stop)
-        connection = await good.connect(address)
+        for data in (b"GET / HTTP/1.1\r\n\r\n", pack("!I", 1) + b"\xc1"):
+            self.assertEqual(await deferToThread(talk, data), b"")
         self.assertEqual(await connection.invoke("a", b"still here"), b"still here")
 
     async def test_slow_reader(self) -> None:
