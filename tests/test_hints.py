@@ -18,7 +18,7 @@ NAMES = "|".join(name for section in SECTIONS.values() for name in section)
 COMMAND = re.compile(rf"\b(?:ood (?:-|(?:{NAMES})\b)|sudo |ch(?:own|mod) |rm -|ssh |npm run )")
 END = re.compile(r"[;)]|: |, |\. ")
 """Punctuation that ends a command within a sentence."""
-TYPED = frozenset({"command", "typed"})
+QUOTED = frozenset({"command", "quoted"})
 """Variables with these names hold text that is already quoted."""
 CONFIGURATION = {SOURCES / "cli/systemd.py", SOURCES / "cluster/address/configuration.py"}
 """Modules that write other programs' config files, which have their own quoting rules."""
@@ -40,7 +40,7 @@ def _is_safe(part: ast.FormattedValue) -> bool:
     if isinstance(value, ast.Call):
         return ast.unparse(value.func) in {"quote", "shlex.quote", "shlex.join", "len"}
     is_number = part.format_spec is not None and ast.unparse(part.format_spec) == "f'd'"
-    return is_number or (isinstance(value, ast.Name) and (value.id.isupper() or value.id in TYPED))
+    return is_number or (isinstance(value, ast.Name) and (value.id.isupper() or value.id in QUOTED))
 
 
 class HintTests(SynchronousTestCase):

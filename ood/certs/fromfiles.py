@@ -74,10 +74,10 @@ class FileCertificate:
         signer = missing_signer(self.certificate.chain_pem)
         extra = [name for name in self.leaf.names if name not in self.certificate.names]
         if extra:
-            arguments = shlex.join((self.paths.cert, self.paths.key))
+            quoted = shlex.join((self.paths.cert, self.paths.key))
             self.warning = (
                 f"it wasn't added for {', '.join(extra)}, and others than root can change its "
-                f"files; to use it for that: ood cert add {arguments}"
+                f"files; to use it for that: ood cert add {quoted}"
             )
             return
         self.warning = (

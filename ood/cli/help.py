@@ -76,7 +76,7 @@ class _Documented(click.Command):
         topic = PAGES.get(ctx.command.name or "")
         if topic and ctx.parent is not None and ctx.parent.parent is None:
             formatter.write_paragraph()
-            formatter.write_text(f"More: ood help {topic}")
+            formatter.write_text(f"More: ood help {quote(topic)}")
 
 
 class OodCommand(_Documented):

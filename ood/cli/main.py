@@ -118,8 +118,8 @@ class UsageError(OodError):
 def _usage_error(error: click.UsageError) -> UsageError:
     """Translate click's error to one line that mentions help."""
     text = one_line(error.format_message()).removesuffix(".")
-    subcommand = "" if error.ctx is None else error.ctx.command_path.removeprefix("ood")
-    return UsageError(text[:1].lower() + text[1:], f"see: ood help{subcommand}")
+    command = "" if error.ctx is None else error.ctx.command_path.removeprefix("ood")
+    return UsageError(text[:1].lower() + text[1:], f"see: ood help{command}")
 
 
 def _report(output: Output, error: OodError) -> None:

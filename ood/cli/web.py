@@ -60,9 +60,9 @@ def ssh_command(port: int, env: Mapping[str, str]) -> str | None:
     if len(words) != SSH_WORDS:
         return None
     address, ssh_port = words[2:]
-    option = "" if ssh_port == "22" else f"-p {ssh_port} "
+    quoted = "" if ssh_port == "22" else f"-p {ssh_port} "
     login = f"{getpass.getuser()}@{address}"
-    return f"ssh {option}-N -L {port:d}:{LOOPBACK}:{port:d} {quote(login)}"
+    return f"ssh {quoted}-N -L {port:d}:{LOOPBACK}:{port:d} {quote(login)}"
 
 
 def open_page(url: str, env: Mapping[str, str]) -> bool:

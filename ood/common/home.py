@@ -128,8 +128,8 @@ class Home:
             owner = home_owner = os.geteuid()
         if owner != home_owner == os.geteuid():  # as after a start by root, or for a restored copy
             path = quote(str(self.path))
-            arguments = f"--reference={path} {path}"
-            return f"others own files in it; as root: chown -R {arguments}"
+            quoted = f"--reference={path} {path}"
+            return f"others own files in it; as root: chown -R {quoted}"
         return remedy(error, "specify a writable directory with --home or OOD_HOME")
 
     def _take_lock(self) -> None:

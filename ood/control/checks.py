@@ -47,8 +47,8 @@ def check_no_routes_to(document: Document, name: str) -> None:
         for path, route in app.routes.items():
             if route.app == name and other != name:
                 reason = f"{other} routes {path} to {name}"
-                arguments = shlex.quote(f"routes.{path}")
-                hint = f"first run: ood config -a {shlex.quote(other)} --unset {arguments}"
+                quoted = shlex.quote(f"routes.{path}")
+                hint = f"first run: ood config -a {shlex.quote(other)} --unset {quoted}"
                 raise ConflictError(reason, hint)
 
 
@@ -101,12 +101,10 @@ def check_same(name: str, app: App, values: Mapping[str, Any]) -> None:
     other = [key for one, key in fields.items() if getattr(wanted, one) != getattr(app, one)]
     if other:
         reason = f"the app {name} already exists, with different settings: {', '.join(other)}"
-        arguments = " ".join(
+        quoted = " ".join(
             f"-s {key} {_shell_quoted(value)}" for key, value in values.items() if key in other
         )
-        raise ConflictError(
-            reason, f"change it with: ood config -a {shlex.quote(name)} {arguments}"
-        )
+        raise ConflictError(reason, f"change it with: ood config -a {shlex.quote(name)} {quoted}")
 
 
 def _shell_quoted(value: Any) -> str:

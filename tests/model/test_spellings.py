@@ -148,8 +148,8 @@ class SpellingTests(SynchronousTestCase):
         """A denied client is blocked, however the network or its address is spelled."""
         for text in ("127.0.0.0 255.0.0.0", "::ffff:127.0.0.1", "127.0.0.1-127.0.0.9"):
             deny = changed_app("site", APP, {"deny": text}).deny
-            self.assertFalse(AccessRules((), deny).enters("127.0.0.1"), text)
-            self.assertFalse(AccessRules((), deny).enters("::ffff:127.0.0.1"), text)
+            self.assertFalse(AccessRules((), deny).allows("127.0.0.1"), text)
+            self.assertFalse(AccessRules((), deny).allows("::ffff:127.0.0.1"), text)
 
     def test_upstreams(self) -> None:
         """A bracketed IPv6 address is distinguished from a JSON list."""

@@ -110,7 +110,7 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual(versions.shortcoming("99.1.0"), "")
         with self.assertRaises(InvalidError):  # fails, but fetches the version list
             await versions.choose(App(cwd=str(self.home), node="98"))
-        self.assertIn("which 99.2.0 doesn't have", versions.shortcoming("99.1.0"))
+        self.assertIn("fixed in 99.2.0", versions.shortcoming("99.1.0"))
         self.assertEqual(versions.shortcoming("99.2.0"), "")
         self.assertIn("no security fixes since May 2019", versions.shortcoming("6.1.0"))
         await installer.fetch((99, 2, 0), lambda _: None)

@@ -18,7 +18,7 @@ from ood.procmon.workers.stopping import VISIT_SECONDS, linger
 
 @dataclass
 class _Member:
-    worker: Backend
+    backend: Backend
 
 
 @dataclass

@@ -185,8 +185,8 @@ def advice_line(name: str, advice: Mapping[str, Any]) -> str:
     """Return a recommendation, with its command if there is one."""
     if not advice["key"]:
         return str(advice["text"])
-    arguments = shlex.join((advice["key"], advice["value"]))
-    return f"{advice['text']}: ood config -a {shlex.quote(name)} -s {arguments}"
+    quoted = shlex.join((advice["key"], advice["value"]))
+    return f"{advice['text']}: ood config -a {shlex.quote(name)} -s {quoted}"
 
 
 def _why(app: Status) -> str:

@@ -87,8 +87,8 @@ async def log(session: CommandContext, wanted: LogOptions) -> None:
 def _nothing(wanted: LogOptions) -> str:
     """Return the message for an empty result."""
     if wanted.conditions.stream == ACCESS_STREAM:
-        option = f"-a {quote(wanted.app)} " if wanted.app else ""
-        return f"No matching requests. To log requests: ood config {option}-s accessLog combined"
+        quoted = f"-a {quote(wanted.app)} " if wanted.app else ""
+        return f"No matching requests. To log requests: ood config {quoted}-s accessLog combined"
     return "No matching lines." if wanted.conditions.needs_search else "The log is empty."
 
 

@@ -237,10 +237,10 @@ class ClusterApps(BackgroundService):
             return document.with_app(name, structs.replace(found, machines=(me,)))
 
         await self._store.update(change)
-        machines_value = ",".join(self._machines(app))
+        quoted = quote(",".join(self._machines(app)))
         self._remarks[name] = (
             f"runs on {me} only, because it writes to {', '.join(written)}; "
-            f"to run it on all: ood config -a {quote(name)} -s machines {machines_value}"
+            f"to run it on all: ood config -a {quote(name)} -s machines {quoted}"
         )
 
     def _is_new(self, name: str) -> bool:
