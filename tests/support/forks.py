@@ -37,6 +37,11 @@ PROGRAMS: Mapping[str, tuple[str, str]] = {
 """Entry point of each program."""
 IMPORTED = (
     "ood.cli.client",
+    "ood.cli.config",
+    "ood.cli.init",
+    "ood.cli.lifecycle",
+    "ood.cli.status.command",
+    "ood.cli.status.logs",
     "ood.composition",
     "ood.service",
     "twisted.scripts._twistd_unix",
@@ -259,7 +264,13 @@ def main() -> None:
     program = Path(sys.executable).parent / sys.argv[0]
     sys.orig_argv = [sys.executable, str(program), *sys.argv[1:]]  # used for re-exec
     module, function = PROGRAMS[sys.argv[0]]
-    getattr(import_module(module), function)()
+    try:
+        getattr(import_module(module), function)()
+    except SystemExit as end:
+        if module == PROGRAMS["ood"][0] and isinstance(end.code, int):
+            sys.stderr.flush()
+            os._exit(end.code)  # tearing down the server's modules takes longer than most commands
+        raise
 
 
 if __name__ == "__main__":

@@ -30,7 +30,7 @@ COMMAND_SECONDS = 180
 """Longer than any of the service's own timeouts, so that tests see the service's error."""
 STOP_SECONDS = 90
 """Longer than the default ``killTimeout``, by which every process must have exited."""
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.02, 0.2
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.02, 0.4
 PROGRAMS = Path(forks.PYTHON).parent
 OOD = (forks.PYTHON, str(PROGRAMS / "ood"))
 """Prefix of an ``ood`` command line."""
@@ -53,8 +53,8 @@ def wait_until(condition: Callable[[], Any], what: str, seconds: float = PATIENC
         now = time.monotonic()
         if now > end:
             raise AssertionError(f"not within {seconds} s: {what}")
-        # Pause as long as the check took, so that polling by commands doesn't starve the service.
-        pause.wait(min(max(now - began, PAUSE_SECONDS), PAUSE_SECONDS_MAX))
+        # An expensive check, such as a command, must leave the processor to what it waits for.
+        pause.wait(min(max(3 * (now - began), PAUSE_SECONDS), PAUSE_SECONDS_MAX))
 
 
 def as_root(arguments: tuple[str, ...]) -> tuple[str, ...]:
