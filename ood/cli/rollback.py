@@ -68,7 +68,7 @@ async def restore_copy(
     copy = _chosen(app, copies, release)
     since, moment = age(copy["time"], wall_time()), f"{local_time(copy['time']):%Y-%m-%d %H:%M:%S}"
     session.output.remark(
-        f"{app} goes back to {_shown(copy['release'])} and its data of {moment}. Data written "
+        f"{app} goes back to {_shown(copy['release'])} and its data from {moment}. Data written "
         f"in the {since} since then is replaced; ood keeps a copy of it. Visitors wait meanwhile."
     )
     if not yes and not is_interactive(session.output):

@@ -78,7 +78,7 @@ class DeployTests(CliCase):
         ]
         refused = self.ood("rollback", "shop.example", "--data")
         self.assertEqual(refused.status, 1)
-        self.assertIn("release R1 and its data of 2026-01-02", refused.err)
+        self.assertIn("release R1 and its data from 2026-01-02", refused.err)
         self.assertIn("ood rollback shop.example R1 --data --yes", refused.err)
         self.assertNotIn("rollback", [call[0] for call in self.controller.calls])
         for release, copy, before in (("cwd", "0", "cwd"), (None, "2", "cwd"), ("R2", "3", "R1")):

@@ -49,7 +49,7 @@ def metric() -> tuple[float, float, float]:
     pools = WorkerPools(machine, Clock(), lambda _: None, dict)
     pools.keep({"app"})
     states = {number: WorkerState("app", number, accepting=True, server=0) for number in (1, 2)}
-    pools.learn(Update(EdgeState(workers=states)))
+    pools.update(Update(EdgeState(workers=states)))
     pool, pipes, counts = pools.backends("app"), [], [0, 0]
     for number in states:
         ours, theirs = socket.socketpair()
