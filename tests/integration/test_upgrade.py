@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import tempfile
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests import FOR_REGISTRY
 from tests.support import container
 
 ROOT = container.ROOT
@@ -25,7 +27,13 @@ BUILD_SECONDS_MAX = 1200
 def run(*command: str | Path, cwd: Path = ROOT) -> None:
     """Run a command; fail the test if it fails."""
     done = subprocess.run(
-        command, cwd=cwd, capture_output=True, text=True, timeout=BUILD_SECONDS_MAX, check=False
+        command,
+        cwd=cwd,
+        env={**os.environ, **FOR_REGISTRY},
+        capture_output=True,
+        text=True,
+        timeout=BUILD_SECONDS_MAX,
+        check=False,
     )
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
 
