@@ -43,7 +43,8 @@ for _name in (
     "PORT",
 ):
     os.environ.pop(_name, None)
-_extra_cas = os.environ.pop("NODE_EXTRA_CA_CERTS", "")
+# Moved to another variable, so that trial's workers inherit it.
+_extra_cas = os.environ.setdefault("OOD_TEST_EXTRA_CAS", os.environ.pop("NODE_EXTRA_CA_CERTS", ""))
 FOR_REGISTRY = {"NODE_EXTRA_CA_CERTS": _extra_cas} if _extra_cas else {}
 """Variables only for processes that reach the real npm registry: with a large bundle of CAs, every
 start of Node 20 takes three times as long.
