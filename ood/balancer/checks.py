@@ -14,11 +14,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from ood.balancer.core.state import Health
 from ood.common.background import Background
 from ood.common.handshake import Handshake
 from ood.health import NoAnswerError, Probe, probe_status
 from ood.interfaces import RunCommand
+from ood.model.health import Health
 from ood.model.services import Check, Server, Service, wire_bytes
 from ood.net.connect import connecting_socket
 
@@ -34,6 +34,8 @@ ANSWER_BYTES_MAX = 65_536
 """Read limit for a probe: the expected text comes early, and a server may send forever."""
 SILENCE_SECONDS = 1.0
 """Time to wait for a "port unreachable" error from a closed UDP port."""
+UNTIL_CHECKED = Health(checked=True)
+"""A new server gets all its retries, so that a restart of ood interrupts nothing."""
 
 Handshakes = Callable[[str], Handshake]
 """Returns the TLS handshake for a server name. As in other balancers, the certificate is not
@@ -46,7 +48,7 @@ class _CheckedServer:
     service: Service
     server: Server
     check: Check
-    health: Health = Health()  # noqa: RUF009 - it is frozen
+    health: Health = UNTIL_CHECKED
     stopped: bool = False
 
 
@@ -110,7 +112,7 @@ class HealthChecker:
 
     def _record(self, watch: _CheckedServer, failure: str | None) -> None:
         before = watch.health
-        watch.health = before.observe(failure, watch.check.retries, watch.check.rise)
+        watch.health = before.after_check(failure, watch.check.retries + 1, watch.check.rise)
         if watch.health.up == before.up:
             return
         self.log.warn(

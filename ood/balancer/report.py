@@ -21,7 +21,6 @@ from ood.balancer.core.state import (
     PROTOCOLS,
     Actual,
     ActualServer,
-    Health,
     TrafficCounts,
     VirtualKey,
     server_key,
@@ -29,6 +28,7 @@ from ood.balancer.core.state import (
     virtual_key,
 )
 from ood.interfaces import Metric
+from ood.model.health import Health
 from ood.model.services import Server, Service
 
 _PROTOCOL_NAMES = {number: name for name, number in PROTOCOLS.items()}
@@ -176,5 +176,5 @@ def _server_statistics(
     }
     if health is not None:
         answer["up"] = health.up
-        answer["check"] = health.reason or "ok"
+        answer["check"] = "ok" if health.passed_last_check else health.reason
     return answer

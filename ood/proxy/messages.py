@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from ood.interfaces import Certificate
+from ood.model.health import Health
 from ood.model.status import AppStatus
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.state import Update
 
 
@@ -270,7 +270,7 @@ class ServerHealth(FromEdge, frozen=True):
 
     app: str
     address: str
-    health: BackendHealth
+    health: Health
 
 
 class Servers(FromEdge, frozen=True):

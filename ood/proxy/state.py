@@ -11,8 +11,8 @@ import msgspec
 
 from ood.interfaces import Certificate
 from ood.model.document import App, Settings
+from ood.model.health import Health
 from ood.model.rules import Redirect
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.core.rules.paths import ListedRedirects
 
 Key = int | str | tuple[str, str]
@@ -157,7 +157,7 @@ class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
     tokens: dict[str, bytes] = {}
     challenges: dict[str, Certificate] = {}
     cluster: ClusterState | None = None
-    health: dict[tuple[str, str], BackendHealth] = {}
+    health: dict[tuple[str, str], Health] = {}
     availability: dict[str, Availability] = {}
     workers: dict[int, WorkerState] = {}
     loads: dict[int, int] = {}

@@ -12,10 +12,10 @@ from twisted.internet.task import Clock
 
 from ood.interfaces import IBackends
 from ood.model.document import App, Document
+from ood.model.health import Health
 from ood.model.upstreams import UPSTREAMS
 from ood.net.listen import bind
 from ood.proxy import messages as m
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.external.loadbalancer import ExternalApps, LoadBalancer
 from ood.testing.workerpool import FakeWorkerPool
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Server, Wire
@@ -51,7 +51,7 @@ class RemoteTestCase(ProxyTestCase):
         self.clock = Clock()
         self.remarks: list[str] = []
         self.lost: list[str] = []
-        self.shared: list[BackendHealth] = []
+        self.shared: list[Health] = []
         chance = random.Random(7).random
         self.external_apps = ExternalApps(reactor, self.clock, self.tell, b"secret", chance=chance)
         self.external_apps.checks = True

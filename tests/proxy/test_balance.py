@@ -9,7 +9,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.interfaces import Backend
 from ood.proxy.core.balance import at_random, by_key, least_busy, of_two, round_robin
 from ood.proxy.core.forward import client_key
-from ood.proxy.core.health import BackendHealth
 
 
 class Server(Backend):
@@ -110,50 +109,3 @@ class BalanceTests(SynchronousTestCase):
         self.assertEqual(client_key("192.0.2.1"), client_key("::ffff:192.0.2.1"))
         self.assertNotEqual(client_key("192.0.2.1"), client_key("192.0.2.2"))
         self.assertEqual(b"unix", client_key("unix"))
-
-
-class BackendHealthTests(SynchronousTestCase):
-    def test_checks(self) -> None:
-        """Several failed checks mark a server down, and two good checks bring it back."""
-        one = BackendHealth().after_check(None, 3)
-        one = one.after_check("no", 3).after_check("no", 3)
-        self.assertTrue(one.usable(0))
-        one = one.after_check("no", 3)
-        self.assertFalse(one.usable(0))
-        self.assertEqual("no", one.reason)
-        one = one.after_check(None, 3)
-        self.assertFalse(one.usable(0))
-        one = one.after_check(None, 3)
-        self.assertTrue(one.usable(0))
-        self.assertEqual("", one.reason)
-
-    def test_the_first_check(self) -> None:
-        """An unchecked server is usable, and its first check decides at once."""
-        self.assertTrue(BackendHealth().usable(0))
-        self.assertFalse(BackendHealth().after_check("no", 3).usable(0))
-
-    def test_a_streak(self) -> None:
-        """Only consecutive failures count."""
-        one = BackendHealth().after_check(None, 2)
-        for _ in range(5):
-            one = one.after_check("no", 2).after_check(None, 2)
-        self.assertTrue(one.usable(0))
-
-    def test_requests(self) -> None:
-        """Consecutive failed requests disable a server for a while; one more disables it again."""
-        one = BackendHealth(checked=True)
-        for _ in range(2):
-            one = one.after_failure("lost", 100, 3, 10)
-        self.assertTrue(one.usable(100))
-        one = one.after_failure("lost", 100, 3, 10)
-        self.assertFalse(one.usable(109))
-        self.assertTrue(one.usable(110))
-        self.assertFalse(one.after_failure("lost", 111, 3, 10).usable(120))
-        self.assertTrue(one.after_answer().usable(101))
-        self.assertEqual("", one.after_answer().reason)
-
-    def test_a_good_check_is_no_answer(self) -> None:
-        """A passed check doesn't shorten the time a server is disabled for failed requests."""
-        one = BackendHealth(checked=True).after_failure("lost", 100, 1, 10).after_check(None, 3)
-        self.assertFalse(one.usable(105))
-        self.assertEqual("lost", one.reason)

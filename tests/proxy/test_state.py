@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App, Settings
+from ood.model.health import Health
 from ood.proxy import messages as m
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.state import EdgeState, Port, Update, WorkerState, difference
 
 NAMES = st.sampled_from(("shop", "blog", "docs", "api"))
@@ -23,7 +23,7 @@ STATES = st.builds(
     sites=st.dictionaries(NAMES, SITES),
     names=st.dictionaries(NAMES, st.sampled_from(("", "a1"))),
     signer=NUMBERS,
-    health=st.dictionaries(st.tuples(NAMES, NAMES), st.builds(BackendHealth, lost=NUMBERS)),
+    health=st.dictionaries(st.tuples(NAMES, NAMES), st.builds(Health, lost=NUMBERS)),
     workers=st.dictionaries(NUMBERS, st.builds(WorkerState, NAMES, NUMBERS, st.booleans())),
     loads=st.dictionaries(NUMBERS, NUMBERS),
     peers=st.dictionaries(NUMBERS, st.none()),

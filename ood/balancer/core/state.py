@@ -5,7 +5,6 @@ They are named tuples because tens of thousands are created and compared at once
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from ood.model.services import FORWARDERS, Server, Service, packed
@@ -187,33 +186,3 @@ def _desired(service: Service, down: frozenset[tuple[str, str]]) -> DesiredServi
         else:
             servers[server_key(server)] = server_settings(server, quiesced=failing)
     return DesiredService(virtual_settings(service), servers, service.drain, frozenset(dead))
-
-
-@dataclass(frozen=True)
-class Health:
-    """State of a server's health check.
-
-    A server counts as alive until its probes fail, so that a restart interrupts nothing.
-
-    :ivar streak: consecutive results that contradict ``up``.
-    :ivar reason: why the latest probe failed; empty after a success.
-    """
-
-    up: bool = True
-    streak: int = 0
-    reason: str = ""
-
-    def observe(self, failure: str | None, retries: int, rise: int) -> Health:
-        """Return the state after another probe.
-
-        :param failure: why it failed, or None for a success.
-        :param retries: consecutive failures after the first that are tolerated.
-        :param rise: consecutive successes that bring a server back.
-        """
-        reason = failure or ""
-        if (failure is None) == self.up:
-            return replace(self, streak=0, reason=reason)
-        needed = retries + 1 if self.up else rise
-        if self.streak + 1 < needed:
-            return replace(self, streak=self.streak + 1, reason=reason)
-        return Health(up=not self.up, reason=reason)

@@ -17,10 +17,10 @@ from ood.common.clock import Throttle
 from ood.common.handshake import Handshake
 from ood.health import HEALTHY, NoAnswerError, Probe, probe_status
 from ood.interfaces import Backend, BackendConnection
+from ood.model.health import Health
 from ood.model.status import UpstreamStatus
 from ood.proxy import messages as m
 from ood.proxy.core.forward import loop_mark
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.core.trust import explain_error
 from ood.proxy.external.resolver import Address, begin, literal_addresses, resolve_name
 
@@ -66,7 +66,7 @@ class ExternalBackend(Backend):
         self.http2 = self.where.http2 or None
         self.configure(instance, server)
         self.addresses: tuple[Address, ...] = literal_addresses(self.where)
-        self.health = BackendHealth()
+        self.health = Health()
         self.requests = 0
         self.failures = 0
         self._reported_down = False  # the log has reported it as unavailable
@@ -170,7 +170,7 @@ class ExternalBackend(Backend):
             if not self.addresses:
                 self._checked(f"its name {self.where.host} can't be resolved")
             elif not before:
-                self.health = BackendHealth()
+                self.health = Health()
                 self.update_accepting()
                 self.start_checks()
             await deferLater(self._clock, RESOLVE_SECONDS)
@@ -221,7 +221,7 @@ class ExternalBackend(Backend):
             self._next += 1  # try the name's next address
         self._set_health(self.health.after_check(failure, self._owner.app.max_fails))
 
-    def _set_health(self, health: BackendHealth) -> None:
+    def _set_health(self, health: Health) -> None:
         """Update the health; notify other edges if the server's availability changes."""
         before, self.health = self.health, health
         if _availability(before) != _availability(health):
@@ -272,7 +272,7 @@ class ExternalBackend(Backend):
         )
 
 
-def _availability(health: BackendHealth) -> tuple[bool | None, float, bool]:
+def _availability(health: Health) -> tuple[bool | None, float, bool]:
     return health.checked, health.out_until, health.needs_length
 
 

@@ -19,10 +19,10 @@ from ood.errors import UnavailableError, WorkerError
 from ood.interfaces import Backend, BackendConnection, IBackends, Refused
 from ood.model.apptypes import PROXY
 from ood.model.document import App, Document
+from ood.model.health import Health
 from ood.model.status import AppStatus
 from ood.proxy import messages as m
 from ood.proxy.core import balance
-from ood.proxy.core.health import BackendHealth
 from ood.proxy.external.backend import ExternalBackend
 from ood.proxy.opener import Opener
 from ood.proxy.tls.upstream import UpstreamTlsContexts
@@ -70,7 +70,7 @@ class LoadBalancer:
     def stop(self) -> None:
         self.converge(msgspec.structs.replace(self.app, running=False))
 
-    def update_health(self, address: str, health: BackendHealth) -> None:
+    def update_health(self, address: str, health: Health) -> None:
         """Apply another edge's result of a health check."""
         if address in self._servers:
             self._servers[address].health = health

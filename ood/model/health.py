@@ -1,4 +1,4 @@
-"""Health of upstream servers, from active checks and failed requests."""
+"""Health of the proxy's and the balancer's servers, from checks and failed requests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ would get requests half of the time.
 
 
 @dataclass(frozen=True)
-class BackendHealth:
+class Health:
     """:ivar checked: result of the checks; None before the first one.
     :ivar streak: consecutive checks that contradict it.
     :ivar lost: consecutive failed requests.
@@ -27,14 +27,24 @@ class BackendHealth:
     reason: str = ""
     needs_length: bool = False
 
-    def usable(self, now: float) -> bool:
-        return self.checked is not False and now >= self.out_until
+    @property
+    def up(self) -> bool:
+        """Whether the checks allow using the server; it is used until they fail."""
+        return self.checked is not False
 
-    def after_check(self, failure: str | None, fails_max: int) -> BackendHealth:
+    @property
+    def passed_last_check(self) -> bool:
+        return self.up != bool(self.streak)
+
+    def usable(self, now: float) -> bool:
+        return self.up and now >= self.out_until
+
+    def after_check(self, failure: str | None, fails_max: int, rise: int = RISE_CHECKS) -> Health:
         """Return the health after a check.
 
         :param failure: why it failed; None if it didn't.
         :param fails_max: consecutive failed checks after which it gets no requests.
+        :param rise: consecutive successful checks that bring it back.
         """
         good = failure is None
         reason = failure or ("" if not self.lost else self.reason)
@@ -42,12 +52,12 @@ class BackendHealth:
             return replace(self, checked=good, streak=0, reason=reason)
         if good == self.checked:
             return replace(self, streak=0, reason=reason)
-        needed = RISE_CHECKS if good else fails_max
+        needed = rise if good else fails_max
         if self.streak + 1 < needed:
             return replace(self, streak=self.streak + 1, reason=failure or self.reason)
         return replace(self, checked=good, streak=0, reason=reason)
 
-    def after_failure(self, why: str, now: float, fails_max: int, seconds: float) -> BackendHealth:
+    def after_failure(self, why: str, now: float, fails_max: int, seconds: float) -> Health:
         """Return the health after a failed request.
 
         :param fails_max: consecutive failures after which it gets no requests.
@@ -57,6 +67,6 @@ class BackendHealth:
         until = now + seconds if lost >= fails_max else self.out_until
         return replace(self, lost=lost, out_until=until, reason=why)
 
-    def after_answer(self) -> BackendHealth:
+    def after_answer(self) -> Health:
         reason = self.reason if self.checked is False else ""
         return replace(self, lost=0, out_until=0.0, reason=reason)
