@@ -18,14 +18,8 @@ from twisted.web.client import BrowserLikePolicyForHTTPS, RequestTransmissionFai
 import ood
 from ood.certs.errors import AcmeError
 from ood.common.background import cancellable, deferred, with_timeout
-from ood.net.httpsclient import (
-    HttpsConnections,
-    Response,
-    TooLongError,
-    causes,
-    dns_connector,
-    tls_problem,
-)
+from ood.net.httpsclient import HttpsConnections, Response, dns_connector, tls_problem
+from ood.net.responses import TooLongError, causes
 from ood.text.certificates import read_certificates
 
 REQUEST_SECONDS = 40.0

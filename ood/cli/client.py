@@ -7,7 +7,7 @@ or on an ssh tunnel's unix socket, and commands have to start quickly.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
@@ -22,11 +22,8 @@ from twisted.internet.interfaces import (
     IReactorTime,
     IStreamClientEndpoint,
 )
-from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.threads import deferToThread
-from twisted.python.failure import Failure
-from twisted.web.client import URI, Agent, ResponseDone, ResponseFailed
-from twisted.web.http import PotentialDataLoss
+from twisted.web.client import URI, Agent, ResponseFailed
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
@@ -34,6 +31,7 @@ from ood.api.types import JSON_TYPE, LOOPBACK, PREFIX
 from ood.cli.access import ApiAccess, ApiError, NoAccessError, is_taken, not_running
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
+from ood.net.responses import causes, receive_body
 
 if TYPE_CHECKING:
     from ood.cli.remote import SshTunnel
@@ -101,42 +99,6 @@ def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) ->
     return ApiClient(HTTPClient(agent), access, MonotonicClock(reactor))
 
 
-class _Lines(Protocol):
-    """Splits a response into lines.
-
-    :param line: called with each line, without its terminator.
-    :ivar ended: fires at the response's end, or fails with an exception of ``line``. Cancel it to
-        close the connection.
-    """
-
-    def __init__(self, line: Callable[[bytes], None]) -> None:
-        self._line = line
-        self._rest = b""
-        self.ended: Deferred[None] = Deferred(lambda _: self._close())
-
-    def _close(self) -> None:
-        if self.transport is not None:
-            self.transport.loseConnection()
-
-    def dataReceived(self, data: bytes) -> None:
-        *complete, self._rest = (self._rest + data).split(b"\n")
-        try:
-            for one in complete:
-                if not self.ended.called:
-                    self._line(one)
-        except (OSError, ValueError) as error:
-            self.ended.errback(error)
-
-    def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Fire ``ended``, whether the response was complete or interrupted."""
-        if self.ended.called:
-            return
-        if isinstance(reason.value, ResponseDone | PotentialDataLoss):
-            self.ended.callback(None)
-        else:
-            self.ended.errback(reason)
-
-
 class ApiClient:
     """Sends requests to the API.
 
@@ -196,9 +158,15 @@ class ApiClient:
         response = await self._send(method, PREFIX + path, body, unbuffered=True)
         if response.code != 200:
             self._read(response.code, await self._translating_errors(response.content()))
-        lines = _Lines(line)
-        response.deliverBody(lines)
-        await self._translating_errors(lines.ended)
+        rest = b""
+
+        def received(piece: bytes) -> None:
+            nonlocal rest
+            *complete, rest = (rest + piece).split(b"\n")
+            for one in complete:
+                line(one)
+
+        await self._translating_errors(receive_body(response, received))
 
     async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
         headers = {"Authorization": f"Bearer {self._token}"}
@@ -210,15 +178,14 @@ class ApiClient:
             self._http.request(method, url, headers=headers, **options)
         )
 
-    async def _translating_errors(self, sent: Deferred[Any]) -> Any:
+    async def _translating_errors(self, sent: Awaitable[Any]) -> Any:
         """Wait for ``sent``; translate connection errors."""
         try:
             return await sent
         except ConnectError:
             raise not_running(self.home) from None
         except (ConnectionClosed, ResponseFailed) as error:
-            reasons = [reason.value for reason in getattr(error, "reasons", ())]
-            if any(isinstance(reason, CancelledError) for reason in reasons):
+            if any(isinstance(cause, CancelledError) for cause in causes(error)):
                 raise UnavailableError(
                     "ood doesn't respond in time", "is it stopped, or is this machine overloaded?"
                 ) from error

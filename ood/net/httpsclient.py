@@ -1,9 +1,8 @@
-"""The service's HTTP client: requests, persistent HTTPS connections, and bounded bodies."""
+"""The service's HTTP client: requests and persistent HTTPS connections."""
 
 from __future__ import annotations
 
 import re
-from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -19,19 +18,16 @@ from twisted.internet.interfaces import (
     IProtocol,
     IProtocolFactory,
     IStreamClientEndpoint,
-    ITransport,
 )
-from twisted.internet.protocol import Protocol, connectionDone
 from twisted.protocols.tls import BufferingTLSTransport, TLSMemoryBIOFactory
-from twisted.python.failure import Failure
-from twisted.web.client import URI, Agent, FileBodyProducer, HTTPConnectionPool, ResponseDone
-from twisted.web.http import PotentialDataLoss
+from twisted.web.client import URI, Agent, FileBodyProducer, HTTPConnectionPool
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IPolicyForHTTPS
 from zope.interface import implementer
 
 from ood.common.waiting import Waiters
 from ood.net.connect import keep_alive
+from ood.net.responses import causes, whole_body
 
 SILENT_SECONDS = 20
 """Time without a TCP acknowledgement after which a connection is closed."""
@@ -92,11 +88,6 @@ def escape_url(url: str) -> str:
         return parsed.to_uri().to_text()
     # hyperlink would reject an IPv6 address as an invalid host name.
     return parsed.replace(host="ipv6").to_uri().replace(host=parsed.host).to_text()
-
-
-def causes(error: Exception) -> list[BaseException]:
-    """Return the errors that Twisted's client has wrapped in ``error``, or that error itself."""
-    return [reason.value for reason in getattr(error, "reasons", ())] or [error]
 
 
 def tls_problem(error: Exception) -> str:
@@ -216,82 +207,3 @@ class HttpsConnections:
             connection.abortConnection()
         if self._hosts:
             await self._closing.wait()
-
-
-Received = Callable[[bytes], "Deferred[None] | None"]
-"""Called with a piece of a body; the next one follows when its Deferred has fired."""
-
-
-class TooLongError(Exception):
-    """A body is longer than allowed."""
-
-
-class _Body(Protocol):
-    """The body of a response, received in pieces."""
-
-    def __init__(self) -> None:
-        self._pieces: deque[bytes] = deque()
-        self._end: Failure | None = None
-        self._changed = Waiters()
-
-    def dataReceived(self, data: bytes) -> None:
-        self._pieces.append(data)
-        self._changed.release()
-
-    def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Record that the body is complete, or interrupted."""
-        self._end = reason
-        self._changed.release()
-
-    async def pass_to(self, received: Received) -> None:
-        producer: Any = self.transport
-        try:
-            while self._pieces or self._end is None:
-                if not self._pieces:
-                    await self._changed.wait()
-                    continue
-                busy = received(self._pieces.popleft())
-                if busy is not None:
-                    producer.pauseProducing()
-                    await busy
-                    producer.resumeProducing()
-        finally:
-            if self._end is None:
-                producer.loseConnection()
-        if not isinstance(self._end.value, ResponseDone | PotentialDataLoss):
-            self._end.raiseException()
-
-
-async def receive_body(response: Any, received: Received) -> None:
-    """Pass on the body of a response until it ends.
-
-    If ``received`` raises an error, or this is cancelled, the connection is closed.
-    """
-    body = _Body()
-    response.deliverBody(body)
-    await body.pass_to(received)
-
-
-async def whole_body(response: Any, bytes_max: int) -> bytes:
-    """:raises TooLongError: the body is longer than ``bytes_max``; the rest is not received."""
-    whole = bytearray()
-
-    def received(piece: bytes) -> None:
-        whole.extend(piece)
-        if len(whole) > bytes_max:
-            raise TooLongError
-
-    await receive_body(response, received)
-    return bytes(whole)
-
-
-def discard_body(response: Any) -> None:
-    """Close a response's connection without reading the body, which may be endless."""
-    response.deliverBody(_Discard())
-
-
-class _Discard(Protocol):
-    transport: ITransport
-
-    def connectionMade(self) -> None:
-        self.transport.loseConnection()

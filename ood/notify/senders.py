@@ -88,7 +88,8 @@ def web_post(reactor: Any) -> Post:
     """Import the HTTP client, which most services never need; return a function that posts."""
     from twisted.web.client import Agent  # noqa: PLC0415
 
-    from ood.net.httpsclient import discard_body, escape_url, send_request  # noqa: PLC0415
+    from ood.net.httpsclient import escape_url, send_request  # noqa: PLC0415
+    from ood.net.responses import discard_body  # noqa: PLC0415
 
     agent = Agent(reactor)  # type: ignore[no-untyped-call]
 

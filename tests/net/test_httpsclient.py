@@ -9,7 +9,8 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseDone
 
-from ood.net.httpsclient import TooLongError, escape_url, receive_body, whole_body
+from ood.net.httpsclient import escape_url
+from ood.net.responses import TooLongError, receive_body, whole_body
 
 
 class Response:

@@ -20,14 +20,8 @@ from zope.interface import implementer
 
 from ood.common.background import cancellable, with_timeout
 from ood.errors import OodError
-from ood.net.httpsclient import (
-    HttpsConnections,
-    TooLongError,
-    causes,
-    dns_connector,
-    receive_body,
-    tls_problem,
-)
+from ood.net.httpsclient import HttpsConnections, dns_connector, tls_problem
+from ood.net.responses import TooLongError, causes, receive_body
 
 CONNECT_SECONDS = 2.0
 """Connect timeout, sized for a local network; the next endpoint is tried after it."""

@@ -37,16 +37,9 @@ from ood.errors import (
     WorkerError,
 )
 from ood.net.connect import keep_alive
-from ood.net.httpsclient import (
-    SILENT_SECONDS,
-    HttpsConnections,
-    Received,
-    TooLongError,
-    receive_body,
-    tls_problem,
-    whole_body,
-)
+from ood.net.httpsclient import SILENT_SECONDS, HttpsConnections, tls_problem
 from ood.net.passing import Side
+from ood.net.responses import Received, TooLongError, receive_body, whole_body
 
 REQUESTS_AT_ONCE = 32
 """Concurrent requests to one machine; more wait, within their timeout."""

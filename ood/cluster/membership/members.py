@@ -28,8 +28,8 @@ from ood.common.clock import Periodic
 from ood.errors import NotFoundError
 from ood.interfaces import IMembers, IShared
 from ood.model.cluster import Machine
-from ood.net.httpsclient import Received
 from ood.net.passing import Side
+from ood.net.responses import Received
 
 ALIVE = "alive/"
 CONNECT_SECONDS = 5.0
