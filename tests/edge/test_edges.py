@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edge.edges import Edges
-from ood.model.document import App, Document
+from ood.model.document import App, Document, Settings
 from ood.proxy import messages as m
 
 
@@ -31,14 +31,15 @@ class EdgesCase(SynchronousTestCase):
 
     def edges(self, kept: dict[int, str]) -> Edges:
         launch = Mock(side_effect=self.launch, pid=1)
-        parts = Mock()
+        self.parts = parts = Mock()
         parts.certificates.validations.return_value = ((), {})
+        parts.certificates.served.return_value = ({}, [])
         parts.pushes.return_value = {}
         begin = m.Begin(0, b"", (0, 0), 100)
         made = Edges(
             self.reactor, Clock(), launch, parts, http=[], https=[], begin=begin, kept=kept
         )
-        made._count = 1
+        made.converge(Document(settings=Settings(edges=1)))
         made.startService()
         return made
 
@@ -73,8 +74,8 @@ class ReceivedTests(EdgesCase):
     def test_unknown_apps(self) -> None:
         """Log lines and counts for unknown apps are dropped."""
         edges = self.edges({})
-        edges._document = Document(apps={"shop": App()})
-        parts, edge = edges._parts, Mock(number=1)
+        edges.converge(Document(apps={"shop": App(running=False)}, settings=Settings(edges=1)))
+        parts, edge = self.parts, Mock(number=1)
         for app in ("../../etc/cron.d", "", "shop"):
             edges.received(edge, m.AccessLines(app, ((-1, b"line"),), 0))
             edges.received(edge, m.AppLogLine(app, "text"))

@@ -288,10 +288,10 @@ class AnswerTests(SynchronousTestCase):
     """The edge's handling of answers."""
 
     def setUp(self) -> None:
-        ours, self.theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self.addCleanup(ours.close)
+        self.ours, self.theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self.addCleanup(self.ours.close)
         self.addCleanup(self.theirs.close)
-        self.opener = Opener(Clock(), ours)
+        self.opener = Opener(Clock(), self.ours)
 
     def test_a_late_answer(self) -> None:
         """A late answer to an abandoned request isn't mistaken for the next answer."""
@@ -304,7 +304,7 @@ class AnswerTests(SynchronousTestCase):
     def test_no_answer(self) -> None:
         """A request fails if it times out or the server is gone."""
         with mock.patch("ood.proxy.opener.ANSWER_SECONDS", 0.01):
-            opener = Opener(Clock(), self.opener._sock)
+            opener = Opener(Clock(), self.ours)
         error = self.assertRaises(TimeoutError, opener.tls_file, "/key")
         self.assertTrue(error.strerror)
         self.theirs.close()

@@ -286,10 +286,10 @@ class CheckTests(RemoteTestCase):
         await self.settle()
         self.advance(2)
         self.assertIn("n't respond within 2 s", self.external.status().trouble[0])
-        before = self.external._servers[address].health
+        full.close()
         await self.settle()
-        self.advance(3.5)
-        self.assertIsNot(before, self.external._servers[address].health)
+        self.advance(1)
+        await self.eventually(lambda: "refused" in self.external.status().trouble[0])
 
     async def test_nonsense(self) -> None:
         """A check fails if the response is not HTTP."""
