@@ -4,16 +4,10 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import io
 import json
 import os
-import tarfile
 import tempfile
-from collections.abc import Mapping
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
 
 from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
@@ -26,29 +20,8 @@ from ood.procmon.nodes.installer import NodeInstaller
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.system.command import NodeRuntime
 from tests.integration.workers import run
+from tests.support.nodemirror import NPM, NodeMirror, archive, node
 from tests.support.nodewheel import CLOSED, only_wheels
-
-NPM = "lib/node_modules/npm/bin/npm-cli.js"
-
-
-def archive(files: Mapping[str, str], kind: str) -> bytes:
-    """Return a tar archive of executables in one top-level directory, as releases have."""
-    data = io.BytesIO()
-    with tarfile.open(fileobj=data, mode=f"w:{kind}") as tar:
-        for name, text in files.items():
-            entry = tarfile.TarInfo(f"package/{name}")
-            entry.size, entry.mode = len(text), 0o700
-            tar.addfile(entry, io.BytesIO(text.encode()))
-    return data.getvalue()
-
-
-def node(version: str) -> str:
-    return f"#!/bin/sh\necho v{version}\n"
-
-
-class Quiet(SimpleHTTPRequestHandler):
-    def log_message(self, *_: object) -> None:
-        """Suppress request logging."""
 
 
 class ReleasesTests(unittest.TestCase):
@@ -56,16 +29,9 @@ class ReleasesTests(unittest.TestCase):
         self.home = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(os.system, f"rm -rf {self.home}")
         self.home.chmod(0o755)
-        self.files = self.home / "files"
-        self.files.mkdir()
-        handler = partial(Quiet, directory=str(self.files))
-        server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
-        thread = Thread(target=server.serve_forever)
-        thread.start()
-        self.addCleanup(server.server_close)
-        self.addCleanup(thread.join)
-        self.addCleanup(server.shutdown)
-        self.url = f"http://127.0.0.1:{server.server_port}"
+        self.mirror = NodeMirror()
+        self.addCleanup(self.mirror.close)
+        self.url = self.mirror.url
 
     def installer(self, **places: str) -> NodeInstaller:
         inherited = {**os.environ, **only_wheels(self.home), **places}
@@ -73,29 +39,15 @@ class ReleasesTests(unittest.TestCase):
         return NodeInstaller(reactor, clock, deferToThread, self.home / "nodes", inherited)
 
     def write(self, path: str, content: bytes | object) -> None:
-        target = self.files / path
-        target.parent.mkdir(parents=True, exist_ok=True)
         data = content if isinstance(content, bytes) else json.dumps(content).encode()
-        target.write_bytes(data)
+        self.mirror.files[f"/{path}"] = data
 
     @run
     async def test_mirror(self) -> None:
         """A release from a mirror is verified against its checksum and installed with npm."""
-        kinds = ["linux-x64", "linux-arm64"]
-        index = [
-            {"version": "v99.2.0", "files": kinds, "security": True},
-            {"version": "v99.1.0", "files": kinds, "security": False},
-            {"version": "v99.0.0", "files": ["win-x64-zip"], "security": False},
-        ]
-        self.write("index.json", index)
-        for version, damage in (("99.2.0", b""), ("99.1.0", b"x")):
-            data = archive({"bin/node": node(version), NPM: "#!/bin/sh\n"}, "xz")
-            sums = ""
-            for kind in kinds:
-                name = f"node-v{version}-{kind}.tar.xz"
-                self.write(f"v{version}/{name}", data + damage)
-                sums += f"{hashlib.sha256(data).hexdigest()}  {name}\n"
-            self.write(f"v{version}/SHASUMS256.txt", sums.encode())
+        self.mirror.publish("99.2.0", security=True)
+        self.mirror.publish("99.1.0", damage=b"x", security=False)
+        self.mirror.publish("99.0.0", files=["win-x64-zip"])
         installer = self.installer(NVM_NODEJS_ORG_MIRROR=self.url)
         self.assertEqual(await installer.offered(), {(99, 2, 0): True, (99, 1, 0): False})
         versions = NodeVersions(

@@ -21,11 +21,13 @@ from ood.model.nodeversions import NodeChoice, supported_lts
 from ood.procmon.core.lockfiles import package_requirements
 from ood.procmon.crashes.site import site_facts
 from ood.procmon.nodes import requirements, versions
+from ood.procmon.nodes.releases import MIRROR_VARIABLE
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.nodes.wheel import unpack
 from ood.procmon.system.command import NodeRuntime
 from tests.integration.workers import run
 from tests.procmon.support import until
+from tests.support.nodemirror import NodeMirror
 from tests.support.nodewheel import only_wheels, tiny_wheel, write_wheel
 
 
@@ -203,7 +205,7 @@ class WheelTests(unittest.SynchronousTestCase):
 
 
 class VersionsTests(unittest.TestCase):
-    """Choosing and fetching versions with real pip and a local directory as the index."""
+    """Choosing and fetching versions from a local mirror, or with pip from a directory."""
 
     def setUp(self) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
@@ -216,8 +218,10 @@ class VersionsTests(unittest.TestCase):
         self.machine = self.directory / "node"
         self.machine.write_text("#!/bin/sh\necho v20.5.0\n")
         self.machine.chmod(0o755)
+        self.mirror = NodeMirror()
+        self.addCleanup(self.mirror.close)
         for version in ("20.9.0", "22.1.0", "22.3.0", "23.0.0", "24.2.0"):
-            tiny_wheel(self.index, version)
+            self.mirror.publish(version)
         self.set_date(date(2026, 12, 1))
         self.restored: list[str] = []
         self.attempts = self.failures = 0
@@ -228,7 +232,7 @@ class VersionsTests(unittest.TestCase):
             self.patch(module, "today", lambda: day)
 
     def service(self, node: str | None) -> NodeVersions:
-        inherited = {**os.environ, **only_wheels(self.index)}
+        inherited = {**os.environ, **only_wheels(self.index), MIRROR_VARIABLE: self.mirror.url}
         runtime = NodeRuntime(node, "/nowhere", self.directory / "nodes")
         clock = MonotonicClock(reactor)
         versions = NodeVersions(
@@ -323,10 +327,18 @@ class VersionsTests(unittest.TestCase):
             await self.versions.choose(self.app(node="16"))
 
     @run
+    async def test_pip(self) -> None:
+        """If neither nodejs.org nor an npm registry answers, Node comes from a package index."""
+        self.mirror.files.clear()
+        for version in ("22.1.0", "22.4.0", "24.1.0"):
+            tiny_wheel(self.index, version)
+        self.assertEqual(await self.choose(self.app("^22")), "22.4.0")
+        self.assertTrue(os.access(self.directory / "nodes/22.4.0/bin/npm", os.X_OK))
+
+    @run
     async def test_no_index(self) -> None:
         """When no version can be fetched, the error says how to fix that."""
-        for wheel in self.index.iterdir():
-            wheel.unlink()
+        self.mirror.files.clear()
         with self.assertRaisesRegex(UnavailableError, "pip says.*find-links"):
             await self.versions.choose(self.app(node="22"))
         choice = await self.versions.choose(self.app("^22"))
@@ -359,27 +371,23 @@ class VersionsTests(unittest.TestCase):
         """An installed version will do if the preferred one can't be downloaded."""
         self.versions = self.service(None)
         await self.choose(self.app("^24"))
-        for wheel in self.index.iterdir():
-            wheel.unlink()
+        self.mirror.files.clear()
         choice = await self.versions.choose(self.app(">=14"))
         self.assertEqual(choice, NodeChoice(version="24.2.0", because=choice.because))
 
     @run
     async def test_failed_download(self) -> None:
         """The closest version replaces one that is listed but fails to download."""
-        wheel = tiny_wheel(self.index, "22.1.0")
-        wheel.write_bytes(wheel.read_bytes().replace(b"echo v22", b"echo v23"))
+        self.mirror.publish("22.1.0", damage=b"x")
         self.assertEqual(await self.choose(self.app("22.1.0")), "22.3.0")
 
     @run
     async def test_missing_library(self) -> None:
         """A Node that lacks a library falls back to an older one, or is refused with a hint."""
         said = "error while loading shared libraries: libatomic.so.1: cannot open shared object"
-        node = f"#!/bin/sh\necho $0: {said} >&2; exit 127\n".encode()
+        node = f"#!/bin/sh\necho $0: {said} >&2; exit 127\n"
         for version in ("25.1.0", "26.1.0", "26.2.0"):
-            write_wheel(
-                self.index, version, {"bin/node": node, "lib/node_modules/npm/bin/npm-cli.js": b""}
-            )
+            self.mirror.publish(version, node)
         self.versions = self.service(None)
         steps: list[str] = []
         choice = await self.versions.choose(self.app(">=26"), steps.append)

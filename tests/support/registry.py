@@ -13,15 +13,15 @@ from threading import Thread
 from typing import Any
 
 
-class Registry:
-    """Serves packages until it is closed.
+class FileServer:
+    """Serves files over HTTP until it is closed.
 
-    :ivar url: the value for npm's ``registry`` setting.
+    :ivar files: their contents by path.
     """
 
     def __init__(self) -> None:
-        self._answers: dict[str, bytes] = {}
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), partial(_Handler, self._answers))
+        self.files: dict[str, bytes] = {}
+        self._server = ThreadingHTTPServer(("127.0.0.1", 0), partial(_Handler, self.files))
         self.url = f"http://127.0.0.1:{self._server.server_port}"
         self._thread = Thread(target=self._server.serve_forever)
         self._thread.start()
@@ -30,6 +30,10 @@ class Registry:
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
+
+
+class Registry(FileServer):
+    """Serves packages; ``url`` is the value for npm's ``registry`` setting."""
 
     def publish(self, package: Mapping[str, Any], files: Mapping[str, str]) -> None:
         """Publish a package with these files as the latest version."""
@@ -42,7 +46,7 @@ class Registry:
             "dist-tags": {"latest": version},
             "versions": {version: {**package, "dist": dist}},
         }
-        self._answers |= {f"/{name}": json.dumps(about).encode(), file: archive}
+        self.files |= {f"/{name}": json.dumps(about).encode(), file: archive}
 
 
 def _packed(files: Mapping[str, str]) -> bytes:
