@@ -4,7 +4,8 @@ By default setuptools builds in the checkout's ``build/`` and installs whatever 
 including stale files that an update moved or removed. After an installation by root, other users
 also can't build there.
 
-With ``OOD_COMPILE=1``, mypyc compiles the modules listed under ``[mypyc]`` in setup.cfg.
+With ``OOD_COMPILE=1``, mypyc compiles the modules listed under ``[mypyc]`` in setup.cfg;
+``MYPYC_OPT_LEVEL`` is the C compiler's level of optimization.
 """
 
 import atexit
@@ -85,6 +86,7 @@ class BuildExtensions(build_ext):
             ["--follow-imports=silent", *modules()],
             group_name="ood",
             multi_file=True,
+            opt_level=os.environ.get("MYPYC_OPT_LEVEL", "3"),
             debug_level="0",
             target_dir=fresh_directory(),
         )

@@ -10,20 +10,20 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, TestCase
 
-from tests.support.apps import nodes
+from tests.support.apps import nodes_of_today
 from tests.support.ports import free_ports
 
 HERE = Path(__file__).parent / "guard"
 
 
 class GuardTests(TestCase):
-    """Each file passes with the oldest and the newest available Node."""
+    """Each file passes with the oldest and the newest Node of this run."""
 
     #: Some tests wait for limits of seconds, and every test starts several processes.
     timeout = 600
 
     async def _passes(self, name: str) -> None:
-        found = nodes()
+        found = nodes_of_today()
         if not found:
             raise SkipTest("no node on the PATH, and OOD_TEST_NODES names none")
         ends = {found[min(found)], found[max(found)]}

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.apps import installed, nodes
+from tests.support.apps import installed, node_of_today
 from tests.support.http import Client, get
 from tests.support.ipv6 import IPV4, IPV6
 from tests.support.ood import RunningOod, wait_until
@@ -35,11 +35,8 @@ class AppsOnNode20(SynchronousTestCase):
     major = 20
 
     def setUp(self) -> None:
-        node = nodes().get(self.major)
-        if node is None:
-            raise SkipTest(f"Node {self.major} is not in OOD_TEST_NODES")
-        self.node = node
-        self.service = RunningOod(node)
+        self.node = node_of_today(self.major)
+        self.service = RunningOod(self.node)
         self.addCleanup(self.service.close)
         self.service.start()
 

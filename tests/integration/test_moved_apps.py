@@ -10,7 +10,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from tests.support.apps import SOURCES, installed, nodes
+from tests.support.apps import SOURCES, installed, node_of_today
 from tests.support.http import Client, get
 from tests.support.ood import RunningOod, wait_until
 
@@ -51,10 +51,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
     deploys = False
 
     def setUp(self) -> None:
-        node = nodes().get(self.major)
-        if node is None:
-            raise SkipTest(f"Node {self.major} is not in OOD_TEST_NODES")
-        self.service = RunningOod(node)
+        self.service = RunningOod(node_of_today(self.major))
         self.addCleanup(self.service.close)
         self.service.start()
 

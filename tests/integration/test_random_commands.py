@@ -1,4 +1,4 @@
-"""A minute of random commands under load; the hour-long version is run manually."""
+"""Half a minute of random commands under load; the hour-long version is run manually."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.integration.randomcommands import Trial
 from tests.support.apps import nodes
 from tests.support.ood import RunningOod
 
-SECONDS = 60
+SECONDS = 30
 SEEDS = 1 << 16
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import threading
-from datetime import date
 
 from twisted.trial.unittest import SkipTest, TestCase
 
@@ -61,27 +59,16 @@ class Visitor:
         self._thread.join()
 
 
-TURNS = 3
-"""These are the slowest tests, so complete runs rotate through them over this many days."""
-
-
 class MachinesCase(TestCase):
     """Machines in a private network, with ood not yet started.
 
     :cvar programs: programs needed besides ood.
-    :cvar turn: day of the rotation on which a complete run includes this test; None means every
-        day.
     """
-
-    turn: int | None = None
 
     names: tuple[str, ...] = ("server1", "server2", "server3")
     programs: tuple[str, ...] = ("etcd",)
 
     def setUp(self) -> None:
-        today = date.today().toordinal() % TURNS
-        if os.environ.get("OOD_TEST_TURNS") and self.turn not in {None, today}:
-            raise SkipTest("a complete run has this test every third day")
         reason = why_not(*self.programs)
         if reason:
             raise SkipTest(reason)

@@ -12,6 +12,7 @@ from tests.integration.cluster.case import SITE, MachinesCase
 from tests.raft.certificates import make_certificates
 from tests.support.machines import Machine, Machines
 from tests.support.ood import wait_until
+from tests.support.rotation import on_day
 
 SHOP = "shop.ood-test.com"
 ANSWER_SECONDS = 10
@@ -63,10 +64,10 @@ class Ca:
         return len(re.findall(r"There are now \d+ orders in the db", self._log.read_text()))
 
 
+@on_day(2)
 class CertificateTests(MachinesCase):
     """Three machines, and a CA that validates against the last one."""
 
-    turn = 2
     programs = ("etcd", "pebble")
 
     def shown(self, machine: Machine) -> bytes:

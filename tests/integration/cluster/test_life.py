@@ -9,8 +9,10 @@ from subprocess import PIPE
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
+from tests.support.rotation import on_day
 
 
+@on_day(2)
 class LifeTests(MachinesCase):
     """From one machine to three, and back."""
 
@@ -65,10 +67,10 @@ class LifeTests(MachinesCase):
         self.assertEqual((machine.home / "cluster/etcd/pid").read_text(), pid)
 
 
+@on_day(1)
 class JoinTests(MachinesCase):
     """A machine whose first attempts to join fail."""
 
-    turn = 1
     names = ("server1", "server2")
 
     def test_join_again(self) -> None:
@@ -135,10 +137,9 @@ class CutOffTests(MachinesCase):
         self.assertNotIn("sleep 1000", one.shell("ps", "ax"))
 
 
+@on_day(0)
 class MajorityLostTests(MachinesCase):
     """Two of three machines are lost permanently."""
-
-    turn = 0
 
     def test_majority_lost(self) -> None:
         """The survivor keeps serving, and a backup can start a new cluster on another machine."""

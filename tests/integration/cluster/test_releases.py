@@ -10,6 +10,7 @@ from tests.integration.cluster.case import ClusterCase, Visitor
 from tests.support.http import Client
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
+from tests.support.rotation import on_day
 
 HOST = "shop.localhost"
 SERVER = """
@@ -19,10 +20,9 @@ HOW
 """
 
 
+@on_day(1)
 class ReleaseTests(ClusterCase):
     """A deploy takes effect on all machines or on none."""
-
-    turn = 1
 
     def setUp(self) -> None:
         super().setUp()

@@ -8,10 +8,11 @@ from ood.cluster.membership.identity import Identity
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
+from tests.support.rotation import on_day
 
 
+@on_day(2)
 class RemovedTests(MachinesCase):
-    turn = 2
     programs = ("etcd", "etcdctl")
 
     def reads(self, machine: Machine, other: Machine) -> bool:

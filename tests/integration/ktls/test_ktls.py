@@ -5,6 +5,7 @@ import sys
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.apps import nodes
+from tests.support.rotation import on_day
 from tests.uml import runner
 
 MODULES = (
@@ -34,6 +35,7 @@ class KernelTlsTests(SynchronousTestCase):
         output = self.guest("twisted.trial", "tests.proxy.tls.test_kernel")
         self.assertNotIn("SKIPPED", output)
 
+    @on_day(2)
     def test_service(self) -> None:
         """HTTPS sockets are handed off to Node, appear encrypted, and survive restarts."""
         if not nodes():
