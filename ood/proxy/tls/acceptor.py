@@ -37,7 +37,7 @@ from ood.proxy.tls.kernel import Support, describe, keep_secrets, probe
 from ood.proxy.tls.passthrough import TlsPassthrough
 from ood.proxy.tls.socket import TlsSocket, as_raw
 
-PROTOCOLS = (HTTP2, HTTP1)
+PROTOCOLS = (HTTP2, HTTP1, b"http/1.0")
 """Protocols for ALPN, in order of preference."""
 WARNING_SECONDS = 60.0
 """Interval between log lines about an unusable certificate."""

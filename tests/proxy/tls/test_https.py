@@ -237,13 +237,14 @@ class NameTests(HttpsTestCase):
         self.assertEqual(1, self.proxy.context.tls_counters.refused["unusable_certificate"])
 
     async def test_protocols(self) -> None:
-        """ALPN selects HTTP/1.1 if offered, and fails with an alert if no protocol matches."""
+        """ALPN selects the newest HTTP offered, and fails with an alert if no protocol matches."""
 
-        def agreed() -> str | None:
-            with closing(self.connect(trusting("spdy/3", "http/1.1"))) as sock:
+        def agreed(*offered: str) -> str | None:
+            with closing(self.connect(trusting("spdy/3", *offered))) as sock:
                 return sock.selected_alpn_protocol()
 
-        self.assertEqual("http/1.1", await self.blocking(agreed))
+        self.assertEqual("http/1.1", await self.blocking(lambda: agreed("http/1.0", "http/1.1")))
+        self.assertEqual("http/1.0", await self.blocking(lambda: agreed("http/1.0")))
         why = await self.refused("site.localhost", "spdy/3", newest=ssl.TLSVersion.TLSv1_3)
         self.assertIn("no application protocol", why.lower().replace("_", " "))
 
