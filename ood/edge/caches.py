@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from string import punctuation
+from urllib.parse import quote
 
 from twisted.internet.defer import DeferredList
 from zope.interface import implementer
@@ -57,7 +59,8 @@ class EdgeCaches:
 
         :param path: only remove responses at or below this path.
         """
-        asked = [edge.ask(m.ClearCache, app, path) for edge in self._edges()]
+        sent = quote(path, safe=punctuation).rstrip("/")  # as browsers send it
+        asked = [edge.ask(m.ClearCache, app, sent) for edge in self._edges()]
         await DeferredList(asked, consumeErrors=True)  # an edge that has exited has no cache
 
     def follow(self, event: Event) -> None:
