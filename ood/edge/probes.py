@@ -78,9 +78,12 @@ class EdgeProbes:
 
     async def _probe(self, edge: EdgeProcess) -> str:
         """Return the probe's error; empty if the edge serves all ports, or can't be asked."""
-        others = [one for one in self._edges() if one is not edge]
-        paused = [one.ask(m.Pause).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
+        others: list[EdgeProcess] = []
         try:
+            # If it hangs or has exited, nobody would accept visitors while the others pause.
+            await edge.ask(m.Ping).addTimeout(ANSWER_SECONDS, self._clock)
+            others = [one for one in self._edges() if one is not edge]
+            paused = [one.ask(m.Pause).addTimeout(ANSWER_SECONDS, self._clock) for one in others]
             results = await DeferredList(paused, consumeErrors=True)
             if all(success for success, _ in results):
                 await edge.ask(m.Probe).addTimeout(ANSWER_SECONDS, self._clock)

@@ -243,6 +243,8 @@ class Edge:
                 self._pushes.on_answer(message)
             case m.Settle(number):
                 self._reply_when_done(number, "settling", self._proxy.settle())
+            case m.Ping(number):
+                self.send(m.Done(number))
             case m.Pause(number):
                 self._proxy.pause()
                 self.send(m.Done(number))

@@ -81,6 +81,12 @@ class Settle(_Order, frozen=True):
     number: int
 
 
+class Ping(_Order, frozen=True):
+    """Answer with :class:`Done`."""
+
+    number: int
+
+
 class Pause(_Order, frozen=True):
     """Pause accepting, leaving visitors to other edges; answer with :class:`Done`."""
 

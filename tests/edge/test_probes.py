@@ -29,7 +29,7 @@ class Edge:
         self.hangs = False
         self.heard: list[str] = []
 
-    def ask(self, request: type[m.Pause] | type[m.Probe]) -> Deferred[None]:
+    def ask(self, request: type[m.Ping | m.Pause | m.Probe]) -> Deferred[None]:
         self.heard.append(request.__name__)
         if self.hangs:
             return Deferred()
@@ -59,8 +59,8 @@ class EdgeProbesTests(SynchronousTestCase):
         """While one edge is probed, the other is paused."""
         self.look()
         first, second = self.edges
-        self.assertEqual(first.heard, ["Probe", "Pause", "Resume"])
-        self.assertEqual(second.heard, ["Pause", "Resume", "Probe"])
+        self.assertEqual(first.heard, ["Ping", "Probe", "Pause", "Resume"])
+        self.assertEqual(second.heard, ["Pause", "Resume", "Ping", "Probe"])
         self.assertTrue(first.served)
 
     def test_one_that_ceases_to_serve(self) -> None:
@@ -83,10 +83,11 @@ class EdgeProbesTests(SynchronousTestCase):
         self.assertEqual((self.replaced, first.probe_error), ([], "nobody answers"))
 
     def test_one_that_hangs(self) -> None:
-        """A hung edge gives no probe result, since hangs are detected elsewhere."""
+        """No edge is paused for a hung one, which gives no result: hangs are detected elsewhere."""
         first, second = self.edges
         first.hangs = True
         self.look()
         self.clock.pump([ANSWER_SECONDS] * 2)
         self.assertEqual((self.replaced, first.probe_error, second.probe_error), ([], "", ""))
-        self.assertEqual(second.heard[-1], "Resume")
+        self.assertNotIn("Pause", second.heard)
+        self.assertEqual(first.heard[-1], "Resume")
