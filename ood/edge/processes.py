@@ -16,7 +16,7 @@ from twisted.logger import Logger
 
 from ood.common.clock import Periodic
 from ood.edge.helper import ForkServer
-from ood.errors import WorkerError
+from ood.errors import StartupError, WorkerError
 from ood.net.link import Link
 from ood.proxy import messages as m
 from ood.proxy.state import EdgeState, Update
@@ -32,7 +32,7 @@ edges sent meanwhile.
 UPTIME_SECONDS_MIN = 5.0
 """An edge that exits sooner than this has failed to start, so its successor is delayed."""
 RESTART_DELAY_SECONDS = 1.0
-"""Delay before an edge that died young is replaced."""
+"""Delay before an edge that died young, or couldn't be forked, is replaced."""
 DEFAULT_COUNT_MAX = 4
 """Default limit for the number of edges: most sites' workers need the other processors more."""
 SMALL_MACHINE_BYTES = 1_000_000_000
@@ -174,8 +174,12 @@ class EdgeProcesses:
         """Start missing edges; if there are too many, the newest ones accept no new clients."""
         edges = self.accepting()
         if self._restart_delay is None:
-            for _ in range(self._wanted - len(edges)):
-                self._start()
+            try:
+                for _ in range(self._wanted - len(edges)):
+                    self._start()
+            except StartupError as error:
+                self.log.error("{error}", error=str(error))
+                self._restart_later()
         for edge in edges[self._wanted :]:
             self._drain(edge)
 
@@ -193,8 +197,12 @@ class EdgeProcesses:
     def _start(self) -> None:
         number = next(self._numbers)
         ours, theirs = socket.socketpair()
-        with theirs:
-            kill = self._launch(theirs, msgspec.structs.replace(self.begin, number=number))
+        try:
+            with theirs:
+                kill = self._launch(theirs, msgspec.structs.replace(self.begin, number=number))
+        except StartupError:
+            ours.close()
+            raise
         link: Link[m.ToEdge, m.FromEdge] = Link(
             self._reactor,
             self._clock,
@@ -240,7 +248,10 @@ class EdgeProcesses:
         self.log.error("edge {number} has ended; another one is started", number=edge.number)
         if self._clock.seconds() - edge.started >= UPTIME_SECONDS_MIN:
             self._scale()
-            return
+        else:
+            self._restart_later()
+
+    def _restart_later(self) -> None:
         self._failed = True
         if self._restart_delay is None:
             self._restart_delay = self._clock.callLater(RESTART_DELAY_SECONDS, self._restart)

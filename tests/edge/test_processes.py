@@ -17,15 +17,20 @@ from ood.edge.processes import (
     RESTART_DELAY_SECONDS,
     EdgeProcesses,
 )
+from ood.errors import StartupError
 from ood.net.link import Link
 from ood.proxy import messages as m
 
 
 class ProcessesTests(SynchronousTestCase):
+    forks_fail = False
+
     def setUp(self) -> None:
         launched: list[socket.socket] = []
 
         def launch(sock: socket.socket, _begin: m.Begin) -> Mock:
+            if self.forks_fail:
+                raise StartupError("can't start a process for connections")
             launched.append(sock.dup())
             self.addCleanup(launched[-1].close)
             return Mock()
@@ -98,3 +103,14 @@ class ProcessesTests(SynchronousTestCase):
         self.assertEqual((len(edges.accepting()), edges.trouble()), (1, ()))
         self.assertNotIn(edge, edges.accepting())
         edges.retire()
+
+    def test_failed_fork(self) -> None:
+        """While no process can be forked, that is reported as trouble and tried again."""
+        self.forks_fail = True
+        self.edges.scale_to(2)
+        self.clock.advance(RESTART_DELAY_SECONDS)
+        self.assertIn("keep ending", self.edges.trouble()[0])
+        self.forks_fail = False
+        self.clock.advance(RESTART_DELAY_SECONDS)
+        self.assertEqual(len(self.edges.accepting()), 2)
+        self.edges.retire()
