@@ -228,17 +228,24 @@ class WorkerSync:
             self._open_channel(edge, sent.endpoint)
 
     def _send_loads(self) -> None:
-        known = self._sync.state.loads
-        loads = {number: load for number, load in self._counted() if known.get(number) != load}
-        self._sync.send(Update(EdgeState(loads=loads)))
+        """Send the counts of all workers of an app if any has changed.
 
-    def _counted(self) -> Iterator[tuple[int, int]]:
+        Edges add the connections that they give. A worker whose count stays the same would seem
+        ever busier than the others, and get no more.
+        """
+        loads: dict[int, int] = {}
         for numbers in self._by_app.values():
             if len(numbers) > 1:  # else there is no choice
-                for number in numbers:
-                    endpoint = self._sent[number].endpoint
-                    if isinstance(endpoint, JoinedEndpoint):
-                        yield number, endpoint.stats.connections
+                counts = dict(self._counted(numbers))
+                if not counts.items() <= self._sync.state.loads.items():
+                    loads |= counts
+        self._sync.send(Update(EdgeState(loads=loads)))
+
+    def _counted(self, numbers: list[int]) -> Iterator[tuple[int, int]]:
+        for number in numbers:
+            endpoint = self._sent[number].endpoint
+            if isinstance(endpoint, JoinedEndpoint):
+                yield number, endpoint.stats.connections
 
     # -- messages from edges
 
