@@ -70,12 +70,13 @@ class Link(Generic[Sent, Received]):
     def send(self, message: Sent, descriptor: int = -1) -> None:
         """Send a message; the caller keeps ``descriptor``.
 
-        If the other end can no longer be written to, the link is lost.
+        If the other end can no longer be written to, the link is lost in a later turn, when the
+        caller isn't in the middle of a change.
         """
         data = self._encode(message)
         frame = _HEADER.pack(len(data), descriptor >= 0) + data
         if self._channel.open and not self._channel.send(frame, descriptor):
-            self._end()
+            self._channel.sock.shutdown(socket.SHUT_RDWR)  # the reader then finds the end
 
     def _data_received(self, data: bytes, descriptors: list[int]) -> None:
         self._descriptors += descriptors

@@ -8,9 +8,11 @@ from twisted.internet import reactor
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import TestCase
 
+from ood.net import link
 from ood.net.link import Link
 from ood.proxy import messages as m
 from ood.proxy.state import EdgeState, SiteFiles, Update
+from tests.support.descriptors import all_closed
 
 
 class LinkTests(TestCase):
@@ -81,3 +83,26 @@ class LinkTests(TestCase):
         await self.until(1)
         self.assertEqual(self.came, [(m.Pause(1), None)])
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
+
+    async def test_failed_send(self) -> None:
+        """A sender learns of a closed link only later, after the other end's last messages."""
+        here, there = socket.socketpair()
+        service, edge = self.end(here, m.FROM_EDGE, "service"), self.end(there, m.TO_EDGE, "edge")
+        edge.send(m.Done(1))
+        edge.close()
+        all_closed()
+        service.send(m.Resume())
+        self.assertEqual(self.ended, [])
+        await self.until(2)
+        self.assertEqual((self.came, self.ended), ([(m.Done(1), None)], ["service"]))
+
+    async def test_full_queue(self) -> None:
+        """The link is lost if the other end falls too far behind."""
+        self.patch(link, "QUEUE_MESSAGES_MAX", 2)
+        here, there = socket.socketpair()
+        self.addCleanup(there.close)
+        service = self.end(here, m.FROM_EDGE, "service")
+        for _ in range(4):
+            service.send(m.Answered(1, text="a" * 1_000_000))
+        await self.until(1)
+        self.assertEqual(self.ended, ["service"])
