@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import msgspec
@@ -10,11 +11,15 @@ from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.framing import CHUNKED
+from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BodyRate
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.exchange import Exchange
+
+_EXPECT = re.compile(rb"^expect:[ \t]*100-continue[ \t]*\r\n", re.IGNORECASE | re.MULTILINE)
+_CONTINUE = Response(100, b"Continue", b"", 0)
 
 
 def needs_buffering(context: ProxyContext, routed: RoutedRequest) -> bool:
@@ -40,6 +45,14 @@ class BufferedRequest(Handler):
         self._parts = bytearray()
 
     def start(self) -> None:
+        """Ask for the body; a client that expects 100 Continue can't get that from the app."""
+        request = self._routed.request
+        fields, expects = _EXPECT.subn(b"", request.fields)
+        if expects:
+            self._downstream.interim(_CONTINUE)
+            self._routed = msgspec.structs.replace(
+                self._routed, request=request.changed(fields=fields)
+            )
         self._downstream.touch(limits.BODY_IDLE_SECONDS)
         self._downstream.resume_body()
 

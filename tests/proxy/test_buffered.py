@@ -53,6 +53,17 @@ class BufferedTests(RemoteTestCase):
             else:
                 await self.gets_length(await server.next(), client)
 
+    async def test_expect(self) -> None:
+        """A client that waits for 100 Continue gets it from ood, and not again from the app."""
+        server, address = self.server()
+        self.upstreams(address, request_buffering=True)
+        client = await self.client()
+        client.send(POST.replace(b"\r\n\r\nhi", b"\r\nexpect: 100-Continue\r\n\r\n"))
+        await self.settle()
+        self.assertEqual(b"HTTP/1.1 100 Continue\r\n\r\n", client.data)
+        client.send(b"hi")
+        self.assertNotIn(b"expect", await self.answered(server, client))
+
     async def test_empty(self) -> None:
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
