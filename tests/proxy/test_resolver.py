@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.errors import UnavailableError, WorkerError
+from ood.model.health import Health
 from ood.model.upstreams import parse_address
 from ood.proxy.external import backend
 from ood.proxy.external.resolver import Address, resolve_name
@@ -78,6 +79,14 @@ class NameTests(RemoteTestCase):
         _, address = self.server()
         self.resolver.answers.pop().callback(self.found(address))
         self.assertEqual("online", self.external.status().state)
+
+    def test_checked_by_another_edge(self) -> None:
+        """The result of another edge's checks still counts once the name is resolved here."""
+        self.external_apps.checks = False
+        self.upstreams("api.example:80", health_interval=1000)
+        self.external.update_health("api.example:80", Health(False, reason="it responds with 500"))
+        self.resolver.answers.pop().callback(self.found(self.nobody()))
+        self.assertEqual([], self.external.workers())
 
 
 class ResolvingTests(TestCase):

@@ -170,7 +170,8 @@ class ExternalBackend(Backend):
             if not self.addresses:
                 self._checked(f"its name {self.where.host} can't be resolved")
             elif not before:
-                self.health = Health()
+                if self._shared.checks:  # else the result of another edge's checks stands
+                    self.health = Health()
                 self.update_accepting()
                 self.start_checks()
             await deferLater(self._clock, RESOLVE_SECONDS)
