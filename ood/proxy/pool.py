@@ -50,7 +50,7 @@ class Worker(Backend):
     ) -> None:
         super().__init__(state.app, state.instance, accepting=False, number=number)
         self._clock = clock
-        self._pool = pool
+        self.pool = pool
         self._send = send
         self._state = state
         self._pause: IDelayedCall | None = None
@@ -85,7 +85,7 @@ class Worker(Backend):
 
     def end(self) -> None:
         """Handle the worker's exit: reassign its unacknowledged connections."""
-        self._pool.remove(self, self._release())
+        self.pool.remove(self, self._release())
 
     def leave(self) -> None:
         """Detach from the worker, which keeps the connections it was given."""
@@ -119,7 +119,7 @@ class Worker(Backend):
         state = self._state
         accepting = state.accepting and self._reachable and self._pause is None
         if self.accepting != accepting:
-            self._pool.accept(self, accepting)
+            self.pool.accept(self, accepting)
         if self.settled and not (self._drained or state.accepting or state.lingers):
             self._drained = True
             self.report_use()  # so the service knows what is still in progress
@@ -183,7 +183,7 @@ class Worker(Backend):
             self._pause_for(REST_SECONDS)
             self._update_accepting()
             self._send(m.OutOfDescriptors(self.number))
-        self._pool.give_again(entry, self)
+        self.pool.give_again(entry, self)
 
     def channel_lost(self) -> None:
         self.end()
@@ -366,11 +366,13 @@ class WorkerPools:
         return self._workers.get(number)
 
     def keep(self, programs: set[str]) -> None:
-        """Keep exactly one pool for each app in ``programs``."""
-        for name in programs - self._apps.keys():
-            self._apps[name] = WorkerPool(name, self._clock, self._send)
-        for name in self._apps.keys() - programs:
-            del self._apps[name]
+        """Offer requests to exactly the apps in ``programs``."""
+        self._apps = {name: self._pool(name) for name in programs}
+
+    def _pool(self, app: str) -> WorkerPool:
+        """Return an app's pool. Its workers keep it while the app is no site: it may become one."""
+        pools = (worker.pool for worker in self._workers.values() if worker.app == app)
+        return self._apps.get(app) or next(pools, None) or WorkerPool(app, self._clock, self._send)
 
     def update(self, update: Update) -> None:
         """Apply the sections about workers."""
@@ -389,10 +391,9 @@ class WorkerPools:
                 worker.end()
 
     def _update_worker(self, number: int, state: WorkerState) -> None:
-        worker, pool = self._workers.get(number), self._apps.get(state.app)
+        worker = self._workers.get(number)
         if worker is None:
-            if pool is None:
-                return  # its app is being removed
+            pool = self._pool(state.app)
             worker = self._workers[number] = Worker(self._clock, pool, number, state, self._send)
             pool.all.append(worker)
         worker.update(state)

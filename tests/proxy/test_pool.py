@@ -303,6 +303,22 @@ class AvailabilityTests(PoolTestCase):
         self.clock.advance(3)
         self.failureResultOf(waiting, UnavailableError)
 
+    def test_no_site_for_a_while(self) -> None:
+        """Workers serve once their app is a site, whether they started earlier or meanwhile."""
+        self.start(1)
+        self.pools.keep(set())
+        self.start(2)
+        self.assertEqual(self.pools.backends("site").workers(), [])
+        self.pools.keep({"site"})
+        self.assertEqual([one.number for one in self.pools.backends("site").workers()], [1, 2])
+
+    def test_drained_without_site(self) -> None:
+        """The service needn't wait for an edge to stop using a worker of an app that is no site."""
+        self.pools.keep(set())
+        self.set(1)
+        self.set(1, accepting=False)
+        self.assertEqual(self.told, [m.Drained(1)])
+
     def test_port(self) -> None:
         """A worker whose port refuses connections is skipped until it accepts again."""
         port = self.listener.getsockname()[1]
