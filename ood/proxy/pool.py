@@ -217,6 +217,8 @@ class WorkerPool:
         self._asleep = availability.asleep
         if reason and not self._accepting:
             self._waiting.refuse()
+        elif self._asleep and len(self._waiting):
+            self._send(m.Wake(self.name))
 
     def remove(self, worker: Worker, entries: Iterable[Entry]) -> None:
         """Remove a worker; others get the connections that it had not acknowledged."""

@@ -303,6 +303,18 @@ class AvailabilityTests(PoolTestCase):
         self.clock.advance(3)
         self.failureResultOf(waiting, UnavailableError)
 
+    def test_found_asleep(self) -> None:
+        """A request that came before the app was known to sleep wakes it."""
+        asleep = {"site": Availability("", 30.0, asleep=True)}
+        waiting = self.pool.when_available()
+        self.update(availability=asleep)
+        self.assertEqual(self.told, [m.Wake("site")])
+        self.start(1)
+        self.successResultOf(waiting)
+        self.forget(1)
+        self.update(availability=asleep)
+        self.assertEqual(self.told, [m.Wake("site")])
+
     def test_no_site_for_a_while(self) -> None:
         """Workers serve once their app is a site, whether they started earlier or meanwhile."""
         self.start(1)
