@@ -79,7 +79,7 @@ class Renewal:
             signal.raise_signal(signal.SIGTERM)  # the service manager starts it again
 
     async def _hand_over(self) -> None:
-        self.log.info("another version of ood takes over; workers go on")
+        self.log.info("another version of ood takes over; workers keep running")
         self._edges.retire()
         stops = [maybeDeferred(part.stopService) for part in self._others]
         await DeferredList(stops, consumeErrors=True)

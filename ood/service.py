@@ -41,7 +41,7 @@ class Options(usage.Options):
     """The options of ``twistd ood``."""
 
     synopsis = "[options]"
-    longdesc = "Runs Node.js sites. The ood command steers it: see ood help."
+    longdesc = "Runs Node.js sites. The ood command controls it: see ood help."
     optParameters = [
         ["home", None, None, "Where ood keeps its state (OOD_HOME; /var/lib/ood or ~/.ood)."],
         ["http-port", None, None, "Port for HTTP instead of the setting httpPort.", port_option],

@@ -58,7 +58,10 @@ def taken_over(fdstore: FdStore, left: Inheritance | None, run: Path) -> Inherit
     if left is None:
         left = fdstore.left_by_killed(run)
         if left.workers:
-            _log.info("an ood was killed; {count} workers go on", count=len(left.workers))
+            _log.info(
+                "the previous ood was killed; {count} workers are still running",
+                count=len(left.workers),
+            )
     if left.store is not None:
         fdstore.supersede(left.store)
     return left
@@ -83,8 +86,8 @@ def check_foreground() -> None:
     :raises UnavailableError: ood runs as a twistd daemon, without ``--nodaemon``.
     """
     if not {"-n", "--nodaemon"} & {*sys.orig_argv}:
-        reason = "ood runs as a daemon of twistd, and can't be renewed in place"
-        raise UnavailableError(reason, "restart it; as a service of systemd it is renewed")
+        reason = "ood runs as a twistd daemon, and can't be updated in place"
+        raise UnavailableError(reason, "restart it; only a systemd service is updated in place")
 
 
 def check_next(home: str) -> None:

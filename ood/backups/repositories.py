@@ -64,9 +64,9 @@ class DiskSpace:
         for directory, free in self._available():
             if free < size:
                 raise NoRoomError(
-                    f"the disk of {directory} has too little room for a backup: "
-                    f"{_readable(max(free, 0))} beside what the sites may need",
-                    "make room there, or keep backups elsewhere: ood backup --to PLACE",
+                    f"the disk of {directory} has too little space for a backup: "
+                    f"{_readable(max(free, 0))} besides the reserve for the sites",
+                    "free some space there, or keep backups elsewhere: ood backup --to PLACE",
                 )
 
     async def watch(self, work: Coroutine[Any, Any, T]) -> T:
@@ -211,5 +211,5 @@ def _write(file: Path, key: str) -> None:
 
 
 def _unusable(path: Path, error: OSError) -> OodError:
-    hint = remedy(error, "name a place that ood may write to: ood backup --to PLACE")
+    hint = remedy(error, "specify a location that ood can write to: ood backup --to PLACE")
     return OodError(f"can't write {path}: {error.strerror}", hint)

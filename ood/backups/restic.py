@@ -249,7 +249,7 @@ class Restic:
         if unreadable:
             return BackupError(f"can't read {', '.join(unreadable)}", "look at the disk")
         if _FULL.search(text):
-            return NoRoomError(f"there is no space left in {place}", "make room there")
+            return NoRoomError(f"there is no space left in {place}", "free some space there")
         for pattern, hint in HINTS.items():
             if pattern in text:
                 return BackupError(f"can't use {place}: {_reason(result)}", hint)
@@ -264,7 +264,7 @@ HINTS: Mapping[str, str] = {
     "Host key verification failed": "connect once by hand, as the user that ood runs as, to accept "
     "its key: sudo ssh USER@HOST",
     "Permission denied (": "give that server this machine's key: sudo ssh-copy-id USER@HOST",
-    "Permission denied": "name a directory that ood may write to",
+    "Permission denied": "specify a directory that ood can write to",
     "Access Key Id": "write the place's access key into ~/.aws/credentials of ood's user",
     "request signature": "check the secret key in ~/.aws/credentials of ood's user",
     "rclone": "install and set up rclone: sudo apt install rclone && sudo rclone config",
@@ -273,8 +273,8 @@ HINTS: Mapping[str, str] = {
 
 
 BY_HAND = (
-    "see whether that server takes this machine's key: sudo ssh USER@HOST; to give it that: sudo "
-    "ssh-copy-id USER@HOST"
+    "check that the server accepts this machine's key: sudo ssh USER@HOST; to install the key: "
+    "sudo ssh-copy-id USER@HOST"
 )
 """Advice for SSH failures: restic may exit before it shows ssh's message."""
 

@@ -103,7 +103,7 @@ def _make_directory(directory: Path) -> None:
     """
     try:
         if userfiles.owner_of(directory.parent) != os.geteuid():
-            hint = "name a directory that only ood's user can change, such as /root/site"
+            hint = "specify a directory that only ood's user can change, such as /root/site"
             raise BackupError(f"others could redirect what is written to {directory}", hint)
         directory.mkdir(mode=0o700)
     except OSError as error:

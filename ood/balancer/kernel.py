@@ -74,7 +74,7 @@ _UNSUPPORTED = {
     ),
     "proxy_protocol": (
         "proxy_protocol",
-        "the kernel adds nothing to connections",
+        "the kernel can't add headers to connections",
         "0, or balancerEngine auto or userspace",
     ),
 }

@@ -233,7 +233,7 @@ class BalancerService(TwistedService):
         if plan.steps and desired == self._settled:
             self.drift += len(plan.steps)
             self.log.warn(
-                "{engine} had been changed from outside; {count} steps put it right: {steps}",
+                "{engine} was changed by another program; corrected in {count} steps: {steps}",
                 engine=self.engine.name,
                 count=len(plan.steps),
                 steps="; ".join(describe(step) for step in plan.steps[:10]),

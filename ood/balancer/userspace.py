@@ -160,7 +160,7 @@ def refused(service: Service) -> list[Fault]:
         if server.forwarder not in {"m", "r"}
     ]
     return forwarders + [
-        Fault(f"{service.id}.{server.id}", "is the service itself: connections would go in circles")
+        Fault(f"{service.id}.{server.id}", "is the service itself: connections would loop")
         for server in service.servers
         if _is_itself(service, server)
     ]

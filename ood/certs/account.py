@@ -228,7 +228,7 @@ class AcmeSession:
         reply = await self._existing() or await self._new(contact)
         account = reply.header("location")
         if not account:
-            raise AcmeError("answer", "the CA does not say where the account is")
+            raise AcmeError("answer", "the CA did not return the account's URL")
         if reply.status == 200 and contact and decoded(AcmeAccount, reply.body).contact != contact:
             await self._post(account, {"contact": contact}, JSON_TYPE, kid=account)
         self._remember(AccountRecord(account, contact))
@@ -332,7 +332,7 @@ def account_binding(settings: Settings) -> ExternalAccountBinding | None:
         secret = decode_line(path.read_bytes()[:SECRET_BYTES_MAX]).strip()
     except (OSError, TextError) as error:
         reason = getattr(error, "strerror", None) or error
-        hint = "put it right, then: ood cert renew NAME"
+        hint = "fix that, then: ood cert renew NAME"
         raise CertificateError(f"acmeEabKeyFile {file} can't be read: {reason}", hint) from None
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
         raise CertificateError(f"others can read {file}", f"chmod 600 {quote(str(file))}")

@@ -131,8 +131,8 @@ class CertificateAdmin:
         elif status.source == "acme":
             raise ConflictError(f"{status.name} is not renewed", "no running app needs it")
         else:
-            reason = f"{status.name} has a certificate that ood makes itself"
-            raise ConflictError(reason, "it is renewed by itself; nothing is to do")
+            reason = f"{status.name} has a certificate that ood signs itself"
+            raise ConflictError(reason, "it is renewed automatically")
         return self.status(status.name)
 
     def _ca(self) -> Acme:
@@ -152,7 +152,7 @@ class CertificateAdmin:
             return await forwarded
         issued = self._manager.issued.by_name.get(status.name)
         if status.source != "acme" or issued is None:
-            raise ConflictError(f"{status.name} does not come from a CA that ood asks")
+            raise ConflictError(f"{status.name} was not issued by a CA that ood uses")
         renewed = await self._renew(status)
         await self._ca().client.revoke(issued.certificate.chain_pem)
         self._manager.report(

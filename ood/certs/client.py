@@ -192,7 +192,7 @@ class AcmeClient:
         order = decoded(AcmeOrder, reply.body)
         order.url = reply.header("location")
         if not order.url:
-            raise AcmeError("answer", "the CA does not say where the order is")
+            raise AcmeError("answer", "the CA did not return the order's URL")
         return order
 
     async def _resumed(self, url: str) -> AcmeOrder | None:
@@ -229,7 +229,7 @@ class AcmeClient:
         name = wanted.identifier.value
         # A CA must not choose arbitrary names for DNS records.
         if name.removeprefix("*.") not in requested:
-            raise AcmeError("answer", "the CA wants a name proved that was not asked for")
+            raise AcmeError("answer", "the CA wants to validate a name that was not ordered")
         responder, one = _choose(wanted, responders)
         challenge = Challenge(one.type, one.token, self.session.key.thumbprint)
         try:
@@ -266,7 +266,7 @@ class AcmeClient:
             wait = min(max(retry_after or 0.0, pause), POLL_RETRY_AFTER_MAX_SECONDS)
             pause = min(pause * 1.6, POLL_INTERVAL_MAX_SECONDS)
             if self._clock.seconds() + wait > end:
-                raise AcmeError("timeout", "the CA did not come to an end in time")
+                raise AcmeError("timeout", "the CA did not finish in time")
             await deferLater(self._clock, wait)
 
     async def renewal_info(self, ari_id: str) -> tuple[float, float, float] | None:

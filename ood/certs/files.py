@@ -47,7 +47,7 @@ def read_record(path: Path, kind: type[T], otherwise: D) -> T | D:
         _log.error("{path} can't be read: {error}", path=str(path), error=error)
         return otherwise
     except msgspec.DecodeError as error:
-        _log.warn("{path} is damaged and put aside: {error}", path=str(path), error=error)
+        _log.warn("{path} is damaged and was moved aside: {error}", path=str(path), error=error)
         path.replace(path.with_name(f"{path.name}.damaged"))
         return otherwise
 

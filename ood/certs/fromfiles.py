@@ -76,13 +76,13 @@ class FileCertificate:
         if extra:
             quoted = shlex.join((self.paths.cert, self.paths.key))
             self.warning = (
-                f"it wasn't added for {', '.join(extra)}, and others than root can change its "
+                f"it wasn't added for {', '.join(extra)}, and users other than root can change its "
                 f"files; to use it for that: ood cert add {quoted}"
             )
             return
         self.warning = (
-            f"the certificate of {signer}, who signed it, is missing in {self.paths.cert}: "
-            "many clients don't trust it (add it there, or with --chain)"
+            f"the certificate of its issuer {signer} is missing from {self.paths.cert}: many "
+            "clients won't trust it (add it there, or with --chain)"
             if signer
             else ""
         )
@@ -173,7 +173,7 @@ class FileCertificates:
         certificate, leaf = self._read(paths)
         if not self._useful(leaf.names):
             raise CertificateError(
-                f"it is valid for {', '.join(leaf.names)}, and no app answers to that",
+                f"it is valid for {', '.join(leaf.names)}, and no app has such a domain",
                 "add the app or the domain first",
             )
         name = leaf.names[0]
@@ -185,7 +185,7 @@ class FileCertificates:
     def remove(self, name: str) -> None:
         """Forget a certificate; its files remain."""
         if name not in self.certificates:
-            raise NotFoundError(f"there is no own certificate {name}", "see: ood cert list")
+            raise NotFoundError(f"no certificate {name} has been added", "see: ood cert list")
         del self.certificates[name]
         self._write_list()
         self._copy(name).unlink(missing_ok=True)
@@ -222,7 +222,7 @@ class FileCertificates:
         try:
             write_private(self._copy(name), pem)
         except OSError as error:  # serving it matters more than having a copy
-            self.log.error("no copy of {name} can be kept: {error}", name=name, error=error)
+            self.log.error("can't keep a copy of {name}: {error}", name=name, error=error)
         self.certificates[name] = entry
 
     def _write_list(self) -> None:
@@ -291,7 +291,7 @@ def absolute(cert: str, key: str, chain: str, password: str = "") -> Certificate
 
 
 def _rejection(paths: CertificatePaths, error: CertificateError) -> str:
-    return f"what is in {paths.cert} now is not used: {error}"
+    return f"the new content of {paths.cert} is not used: {error}"
 
 
 def _parse_file(read: Callable[[bytes], T], path: str) -> T:
@@ -302,7 +302,7 @@ def _parse_file(read: Callable[[bytes], T], path: str) -> T:
     try:
         return read(_content(path))
     except PasswordError as error:
-        hint = "name a file that has the password: ood cert add ... --password-file FILE"
+        hint = "specify a file with the password: ood cert add ... --password-file FILE"
         raise CertificateError(f"{path}: {error}", hint) from None
     except ValueError as error:
         raise CertificateError(f"{path}: {error}") from None
@@ -320,7 +320,7 @@ def _content(path: str) -> bytes:
         reason = error.strerror if isinstance(error, OSError) else error
         raise CertificateError(f"{path} can't be read: {reason}") from None
     if len(content) > FILE_BYTES_MAX:
-        raise CertificateError(f"{path} is far too long for a certificate")
+        raise CertificateError(f"{path} is too large for a certificate")
     return content
 
 

@@ -75,7 +75,7 @@ class CaHttp:
         try:
             return await with_timeout(work, REQUEST_SECONDS, self._clock)
         except TooLongError:
-            raise AcmeError("answer", "the CA's answer is far too long") from None
+            raise AcmeError("answer", "the CA's response is too large") from None
         except (TimeoutError, ConnectTimeoutError):
             raise AcmeError("timeout", "the CA doesn't respond in time") from None
         except DNSLookupError:
@@ -106,6 +106,6 @@ def _roots(ca_file: Path | None) -> Any:
         roots = [ssl.Certificate.loadPEM(one) for one in found]
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
-        hint = "put it right, then: ood cert renew NAME"
+        hint = "fix that, then: ood cert renew NAME"
         raise AcmeError("network", f"acmeCaFile {ca_file} can't be read: {reason}", hint) from None
     return ssl.trustRootFromCertificates(roots)  # type: ignore[no-untyped-call]

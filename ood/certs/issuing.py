@@ -255,7 +255,7 @@ class AcmeIssuingService(Service):
         except Exception:
             result = Failure()  # type: ignore[no-untyped-call]
             self.log.failure("getting the certificate of {name} failed", name=name)
-            unknown = AcmeError("unknown", "ood failed; its log says how")
+            unknown = AcmeError("unknown", "an internal error; see ood's log")
             await self._record_failure(name, unknown, result)
         finally:
             waiters = self._issuing.pop(name)

@@ -130,7 +130,7 @@ class CertificateManager:
                 self.report(name, f"the certificate of {name}: {from_file.problem}", "refused")
             else:
                 until = rfc3339(from_file.certificate.not_after)
-                text = f"the certificate of {name} was read anew, valid until {until}"
+                text = f"the certificate of {name} was reloaded, valid until {until}"
                 self.report(name, text, "read")
         ended = self._warn_of_expiry()
         if changed or ended or self.local.renew():
@@ -156,7 +156,7 @@ class CertificateManager:
                 ended = ended or over
                 if not self.ordering:
                     continue  # another machine reports it
-                text = "has expired" if over else f"ends on {rfc3339(end)}: put a new one there"
+                text = "has expired" if over else f"expires on {rfc3339(end)}: replace the file"
                 outcome = "expired" if over else "ending"
                 self.report(
                     name, f"the certificate of {name} in {from_file.paths.cert} {text}", outcome

@@ -155,7 +155,7 @@ def _public_key(certificate: x509.Certificate) -> PublicKeyTypes:
     try:
         return certificate.public_key()
     except (ValueError, UnsupportedAlgorithm):
-        raise CertificateError("the certificate's kind of key is not known") from None
+        raise CertificateError("the certificate's key type is unknown") from None
 
 
 def _public_part(pem: bytes) -> PublicKeyTypes:
@@ -163,7 +163,7 @@ def _public_part(pem: bytes) -> PublicKeyTypes:
         return serialization.load_pem_private_key(pem, None).public_key()
     except TypeError:
         raise CertificateError(
-            "the key is encrypted", "write it without a pass phrase, readable for nobody else"
+            "the key is encrypted", "write it without a passphrase, readable only by its owner"
         ) from None
     except (ValueError, UnsupportedAlgorithm):
         raise CertificateError("the key can't be read", "it must be a private key in PEM") from None
@@ -218,16 +218,16 @@ def _weak_key(certificate: x509.Certificate) -> str:
         return f"an RSA key of {key.key_size} bits, less than {RSA_BITS_MIN}" if few else ""
     if isinstance(key, ec.EllipticCurvePublicKey):
         unknown = key.curve.name not in CURVES
-        return f"a key on the curve {key.curve.name}, which TLS does not have" if unknown else ""
+        return f"a key on the curve {key.curve.name}, which TLS doesn't support" if unknown else ""
     good = isinstance(key, ed25519.Ed25519PublicKey | ed448.Ed448PublicKey)
-    return "" if good else "its kind of key is none that TLS has"
+    return "" if good else "TLS doesn't support its key type"
 
 
 def _weak_signature(certificate: x509.Certificate) -> str:
     try:
         used = certificate.signature_hash_algorithm
     except UnsupportedAlgorithm:
-        return "its signature is of a kind that is not known"
+        return "its signature algorithm is unknown"
     return f"signed with {used.name}" if isinstance(used, hashes.SHA1 | hashes.MD5) else ""
 
 

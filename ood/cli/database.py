@@ -104,7 +104,7 @@ def _note(one: Mapping[str, Any]) -> str:
 )
 @click.argument("app", type=APP)
 @ENGINE
-@click.option("--url", metavar="URL", help="Use a database that exists; - reads it from stdin.")
+@click.option("--url", metavar="URL", help="Use an existing database; - reads it from stdin.")
 @click.option("--url-file", metavar="FILE", help="Read its URL from a file.")
 def add(
     invocation: Invocation, app: str, engine: str | None, url: str | None, url_file: str | None

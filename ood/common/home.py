@@ -145,7 +145,7 @@ class Home:
         except OSError:
             os.close(descriptor)
             raise StartupError(
-                f"another ood runs with the home {self.path}{self._owner()}",
+                f"another ood is running with the home {self.path}{self._owner()}",
                 "stop that one, or choose another home with --home",
             ) from None
         self._lock = descriptor

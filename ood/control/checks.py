@@ -85,7 +85,7 @@ def check_user(app: App) -> None:
         try:
             _ = name and (by_number(int(name)) if name.isdecimal() else by_name(name))
         except (KeyError, OverflowError):
-            allowed = f"one that exists{'; new makes one for this app' if key == 'user' else ''}"
+            allowed = f"one that exists{'; new creates one for this app' if key == 'user' else ''}"
             faults.append(Fault(key, f"there is no {key} {name}", allowed))
     if faults:
         raise InvalidError(faults)

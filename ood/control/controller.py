@@ -330,7 +330,7 @@ class Controller:
     async def clear_cache(self, name: str, path: str) -> AppStatus:
         if not self._app(name).cache:
             raise ConflictError(
-                f"{name} has no cache", f"to have one: ood config -a {quote(name)} -s cache true"
+                f"{name} has no cache", f"to enable it: ood config -a {quote(name)} -s cache true"
             )
         if self._parts.caches is not None:
             await self._parts.caches.clear(name, path)

@@ -87,7 +87,7 @@ class DataCopies:
             if other != name and app.release is None and app.cwd and shared.cwd == app.cwd:
                 raise ConflictError(
                     f"{name} shares {app.cwd} with {other}, which would lose its data, too",
-                    f"go back without the data: ood rollback {quote(name)}",
+                    f"roll back without the data: ood rollback {quote(name)}",
                 )
         await self._copies.take_back(name, copy)
 

@@ -173,7 +173,7 @@ class Deployments:
                     await copy.discard()
                     raise
                 if release == self._app(name).release:
-                    progress.note(f"there is nothing new: {name} already runs this")
+                    progress.note(f"there is nothing new: {name} already runs this version")
                 else:
                     work = self._activate_new(name, release, order, progress, copy)
                     await to_the_end(work, final=True)
@@ -390,7 +390,7 @@ class Deployments:
         target = None if wanted == OWN_DIRECTORY else wanted
         if target is None and not self._app(name).cwd:
             raise NotFoundError(
-                f"{name} has no directory but its releases", _release_hint(name, names)
+                f"{name} has only releases, and no directory of its own", _release_hint(name, names)
             )
         if target is not None and target not in names:
             raise NotFoundError(f"{name} has no release {wanted}", _release_hint(name, names))
@@ -423,5 +423,5 @@ def _before(name: str, current: str | None, names: list[str], *, has_directory: 
 
 def _release_hint(name: str, names: list[str]) -> str:
     if not names:
-        return f"make one with: ood deploy {quote(name)}"
+        return f"create one with: ood deploy {quote(name)}"
     return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"

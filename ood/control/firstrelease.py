@@ -156,7 +156,7 @@ class InitialDeployments:
         app = check_app(name, {"port": port, **origin, **values})
         check_user(app)
         if app.type == PROXY:
-            problem = "is proxy, which has no source, because its servers run elsewhere"
+            problem = "is proxy, which has no source: its servers run elsewhere"
             raise InvalidError([Fault("type", problem, "node, static")])
         return normalize_new(app)
 

@@ -269,7 +269,7 @@ class Machines:
         """
         if source is None and not self.runs_here(app):
             reason = f"the files of {name} are on {', '.join(app.machines) or 'other machines'}"
-            hint = f"deploy it there, or name a source: ood deploy {quote(name)} URL"
+            hint = f"deploy it there, or specify a source: ood deploy {quote(name)} URL"
             raise ConflictError(reason, hint)
 
     def check_alone(self, name: str) -> None:
@@ -279,7 +279,7 @@ class Machines:
         """
         if self.cluster is not None and len(self._store.document.app(name).machines) != 1:
             reason = f"{name} runs on several machines, each with data of its own"
-            hint = f"have it run on one: ood config -a {quote(name)} -s machines NAME"
+            hint = f"to run it on one: ood config -a {quote(name)} -s machines NAME"
             raise ConflictError(reason, hint)
 
 

@@ -91,7 +91,7 @@ class PushHooks(Service):
             del self._pending[app]
 
     async def _deploy_once(self, app: str) -> None:
-        self._remark(app, "its repository was pushed to: looking for changes")
+        self._remark(app, "received a push: looking for changes")
         for _ in range(BUSY_TRIES_MAX):
             try:
                 await self._deploy(app, Order(if_new=True), lambda _: None)

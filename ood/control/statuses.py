@@ -88,5 +88,5 @@ def open_tool(name: str, app: App) -> tuple[Advice, ...]:
     found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")
     if found is None:
         return ()
-    text = f"everybody who finds this site can use {TOOLS[found[1].lower()]}; to protect it"
+    text = f"anyone who finds this site can use {TOOLS[found[1].lower()]}; to protect it"
     return (Advice(text=f"{text}: ood password {quote(name)} NAME"),)

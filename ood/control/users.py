@@ -50,7 +50,7 @@ def _check_accessible(name: str, directory: Path) -> None:
     """
     for one in (*reversed(directory.parents), directory):
         if not one.stat().st_mode & stat.S_IXOTH:
-            problem = f"can't be entered by a user of its own: {one} is closed to others"
+            problem = f"is inaccessible to the app's own user: {one} is closed to other users"
             command = shlex.join(("ood", "init", name, str(directory)))
             raise InvalidError([Fault("cwd", problem)], f"to run a copy: {command}")
 

@@ -122,7 +122,7 @@ class ServerProcess:
             if self._clock.seconds() - began >= STEADY_SECONDS:
                 pause = FIRST_PAUSE_SECONDS
             self.log.error(
-                "{server} does not run: {why}; next attempt in {pause} s",
+                "{server} is not running: {why}; next attempt in {pause} s",
                 server=self._directory,
                 why=self._problem,
                 pause=pause,

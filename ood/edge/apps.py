@@ -165,7 +165,7 @@ class StaticApp(_AppWithoutProgram):
             "online" if readable else "errored",
             cwd=app.cwd,
             release=app.release or "",
-            trouble=() if readable else (f"cwd: {app.cwd} is no directory that can be read",),
+            trouble=() if readable else (f"cwd: {app.cwd} is not a readable directory",),
         )
 
 

@@ -101,9 +101,9 @@ class ForkServer:
             pid = int(self._sock.recv(16) or b"0")
             process = os.pidfd_open(pid) if pid else -1
         except OSError as error:
-            raise StartupError(f"can't start a process for connections: {error}") from None
+            raise StartupError(f"can't start an edge process: {error}") from None
         if process < 0:
-            raise StartupError("can't start a process for connections", "see: ulimit -u")
+            raise StartupError("can't start an edge process", "see: ulimit -u")
         return _Killer(process)
 
     def allow(self, openable: Openable) -> None:

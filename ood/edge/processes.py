@@ -90,7 +90,7 @@ class EdgeProcess:
     def gone(self) -> None:
         """Handle the edge's exit."""
         for number in [*self._pending]:
-            self.answered(m.Done(number, "the process for connections has ended"))
+            self.answered(m.Done(number, "the edge process has exited"))
         self.ended.callback(None)
 
 
@@ -154,8 +154,8 @@ class EdgeProcesses:
         if any(edge.up for edge in self):
             return ""
         if self._failed:
-            return "the processes that take connections keep ending"
-        return "the processes that take connections are starting"
+            return "the edge processes keep exiting"
+        return "the edge processes are starting"
 
     def trouble(self) -> tuple[str, ...]:
         """Return the obstacle, except during the first start, and any unresponsive ports."""
@@ -233,7 +233,7 @@ class EdgeProcesses:
         for edge in self:
             edge.missed_checks += 1
             if edge.missed_checks > MISSED_CHECKS_MAX:
-                self.log.error("edge {number} does not respond; it is replaced", number=edge.number)
+                self.log.error("edge {number} does not respond; replacing it", number=edge.number)
                 edge.kill()
 
     def _lost(self, edge: EdgeProcess) -> None:
@@ -245,7 +245,7 @@ class EdgeProcesses:
         edge.gone()
         if edge.draining:
             return
-        self.log.error("edge {number} has ended; another one is started", number=edge.number)
+        self.log.error("edge {number} has exited; starting another one", number=edge.number)
         if self._clock.seconds() - edge.started >= UPTIME_SECONDS_MIN:
             self._scale()
         else:

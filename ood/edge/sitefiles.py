@@ -197,10 +197,10 @@ def read_public(path: str, limit: int) -> bytes:
     descriptor = userfiles.open_file(path)
     with os.fdopen(descriptor, "rb") as file:
         if not os.fstat(descriptor).st_mode & stat.S_IROTH:
-            raise OSError(0, "it is not readable for everybody (chmod o+r)")
+            raise OSError(0, "it is not world-readable (chmod o+r)")
         real = os.path.dirname(os.readlink(f"/proc/self/fd/{descriptor}"))
         if not open_to_all(os.path.dirname(path), os.fsencode(real)):
-            raise OSError(0, "a symbolic link leads to a directory that is not open to everybody")
+            raise OSError(0, "a symbolic link leads to a directory that is closed to other users")
         content = file.read(limit + 1)
     if len(content) > limit:
         raise OSError(0, f"it is longer than {limit >> 10} KiB")

@@ -43,7 +43,7 @@ def _address(value: Any) -> str:
     except ValueError:
         right, version = False, 4
     if not right or (version == 6) != host.startswith("["):
-        raise ValueError("address is not like 10.0.0.5:2017 or [2001:db8::5]:2017")
+        raise ValueError("address must look like 10.0.0.5:2017 or [2001:db8::5]:2017")
     return text
 
 

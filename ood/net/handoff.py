@@ -222,7 +222,10 @@ class HandoffChannel(Handoffs):
         """Handle a message about connections; return False for any other message."""
         match message:
             case Ack(n=number):
-                check(self.settled <= number <= self.given, "acknowledges what it did not get")
+                check(
+                    self.settled <= number <= self.given,
+                    "acknowledges connections that it didn't receive",
+                )
                 self.settle(range(self.settled + 1, number + 1))
                 self.settled = number
                 self._owner.acknowledged()

@@ -20,7 +20,7 @@ QUIET_SECONDS = 10.0
 """Time after a visit during which activity, such as a request's timers, may still be due to it."""
 UNSEEN = "work that ood can't see without its guard module in Node"
 """Assumed work of apps without the guard."""
-UNREPORTED = "processes that don't say what they do until they are restarted"
+UNREPORTED = "processes that don't report their activity until they are restarted"
 """Assumed work of processes started by an earlier version of ood."""
 
 

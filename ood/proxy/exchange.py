@@ -376,7 +376,7 @@ class Exchange(Handler):
             else:
                 self._downstream.interim(response)
             if self._downstream.full:
-                raise MalformedError(502, "it sends interim responses without end")
+                raise MalformedError(502, "it sends too many interim responses")
             if not data:
                 return
 

@@ -121,6 +121,6 @@ def open_tunnel(
     """
     chosen = tokens(response.upgrade)
     if not chosen or not set(chosen) <= set(tokens(request.upgrade)):
-        raise MalformedError(502, "it switched to a protocol that was not asked for")
+        raise MalformedError(502, "it switched to a protocol that was not requested")
     downstream.tunnel(response, data)
     Tunnel(downstream, upstream).start()

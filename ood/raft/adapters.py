@@ -70,7 +70,7 @@ class WholeState:
         try:
             state = msgspec.convert(saved, PersistentState)
         except msgspec.ValidationError as error:
-            raise StorageError(f"what was loaded is no state of ours: {error}") from error
+            raise StorageError(f"the loaded data is not a valid state: {error}") from error
         self._memory = MemoryPersistence()
         if state.identity is not None:
             _ = self._memory.save_meta(state.identity, state.hard_state)

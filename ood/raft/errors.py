@@ -70,7 +70,7 @@ class OutcomeUnknownError(RaftError):
     def __init__(self, reason: str) -> None:
         super().__init__(
             f"the outcome is unknown: {reason}",
-            "repeat it with the same session and sequence, or read what came of it",
+            "repeat it with the same session and sequence, or read the state to see the outcome",
         )
         self.session: str | None = None
         self.sequence = 0

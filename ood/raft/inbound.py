@@ -202,7 +202,7 @@ class InboundSession:
     def _messages(self, body: bytes) -> None:
         identity = self._identity
         if identity is None or not self._member:
-            raise HandshakeError("a client can't send what only members say")
+            raise HandshakeError("a client can't send messages that are reserved for members")
         messages = decode_messages(body)
         if any(message.source != identity.id for message in messages):
             raise HandshakeError(f"{identity.id} speaks in another member's name")

@@ -44,7 +44,7 @@ class TlsOptions:
             certificate_and_key: ssl.PrivateCertificate = ssl.PrivateCertificate.loadPEM(pem)  # type: ignore[no-untyped-call]
         except crypto.Error as error:
             raise RaftError(
-                f"{self.certificate} and {self.key} are no certificate with its key: {error}",
+                f"{self.certificate} and {self.key} are not a certificate and its key: {error}",
                 "give PEM files that belong together",
             ) from error
         return certificate_and_key
@@ -81,7 +81,7 @@ def _read(
     try:
         found = read(Path(path).read_bytes())
     except ValueError as error:
-        hint = "give a file without a password that has it"
+        hint = "use a file without a password"
         raise RaftError(f"the TLS {what} {path} can't be used: {error}", hint) from error
     except OSError as error:
         raise RaftError(f"the TLS {what} can't be read: {error}", "check the path") from error

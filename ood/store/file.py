@@ -214,7 +214,7 @@ class FileStore:
             cause = error.__cause__
             if must_last or not isinstance(cause, OSError) or cause.errno not in FULL_ERRORS:
                 raise
-            self.log.warn("{error}; the change is in effect until ood ends", error=error.message)
+            self.log.warn("{error}; the change is in effect until ood exits", error=error.message)
             self.unsaved = True
         else:
             self._known, self.unsaved = content, False
@@ -303,8 +303,8 @@ class FileStore:
             else:
                 self._files.rename(kept, self.path)
         except OSError as error:
-            message = f"can't tell which document is in {self.path}: {error.strerror}"
-            raise StoreError(message, "check the disk, then look at it") from error
+            message = f"can't determine which configuration is in {self.path}: {error.strerror}"
+            raise StoreError(message, "check the disk, then that file") from error
 
     def _prune(self) -> None:
         """Remove the oldest versions; a failure only costs space."""

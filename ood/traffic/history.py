@@ -168,7 +168,7 @@ class HistoryKeeper(Service):
                 aside = self._path.with_name(self._path.name + BROKEN_SUFFIX)
                 self._path.replace(aside)
                 self.log.warn(
-                    "the history of apps can't be read, it is {aside} now: {error}",
+                    "the history of apps can't be read, and was moved to {aside}: {error}",
                     aside=aside,
                     error=error,
                 )

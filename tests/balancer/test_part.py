@@ -223,7 +223,7 @@ class SplitTests(SynchronousTestCase):
             itself = {"host": "127.0.0.1", "port": SERVICE["port"], "forwarder": "r"}
             wanted = read_services([{**SERVICE, "host": host, "servers": [itself]}])
             error = self.assertRaises(InvalidError, self.balancer.check, wanted)
-            self.assertIn("in circles", str(error))
+            self.assertIn("would loop", str(error))
 
     def test_refusals(self):
         """Only the kernel supports gatewaying, so such a server can't be mixed with an app."""

@@ -47,5 +47,5 @@ class MemoryTests(CaContract, TestCase):
         self.patch(self.ca, "_authz", lying)
         with self.assertRaises(AcmeError) as caught:
             await self.client().issue(NAMES[:1], new_key(), [self.http])
-        self.assertIn("not asked for", caught.exception.message)
+        self.assertIn("not ordered", caught.exception.message)
         self.assertEqual(self.ca.chosen, [])

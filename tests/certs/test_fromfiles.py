@@ -95,7 +95,7 @@ class AddTests(OwnCase):
         self.assertIn("it is not the key of", self.refused(paths))
         ended = self.write(["shop.example.com"], lifetime=timedelta(minutes=-5))
         self.assertIn("has expired on 2025-12-31", self.refused(ended))
-        self.assertIn("no app answers", self.refused(self.write(["other.example.com"])))
+        self.assertIn("no app has such a domain", self.refused(self.write(["other.example.com"])))
         self.assertIn("names no host", self.refused(self.write([])))
         paths = self.write(["shop.example.com"])
         for path in (paths.cert, paths.key):
@@ -243,7 +243,7 @@ class AddTests(OwnCase):
             Path(paths.key).write_bytes(key)
             self.own.add(paths)
             own = self.own.certificates["shop.example.com"]
-            self.assertEqual("CN=low, who signed it, is missing" in own.warning, missing)
+            self.assertEqual("its issuer CN=low is missing" in own.warning, missing)
             self.assertEqual(own.problem, "")
 
     def test_relative(self) -> None:

@@ -194,7 +194,7 @@ class FailureTests(IssuingCase):
         self.ca.looks = 10_000
         service = self.machine.start(NAME)
         self.machine.turn(400)
-        self.assertIn("did not come to an end", service.journal.entry(NAME).problem)
+        self.assertIn("did not finish", service.journal.entry(NAME).problem)
         self.ca.looks = 1
         self.machine.turn(HOUR)
         self.assertIn(NAME, self.machine.issued.by_name)

@@ -252,7 +252,7 @@ class SaidTests(PartCase):
         told = [(kind, app, data["outcome"]) for kind, _, app, data in self.events[1:]]
         each = [("certificate", "shop", one) for one in ("ending", "ending", "expired")]
         self.assertEqual(told, each)
-        self.assertIn("put a new one there", self.events[1][1])
+        self.assertIn("replace the file", self.events[1][1])
         for kind, text, app, data in self.events[1:]:
             event = Event(id=1, time="", kind=kind, app=app, text=text, data=data)
             self.assertTrue(wants(NotifyTarget(webhook="https://example.com/"), event))
@@ -349,7 +349,7 @@ class SaidTests(PartCase):
         self.find("shop.localhost")
         renewed = self.part.renew_certificate("shop.localhost")
         error = self.failureResultOf(renewed, ConflictError).value
-        self.assertIn("ood makes itself", error.message)
+        self.assertIn("ood signs itself", error.message)
 
     def test_roots_put_right(self) -> None:
         """An invalid CA roots file is reported, and read again on each renewal request."""

@@ -122,7 +122,7 @@ class KeepalivedTests(SynchronousTestCase):
             self.assertEqual(len(self.processes), attempt)
             self.end()
             self.clock.advance(keepalived.RETRY_SECONDS)
-            self.assertIn("ends as soon as it is started", str(self.keepalived.problem))
+            self.assertIn("exits as soon as it is started", str(self.keepalived.problem))
         self.clock.advance(keepalived.RETRY_SECONDS)
         self.assertIs(self.keepalived.problem, None)
 

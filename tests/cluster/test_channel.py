@@ -350,7 +350,7 @@ class JoinTests(ChannelCase):
         other = Token.make(pin_of(new_key().public_key()), wall_time() + timedelta(days=1))
         slip = ("b" if token[3] == "a" else "a").join((token[:3], token[4:]))
         for text in (str(other), slip):
-            await self.refused("for another cluster than 127.0.0.1's, or was not copied", one, text)
+            await self.refused("not for the cluster of 127.0.0.1, or was not copied", one, text)
         await self.join(one, f"  {token.upper()}\n")
 
     async def test_clock(self) -> None:

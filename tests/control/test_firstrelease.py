@@ -209,7 +209,7 @@ class LaterTests(SourceCase):
         """An app created from a source has no cwd to roll back to."""
         back = self.controller.rollback(self.NAME, "cwd")
         error = self.failureResultOf(back, NotFoundError).value
-        self.assertIn("no directory but its releases", error.message)
+        self.assertIn("has only releases", error.message)
 
     def test_nothing_new(self) -> None:
         """With ``if_new`` and no changes, the deployment does nothing."""

@@ -32,7 +32,7 @@ class UserTests(ControllerCase):
         self.assertEqual(self.app().user, "nobody")
         self.site.chmod(0o700)
         error = self.failureResultOf(self.init("b.example", user="new"), InvalidError).value
-        self.assertIn("is closed to others", error.message)
+        self.assertIn("is closed to other users", error.message)
 
     def test_another_type(self):
         """A proxy app gets a user when it becomes a Node app, and loses it when changed back."""

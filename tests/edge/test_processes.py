@@ -30,7 +30,7 @@ class ProcessesTests(SynchronousTestCase):
 
         def launch(sock: socket.socket, _begin: m.Begin) -> Mock:
             if self.forks_fail:
-                raise StartupError("can't start a process for connections")
+                raise StartupError("can't start an edge process")
             launched.append(sock.dup())
             self.addCleanup(launched[-1].close)
             return Mock()
@@ -74,8 +74,8 @@ class ProcessesTests(SynchronousTestCase):
         self.assertIn("are starting", edges.obstacle())
         self.assertEqual(edges.trouble(), ())
         self.end_all()
-        self.assertIn("keep ending", edges.obstacle())
-        self.assertIn("keep ending", edges.trouble()[0])
+        self.assertIn("keep exiting", edges.obstacle())
+        self.assertIn("keep exiting", edges.trouble()[0])
         self.clock.advance(RESTART_DELAY_SECONDS)
         edge: Link[m.FromEdge, m.ToEdge] = Link(
             MemoryReactor(),  # type: ignore[arg-type]
@@ -109,7 +109,7 @@ class ProcessesTests(SynchronousTestCase):
         self.forks_fail = True
         self.edges.scale_to(2)
         self.clock.advance(RESTART_DELAY_SECONDS)
-        self.assertIn("keep ending", self.edges.trouble()[0])
+        self.assertIn("keep exiting", self.edges.trouble()[0])
         self.forks_fail = False
         self.clock.advance(RESTART_DELAY_SECONDS)
         self.assertEqual(len(self.edges.accepting()), 2)

@@ -476,7 +476,7 @@ class WebPageTests(
         (tool / "server.js").rename(tool / "node_modules/node-red/red.js")
         self.service.add("tool", tool, "--script", "node_modules/node-red/red.js")
         self.show("#/")
-        offer = self.page.locator(".alerts li", has_text="everybody who finds this site")
+        offer = self.page.locator(".alerts li", has_text="anyone who finds this site")
         offer.get_by_role("link", name="Set a password").click()
         self.button("Add a login").wait_for()
         self.service.ood("delete", "tool")

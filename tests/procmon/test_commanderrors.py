@@ -40,7 +40,7 @@ class CommandErrorsTests(SynchronousTestCase):
             ("sh: 1: vite: Permission denied", "is not in package.json"),
             ("sh: 1: ./build.sh: Permission denied", "doesn't have permission"),
             ("error Error: https://r.example/a.tgz: ESOCKETTIMEDOUT", "can't be reached"),
-            ('Could not resolve "../ui/Card" from "src/Game.jsx"', "has other capital letters"),
+            ('Could not resolve "../ui/Card" from "src/Game.jsx"', "differs in case"),
             ("npm error code E404", "is not in the registry"),
             ("npm error gyp ERR! stack Error: not found: make", "no compiler"),
             ("gyp ERR! stack Error: Could not find any Python installation to use", "no compiler"),
@@ -98,7 +98,7 @@ class CommandErrorsTests(SynchronousTestCase):
         """npm's error code stays the first line, however much output follows."""
         result = heard(["npm error code ERESOLVE", *["npm error   peer x"] * 50])
         self.assertEqual(result.lines[0], "npm error code ERESOLVE")
-        self.assertIn("don't fit together", result.explain()[0])
+        self.assertIn("conflicting versions", result.explain()[0])
 
     def test_options(self) -> None:
         """The usage text that npm prints after an error hides neither the error nor the reason."""

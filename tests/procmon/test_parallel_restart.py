@@ -180,7 +180,7 @@ class FailureTests(TogetherTestCase):
         self.finish()
         self.successResultOf(done)
         self.assertEqual((self.runs(), self.states()), ("n" * MANY, ["online"] * MANY))
-        self.assertIn("going on with one worker at a time", self.logs.texts)
+        self.assertIn("continuing with one worker at a time", self.logs.texts)
 
     def test_dies_of_a_request(self) -> None:
         """If the first new worker dies while serving, no other serves and it is rolled back."""

@@ -271,7 +271,7 @@ class MakingTests(ReleasesCase):
         self.write("site/new/package.json", '{"name": "new", "version": "1.0.0"}')
         self.package(dependencies={"dep": "file:dep", "new": "file:new"})
         self.assertTrue((await self.made() / "node_modules/new/package.json").exists())
-        warning = "package-lock.json doesn't match package.json: installing by the latter"
+        warning = "package-lock.json doesn't match package.json: installing without it"
         self.assertIn((warning, ""), self.progress)
         self.assertEqual(self.releases.listed("app", None)[0].notes[0], warning)
 
@@ -501,7 +501,7 @@ class MakingTests(ReleasesCase):
                 continue
             release = await self.made(source=str(self.site))
             record = json.loads(release.with_name(f"{release.name}.json").read_text())
-            self.assertIn("errors of types", record["notes"][0])
+            self.assertIn("type errors", record["notes"][0])
             await self.releases.remove("app", release.name)
 
     @run
@@ -728,7 +728,7 @@ class KeepingTests(ReleasesCase):
         users = (OTHER_USER, "daemon") if os.geteuid() == 0 else (None, None)
         self.app = structs.replace(self.app, user=users[0])
         error = await self.refused(ReleaseError, build=True)
-        self.assertIn("the next try goes on from there", error.hint)
+        self.assertIn("the next attempt resumes from there", error.hint)
         await self.releases.abandon("app")
         self.assertEqual(os.listdir(self.apps), [".unfinished"])
         self.assertEqual(stat.S_IMODE((self.apps / ".unfinished").stat().st_mode), 0o700)

@@ -211,7 +211,9 @@ class HandOffTests(PoolTestCase):
         (process,) = self.start(1)
         process.say("ack", 7)
         self.machine.pump()
-        self.assertEqual(self.told, [m.Misbehaved(1, "acknowledges what it did not get")])
+        self.assertEqual(
+            self.told, [m.Misbehaved(1, "acknowledges connections that it didn't receive")]
+        )
         self.assertIsNone(self.pool.connect())
 
     def test_blocked(self) -> None:

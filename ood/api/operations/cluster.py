@@ -56,7 +56,7 @@ class ClusterHandlers(Handlers):
         if self._access.admin is None:
             raise NotFoundError(
                 "this machine is not in a cluster",
-                "to make one: ood cluster create; to join one: ood cluster join",
+                "to create one: ood cluster create; to join one: ood cluster join",
             )
         return self._access.admin
 
@@ -64,7 +64,7 @@ class ClusterHandlers(Handlers):
     def _founder(self) -> IClusterFounder:
         if self._access.admin is not None:
             raise ConflictError(
-                "this machine is in a cluster already", "to leave it first: ood cluster leave"
+                "this machine is already in a cluster", "to leave it first: ood cluster leave"
             )
         return self._access.founder()
 
@@ -148,7 +148,7 @@ class AddressHandlers(Handlers):
     def _floating(self) -> IFloatingAddresses:
         if self.addresses is None:
             raise NotFoundError(
-                "this machine is not in a cluster", "to make one: ood cluster create"
+                "this machine is not in a cluster", "to create one: ood cluster create"
             )
         return self.addresses
 

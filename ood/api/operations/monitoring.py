@@ -195,7 +195,7 @@ class MonitoringHandlers(Handlers):
             return {"lines": await self.tail(app, lines, stream)}
         if self._stopping or len(self._followers) >= FOLLOWERS_MAX:
             raise UnavailableError(
-                f"{len(self._followers)} logs are being followed already", "end one of them first"
+                f"{len(self._followers)} logs are already being followed", "end one of them first"
             )
         follower = Follower(request, placeholder=_missed)
         with self._open(follower):

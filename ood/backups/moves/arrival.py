@@ -66,7 +66,7 @@ class Arrival(MoveSide):
         present = self.context.store.document.apps.get(self.name)
         if present is not None and not _is_forwarding_stub(present, self._before):
             raise ConflictError(
-                f"there is an app {self.name} on that machine already",
+                f"the app {self.name} already exists on that machine",
                 f"to replace it, delete it there: ood delete {quote(self.name)} --purge",
             )
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -92,9 +92,9 @@ class Arrival(MoveSide):
         free = room_bytes(os.statvfs(self.directory))
         if free < COPIES * step.size:
             raise NoRoomError(
-                f"the other machine has too little room: {self.name} needs "
-                f"{COPIES * step.size >> 20} MB for a while, and there are {int(free) >> 20} MB",
-                "make room there",
+                f"the other machine has too little disk space: {self.name} temporarily needs "
+                f"{COPIES * step.size >> 20} MB, and {int(free) >> 20} MB are free",
+                "free some space there",
             )
         http, https = self.context.ports()
         return MoveState(directory=str(self.directory), http_port=http, https_port=https)

@@ -57,8 +57,9 @@ class Departure(MoveSide):
             for route in one.routes.values():
                 if self.name in (name, route.app):
                     raise ConflictError(
-                        f"{name} sends requests to {route.app}: they can't move one by one",
-                        "take both there by a backup: ood backup, and there ood restore --from",
+                        f"{name} sends requests to {route.app}: they can't be moved separately",
+                        "move both with a backup: ood backup, then on that machine ood restore "
+                        "--from",
                     )
 
     async def _copy(self, _: MoveStep) -> MoveState:

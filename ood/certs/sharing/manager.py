@@ -100,8 +100,8 @@ class SharedCertificateManager(CertificateManager):
         Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
         """
         if not self._shared.majority:
-            reason = "this machine is not in touch with a majority of its cluster"
-            return fail(UnavailableError(reason, "nothing can be changed before it is again"))
+            reason = "this machine can't reach a majority of its cluster"
+            return fail(UnavailableError(reason, "nothing can be changed until it can"))
         return self._replica.save()
 
     def is_ours(self, address: str) -> bool:

@@ -75,7 +75,7 @@ def check_floating(facts: MachineFacts) -> Iterator[Finding]:
             yield Finding(OK, "address", f"{address} is on {machines[0]}")
         elif machines:
             text = f"{address} is on {' and '.join(machines)}: visitors may reach either"
-            yield Finding(FAIL, "address", text, "do they reach each other? see: ood cluster")
+            yield Finding(FAIL, "address", text, "can they reach each other? see: ood cluster")
         else:
             yield Finding(FAIL, "address", f"{address} is on no machine", "ood cluster address")
 

@@ -60,7 +60,7 @@ UNNEEDED: Mapping[str, str] = {
     "force": "one script may serve several apps",
     "windowsHide": "ood runs on Linux",
     "autostart": "ood start starts an app, and the service remembers it",
-    "kill_retry_time": "ood is told by the kernel when a process exits",
+    "kill_retry_time": "the kernel notifies ood when a process exits",
     "watch_delay": "a restart waits until nothing has changed for 200 ms",
     "name": "",
     "version": "read from package.json",

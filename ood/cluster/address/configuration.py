@@ -74,7 +74,7 @@ def configuration(
 
 
 def _global_section(machine: str, check: str, *, secure: bool) -> str:
-    security = "enable_script_security" if secure else "# ood itself is not root's alone"
+    security = "enable_script_security" if secure else "# users other than root can change ood"
     return f"""\
 # Written by ood, and again with each change; to change something: ood cluster address
 global_defs {{

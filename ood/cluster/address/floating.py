@@ -228,7 +228,7 @@ class FloatingAddresses(BackgroundService):
         """Yield the reasons why this machine can't take over addresses."""
         problem = self._keepalived.problem
         if problem is not None:
-            yield f"no floating address can come here: {problem}"
+            yield f"this machine can't take a floating address: {problem}"
         for address, error in self._problems.items():
             yield f"{address} can't come here: {error}"
 

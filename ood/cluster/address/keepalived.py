@@ -142,7 +142,7 @@ class Keepalived:
             except OSError as error:
                 self.problem = StartupError(f"{error.filename or PROGRAM}: {error.strerror}")
             if self.problem is not None and str(before) != str(self.problem):
-                self.log.error("no address can come here: {why}", why=str(self.problem))
+                self.log.error("this machine can't take an address: {why}", why=str(self.problem))
             with suppress(TimeoutError):
                 await self._changed.wait().addTimeout(RETRY_SECONDS, self._clock)
 
@@ -164,7 +164,7 @@ class Keepalived:
             failed, self._failed = self._failed, False
             self._process = self._spawn()
             if failed:
-                raise StartupError(f"{PROGRAM} ends as soon as it is started", SEE_LOG)
+                raise StartupError(f"{PROGRAM} exits as soon as it is started", SEE_LOG)
 
     def _write(self) -> bool:
         """Write the configuration; return whether it has changed."""

@@ -188,5 +188,5 @@ def etcd_user() -> pwd.struct_passwd:
     try:
         return pwd.getpwnam(ETCD_USER)
     except KeyError:
-        problem = f"etcd needs a user of its own, and {ETCD_USER} can't be made"
+        problem = f"etcd needs its own user, and {ETCD_USER} can't be created"
         raise StartupError(problem, f"make it: useradd --system {ETCD_USER}") from None

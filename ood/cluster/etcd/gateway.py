@@ -212,7 +212,7 @@ def _translating_errors(endpoint: str) -> Iterator[None]:
     try:
         yield
     except TooLongError:
-        raise NoAnswerError("etcd's answer is far too long") from None
+        raise NoAnswerError("etcd's response is too large") from None
     except (ConnectError, DNSLookupError) as error:
         raise NoAnswerError(f"{endpoint} can't be reached: {error}", sent=False) from None
     except (RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed) as error:

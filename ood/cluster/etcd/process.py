@@ -236,7 +236,9 @@ class EtcdProcess(Service):
             if self._clock.seconds() - began >= STEADY_SECONDS:
                 pause = FIRST_PAUSE_SECONDS
             self.log.error(
-                "etcd does not run: {why}; next attempt in {pause} s", why=self.problem, pause=pause
+                "etcd is not running: {why}; next attempt in {pause} s",
+                why=self.problem,
+                pause=pause,
             )
             await deferLater(self._clock, pause)
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)

@@ -25,7 +25,7 @@ CHANGE_SECONDS = 5.0
 """Time to wait for a majority: a new leader is usually elected within two seconds."""
 PAUSE_SECONDS = 0.2
 """Pause after a failed attempt."""
-MAJORITY_HINT = "see which machines are away: ood cluster status"
+MAJORITY_HINT = "see which machines are unreachable: ood cluster status"
 
 
 class NoMajorityError(UnavailableError, StoreError):
@@ -78,7 +78,7 @@ class Writer:
             async with self._lock:
                 return await self._change(conditions, operations, otherwise, end)
         except RefusedError as error:
-            hint = "see what etcd's disk and its quota have left" if error.grpc_code == FULL else ""
+            hint = "check etcd's disk space and quota" if error.grpc_code == FULL else ""
             raise StoreError(error.message, hint) from None
 
     async def _change(

@@ -94,7 +94,7 @@ class Addresses:
         for machine in self._members.machines.values():
             if machine.address == address:
                 reason = f"{address} is the address of {machine.name} itself"
-                raise ConflictError(reason, "name one that no machine has")
+                raise ConflictError(reason, "choose an address that no machine has")
         self._floating.check()
         await self._floating.add(floating)
         status = await self._settled(address, lambda one: bool(one.machines))

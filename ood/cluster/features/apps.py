@@ -297,7 +297,7 @@ class ClusterApps(BackgroundService):
                 await self._execute_on(machine, name, "run")
             except OodError as error:
                 self.log.warn(
-                    "{machine} does not go back to what {name} ran: {error}",
+                    "{machine} can't restore the previous workers of {name}: {error}",
                     machine=machine,
                     name=name,
                     error=str(error),

@@ -126,7 +126,7 @@ class ClusterPart(Service):
 
     def _problems(self) -> Iterator[str]:
         if self._etcd is not None and self._etcd.problem:
-            yield f"etcd does not run: {self._etcd.problem}"
+            yield f"etcd is not running: {self._etcd.problem}"
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]

@@ -191,7 +191,7 @@ def _unreachable(machine: str, error: Exception) -> UnreachableError:
         reason = os.strerror(error.osError) if error.osError else "it does not answer"
         return UnreachableError(f"{machine} can't be reached: {reason}", "see: ood doctor")
     return BrokenError(
-        f"the connection to {machine} broke", "ood may just restart there; try again"
+        f"the connection to {machine} broke", "ood may be restarting there; try again"
     )
 
 

@@ -280,7 +280,7 @@ def _pem(certificate: x509.Certificate) -> str:
 def _load_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     key = serialization.load_pem_private_key(pem, None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise ValueError("the key is not of the kind that ood makes")
+        raise ValueError("the key is not of the type that ood creates")
     return key
 
 

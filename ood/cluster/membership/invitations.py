@@ -66,7 +66,7 @@ class Token:
         except (binascii.Error, ValueError):
             content = b""
         if len(content) != SECRET_BYTES + END_BYTES + HASH_BYTES:
-            whole = "the whole word that the cluster has shown"
+            whole = "the complete token, as the cluster printed it"
             raise InvalidError([Fault("token", "is not a complete token", whole)])
         secret, rest = content[:SECRET_BYTES], content[SECRET_BYTES:]
         hours = int.from_bytes(rest[:END_BYTES], "big")

@@ -227,13 +227,13 @@ async def _greeting(
         answer = await client.ask(host, "GET", JOIN_PATH, None, GREETING_SECONDS)
     except BrokenError:
         if tls.refused:
-            what = f"is for another cluster than {host}'s, or was not copied correctly"
+            what = f"is not for the cluster of {host}, or was not copied correctly"
         else:
             what = "has expired" if expired else "has already been used, or is no longer valid"
         raise ConflictError(f"the token {what}", INVITE) from None
     except UnreachableError as error:
         raise UnavailableError(
-            error.message, f"does ood run there, and may this machine reach port {port}?"
+            error.message, f"is ood running there, and can this machine reach port {port}?"
         ) from None
     return msgspec.convert(answer, Greeting)
 

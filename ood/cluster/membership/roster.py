@@ -178,7 +178,7 @@ class Roster:
                 if entry is not None:
                     await self._put(entry)
         except UnavailableError:
-            self.log.info("the cluster is told of this machine once there is a majority")
+            self.log.info("this machine will be announced once there is a majority")
 
     def _new_entry(self, entries: Mapping[str, Entry]) -> Entry | None:
         """Return this machine's new entry; None if it is up to date, or was removed."""
@@ -214,7 +214,7 @@ class Roster:
         if was_listed and self.entries and self.me.name not in self.entries:
             self.log.warn(
                 "this machine was removed from the cluster; "
-                "to remove it from the cluster here, too: ood cluster leave --force"
+                "to make it standalone: ood cluster leave --force"
             )
         self.update_entry()
 
@@ -248,7 +248,7 @@ class Roster:
         try:
             self._identity.revoke(int(serial, 16) for serial in self._removed)
         except OSError as error:
-            self.log.error("what was revoked can't be written: {error}", error=error)
+            self.log.error("can't save the revoked certificates: {error}", error=error)
         if values:
             self._changed()  # once more, because the file is complete now
 

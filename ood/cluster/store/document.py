@@ -95,7 +95,7 @@ class DocumentCodec:
         if len(content) > DOCUMENT_BYTES_MAX:
             raise StoreError(
                 f"the configuration is too large for a cluster: {len(content)} bytes, compressed",
-                f"at most {DOCUMENT_BYTES_MAX}; see which app has much in env or redirects",
+                f"at most {DOCUMENT_BYTES_MAX}; look for an app with a large env or many redirects",
             )
         return content
 
@@ -255,7 +255,7 @@ class ClusterStore(BackgroundService):
                 if now.revision == shared.revision:
                     return new, shared
                 shared = self._decoded(now)
-        raise UnavailableError("other machines change the configuration all the time", "try again")
+        raise UnavailableError("other machines keep changing the configuration", "try again")
 
     def _with_edit(self, shared: Document, edited: Document) -> Document:
         """Apply manual edits of the file to the shared document."""

@@ -134,7 +134,7 @@ class Shared(Service):
             except CancelledError:
                 raise
             except Exception:  # without its announcement, the others consider a machine dead
-                self.log.failure("announcing {name} failed; it is tried again", name=name)
+                self.log.failure("announcing {name} failed; retrying", name=name)
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
     def alone(self, what: str) -> Deferred[Lease]:

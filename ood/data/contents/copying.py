@@ -177,7 +177,7 @@ class TreeCopy:
     def _directory(self, source: int, target: str, path: str) -> None:
         """Copy the content of a directory, then its owner, mode and times."""
         if path.count("/") > DEPTH_MAX:
-            self._problem(path, "too many directories within each other")
+            self._problem(path, "directories are nested too deeply")
             return
         self._copy_entries(source, target, path, os.listdir(source))
         if self._reader is not None and is_multifile_database(os.listdir(target)):

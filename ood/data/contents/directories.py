@@ -74,7 +74,7 @@ class ReplaceableDirectory:
             owner = os.fstat(fd).st_uid
             if os.geteuid() == 0 and owner != userfiles.owner_of(path):
                 reason = f"{path} leads to another user's directory"
-                raise ConflictError(reason, "name the directory itself as the site's cwd")
+                raise ConflictError(reason, "set the site's cwd to the directory itself")
             self._fd = os.dup(fd)
 
     def __enter__(self) -> ReplaceableDirectory:

@@ -227,7 +227,7 @@ class SiteCopy:
         target.path.mkdir(parents=True, exist_ok=True, mode=0o700)
         target.path.chmod(0o700)
         if os.listdir(target.path):
-            raise ConflictError(f"{target.path} is not empty", "name a new or an empty directory")
+            raise ConflictError(f"{target.path} is not empty", "specify a new or empty directory")
         account = find(self._app.user, self._app.group)
         for tree, path in self._trees.items():
             if userfiles.is_directory(path):

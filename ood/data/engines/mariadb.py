@@ -165,7 +165,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def create(self, login: Login) -> None:
         await self._server.reach()
         if {login.database, login.user} & {*await self._administer(sql.TAKEN)}:
-            raise TakenError(f"MariaDB has a database or a user {login.database} already")
+            raise TakenError(f"MariaDB already has a database or user {login.database}")
         async with undoing(lambda: self.drop(login)):
             await self._administer(sql.creation(login))
 

@@ -136,7 +136,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         port = await self._server.reach(login.port)
         taken = await self._administer(port, sql.TAKEN)
         if {login.database, login.user} & {*taken}:
-            raise TakenError(f"PostgreSQL has a database or a user {login.database} already")
+            raise TakenError(f"PostgreSQL already has a database or user {login.database}")
         verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
         await self._administer(port, sql.new_role(login, verifier))
         async with undoing(lambda: self.drop(login)):

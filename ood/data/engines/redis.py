@@ -146,7 +146,7 @@ class RedisEngine:
         """Create a server for a site."""
         server_directory, user = self._server_directory(login), self._user()
         if server_directory.exists():
-            raise TakenError(f"there is a server on port {login.port} already")
+            raise TakenError(f"there is already a server on port {login.port}")
         async with undoing(lambda: self.drop(login)):
             make_data(server_directory, user)
             configuration = server_directory / CONFIGURATION

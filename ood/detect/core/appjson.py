@@ -53,7 +53,7 @@ def left_out(project: Project, app: str, source: str) -> Iterator[str]:
         command, schedule = job.get("command", ""), job.get("schedule", "")
         if command and schedule:
             added = shlex.join(("ood", "init", f"{app}-job", source, "--schedule", schedule))
-            yield f"{FILE}'s cron job ({command}) is an app of its own: {added} --script FILE"
+            yield f"{FILE}'s cron job ({command}) is a separate app: {added} --script FILE"
 
 
 def _scripts(project: Project) -> Mapping[str, str]:

@@ -78,7 +78,7 @@ def other_programs(project: Project, app: str, source: str) -> Iterator[str]:
         command_line = shlex.join(
             ("ood", "init", f"{app}-{name}", source, "--worker", "--script", script)
         )
-        yield f"the Procfile's {name} ({command}) is an app of its own; to add it: {command_line}"
+        yield f"the Procfile's {name} ({command}) is a separate app; to add it: {command_line}"
 
 
 def settings_to_copy(project: Project, app: str) -> Iterator[str]:

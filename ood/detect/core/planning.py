@@ -133,7 +133,7 @@ def _directory(root: Project, detectors: Sequence[IDetector], answer: str) -> st
     text = "The sources contain several sites. Which one should be used?"
     has_api = any(frontends.is_api(Project(root.files, one), detectors) for one in found)
     if together or (len(found) == 2 and has_api):
-        text = f"{' and '.join(found)} are apps of their own (see: ood help projects). Which one?"
+        text = f"{' and '.join(found)} are separate apps (see: ood help projects). Which one?"
     site = backends.beside(root, main, detectors)
     return Question(DIRECTORY, text, _choices(root, found, detectors), site)
 

@@ -12,7 +12,7 @@ from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import Project
 
 NO_OVERLAP_NOTE = (
-    "it saves data when it stops, so restarts stop it before they start it (overlap false)"
+    "it saves data when it stops, so a restart stops the old worker first (overlap false)"
 )
 """The note shown to the user for such a program."""
 CHARACTERS_MAX = 1_000_000

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 SINGLE_WORKER: Mapping[str, str] = {
     "node-red": "Node-RED keeps its flows in memory, and would run each of them twice",
     "verdaccio": "Verdaccio keeps its list of packages in memory",
-    "json-server": "json-server keeps its data in memory, and writes all of it with each change",
+    "json-server": "json-server keeps its data in memory, and rewrites all of it on each change",
     "tiddlywiki": "TiddlyWiki keeps its pages in memory",
-    "lowdb": "lowdb keeps its data in memory, and writes all of it with each change",
-    "lokijs": "LokiJS keeps its data in memory, and writes all of it with each change",
+    "lowdb": "lowdb keeps its data in memory, and rewrites all of it on each change",
+    "lokijs": "LokiJS keeps its data in memory, and rewrites all of it on each change",
     "nedb": "NeDB keeps its data in memory",
     "@seald-io/nedb": "NeDB keeps its data in memory",
     "ueberdb2": "ueberDB keeps its data in memory",

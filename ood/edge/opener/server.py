@@ -109,7 +109,7 @@ class OpenerServer:
         if not data:
             self._opening = None
             sock.close()
-            raise OSError(errno.EIO, "the process that opens has ended")
+            raise OSError(errno.EIO, "the process that opens files has exited")
         return data, descriptors
 
     def close(self) -> bool:

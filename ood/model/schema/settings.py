@@ -102,7 +102,7 @@ SETTINGS_KEYS: Mapping[str, Key] = {
     "acmeEabKid": Key(valuetypes.TEXT, "Key ID of your account at the CA, if it requires one."),
     "acmeEabKeyFile": Key(
         valuetypes.ABSOLUTE_PATH,
-        "File with the key of that account; only ood may be able to read it.",
+        "File with the key of that account; must be readable only by ood's user.",
     ),
     "acmeCaFile": Key(
         valuetypes.ABSOLUTE_PATH,

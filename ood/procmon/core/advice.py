@@ -119,7 +119,7 @@ def elsewhere(site: SiteFacts, port: str) -> str:
         command = f"ood config -a {{app}} -s {quoted} '{{port}}'{RESTART}"
         return f"it takes its port from another variable, {site.port_variable}: {command}"
     return (
-        "it must listen on the port in PORT; in args, {port} stands for that. If it can't, run it "
+        "it must listen on the port in PORT; in args, {port} stands for it. If it can't, run it "
         f"without a port, and add a site that forwards to it: {AS_WORKER} && ood init NAME "
         f"--upstream {shlex.quote(f'http://127.0.0.1:{port}')}"
     )
@@ -131,7 +131,7 @@ def silent(site: SiteFacts) -> str:
         return f"its code doesn't open any, so make it a worker: {AS_WORKER}"
     slow = f"if it only starts slowly, give it more time: {MORE_TIME}"
     if site.serves:
-        return f"it is a server, so its last lines may tell what it waits for; {slow}"
+        return f"it is a server, so its last lines may show what it is waiting for; {slow}"
     return (
         f"if it doesn't need a port, make it a worker ({AS_WORKER}); otherwise it must "
         f"listen on process.env.PORT; {slow}"
@@ -179,7 +179,7 @@ def missing_module(site: SiteFacts, name: str) -> str:
     if not package or package in site.packages:
         return "install the dependencies: ood deploy {app}"
     command = f"{CD_TO_APP}npm install {shlex.quote(package)}{RESTART}"
-    return f"package.json doesn't list it, which is a fault of the app. To add it: {command}"
+    return f"package.json doesn't list it, which is a bug in the app. To add it: {command}"
 
 
 def typescript(site: SiteFacts, _: str) -> str:
@@ -226,7 +226,7 @@ def no_file(site: SiteFacts, _: str) -> str:
 def variable(_: SiteFacts, name: str) -> str:
     quoted = shlex.quote(f"env.{name}")
     command = f"ood config -a {{app}} -s {quoted} VALUE{RESTART}"
-    return f"the app's documentation or its developer has the value. To set it: {command}"
+    return f"the app's documentation or its developer can tell you the value. To set it: {command}"
 
 
 VARIABLES_SHOWN = 8
@@ -241,8 +241,8 @@ def unset(site: SiteFacts) -> str:
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
     return (
         f"variables that it may need are not set: {', '.join(shown)}. The app's "
-        "documentation or its developer has their values (for a secret that only it uses, the "
-        "output of openssl rand -hex 32 will do). To set them: "
+        "documentation or its developer can tell you their values (for a secret that only it "
+        "uses, the output of openssl rand -hex 32 will do). To set them: "
         f"ood config -a {{app}} {quoted}{RESTART}"
     )
 
@@ -284,7 +284,7 @@ def refused(_: SiteFacts, address: str) -> str:
     )
     return (
         f"this is probably {service}: start it, or install it ({install}). If it runs on another "
-        "machine, set the variable that has its address: ood config -a {app} -s "
+        "machine, set the variable with its address: ood config -a {app} -s "
         f"env.NAME ADDRESS{RESTART}"
     )
 
@@ -293,7 +293,7 @@ def postgres_login(_: SiteFacts, user: str) -> str:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
     quoted = shlex.quote(f"\\password {user or 'USER'}")
     return (
-        f"give that user the password that the app has: sudo -u postgres psql -c {quoted}; if "
+        f"give that user the password that the app uses: sudo -u postgres psql -c {quoted}; if "
         f"there is none: sudo -u postgres createuser --pwprompt {shlex.quote(user or 'USER')}"
     )
 
@@ -308,7 +308,7 @@ def mysql_login(_: SiteFacts, user: str) -> str:
     """Suggest creating the MySQL or MariaDB user."""
     who = f"'{user or 'USER'}'@'localhost'"
     create = f"CREATE USER {who} IDENTIFIED BY 'PASSWORD'; GRANT ALL ON DATABASE.* TO {who}"
-    return f"create it, with the password that the app has: sudo mysql -e {shlex.quote(create)}"
+    return f"create it, with the password that the app uses: sudo mysql -e {shlex.quote(create)}"
 
 
 def mysql_database(_: SiteFacts, database: str) -> str:

@@ -323,12 +323,12 @@ def _usage(facts: ExitFacts) -> Cause:
         advice = f"this probably starts it: {command}"
     else:
         advice = (
-            "choose them from what it showed (ood log {app}), then: "
+            "choose them from its usage message (ood log {app}), then: "
             f"ood config -a {{app}} -s args 'ARGUMENTS'{RESTART}"
         )
     return Cause(
         "usage",
-        "it showed how to call it and exited, so it needs arguments",
+        "it printed a usage message and exited, so it needs arguments",
         advice,
     )
 

@@ -27,7 +27,7 @@ _REASONS = (
      "that exists: ood config -a APP -s env.NAME VALUE"),
     (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
      r"|Request failed \\?\"40[13]|: authentication required",
-     "a registry refuses the login for one of its packages",
+     "a registry denies access to one of its packages",
      "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the site's .npmrc, and "
      "repeat the command with the token: ood init ... --env NPM_TOKEN=VALUE"),
     # Checked before network errors: packages are compiled if no binary could be downloaded.
@@ -36,24 +36,24 @@ _REASONS = (
      NO_COMPILER,
      "install one, then repeat the command: apt install build-essential python3"),
     (r"because ensurepip is not",
-     "it creates a virtual environment for Python, which this machine can't",
-     "install that part of Python, then repeat the command: apt install python3-venv"),
+     "it creates a Python virtual environment, and this machine lacks the venv module",
+     "install it, then repeat the command: apt install python3-venv"),
     (r"is not a member of .?v8::|error: [^\n]*\bv8::",
      "one of its native modules doesn't support this version of Node",
      "choose an older one, and repeat the command: ood init ... --node OLDER, or for an app that "
      "exists: ood config -a APP -s node OLDER"),
     (r"invalid mode: 'rU'|No module named '?distutils",
      "it contains old native code that this machine's Python is too new to compile",
-     "its ready-made form comes from a server named in the output, which may be unreachable; "
+     "its prebuilt binary comes from a server named in the output, which may be unreachable; "
      "newer versions of the package need no such tools"),
     (r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
      r"|ERR_PNPM_UNSUPPORTED_ENGINE",
      "one of its packages requires another version of Node",
-     "repeat the command with one that fits: ood init ... --node VERSION, or for an app that "
+     "repeat the command with a matching one: ood init ... --node VERSION, or for an app that "
      "exists: ood config -a APP -s node VERSION"),
     (r"npm (error|ERR!) code ERESOLVE",
-     "its packages require versions of another one that don't fit together",
-     "another version of the app may have ones that do: ood init ... --ref TAG"),
+     "its packages require conflicting versions of another package",
+     "another version of the app may not have this conflict: ood init ... --ref TAG"),
     (r"dubious ownership", "the repository belongs to another user",
      "as the app's user: git config --global --add safe.directory PATH"),
     (r"couldn't find remote ref|not our ref|unadvertised object",
@@ -81,12 +81,12 @@ _REASONS = (
      "it runs a program that is not in package.json",
      "add its package to devDependencies (for tsc, this is typescript), and deploy again"),
     (r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
-     "a file that its sources load is missing, or its name has other capital letters",
+     "a file that its sources load is missing, or its name differs in case",
      "add or rename that file in the sources: on Linux, Page.js and page.js are two files"),
     (r"EACCES|Permission denied", "the app's user doesn't have permission", "see the lines above"),
     (r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
      "package.json and the lock file don't match",
-     "remove the lock file from the sources, or replace it by one that fits"),
+     "remove the lock file from the sources, or replace it with an up-to-date one"),
 )  # fmt: skip
 
 _HOST = re.compile(

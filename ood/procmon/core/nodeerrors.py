@@ -77,8 +77,8 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "no-address",
         r"listen EADDRNOTAVAIL[^\n]* (\S+)|listen EADDRNOTAVAIL",
-        "it wants to listen on an address that this machine doesn't have",
-        "have it listen on 127.0.0.1; many apps read the address from HOST: ood config -a {app} "
+        "it tries to listen on an address that this machine doesn't have",
+        "make it listen on 127.0.0.1; many apps read the address from HOST: ood config -a {app} "
         f"-s env.HOST 127.0.0.1{RESTART}",
     ),
     _error(
@@ -121,7 +121,7 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "database-rights",
         r"permission denied for (schema \w+|table \w+)|must be owner of (\w+ \w+)",
-        "its database user has no rights there",
+        "its database user lacks permission",
         "let that user own the database: sudo -u postgres psql -c 'ALTER DATABASE NAME OWNER TO "
         f"USER'{RESTART}",
         anywhere=True,
@@ -139,8 +139,8 @@ ERRORS: tuple[KnownError, ...] = (
         "tables",
         r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked|MigrationLocked"
         r"|[Mm]igration table is already locked",
-        "the tables of its database are not as it expects: an earlier change may have been cut off",
-        "restore the database from a backup; if the site has no content yet, have it begin a new "
+        "its database tables are not as it expects: a migration may have been interrupted",
+        "restore the database from a backup; if the site has no content yet, let it create a new "
         "one: stop the app, remove the file or empty the database, and start it again",
     ),
     _error(
@@ -197,7 +197,7 @@ ERRORS: tuple[KnownError, ...] = (
         "json",
         r"^SyntaxError.* (?:in JSON|JSON input|valid JSON)",
         "it read something that is not valid JSON",
-        "if that is a file of settings, correct it; the error or the code named there says which",
+        "if that is a settings file, correct it; the error or its stack trace names the file",
     ),
     _error(
         "syntax",
@@ -240,7 +240,7 @@ ERRORS: tuple[KnownError, ...] = (
         "too-many-files",
         r"EMFILE|ENFILE",
         "it had too many open files or connections",
-        "look for some that are never closed; to see the limit: ulimit -n",
+        "look for a leak; to see the limit: ulimit -n",
     ),
     _error(
         "reset",

@@ -273,7 +273,7 @@ class JoinedEndpoint(HandoffEndpoint):
             sock = HeldSocket(fileno=descriptor)
         except OSError:
             close_held((descriptor,))
-            raise InvalidMessageError("back with what is no socket") from None
+            raise InvalidMessageError("a returned descriptor is not a socket") from None
         self.owner.connection_returned(sock, self._recipient)
 
     def _listening(self, message: join.Listening) -> None:

@@ -300,7 +300,7 @@ class NodeVersions(TaskService):
         installed = self._installed_match(required.range, app, machine, newest=required.by_user)
         if installed is not None:
             return NodeChoice(version=installed, because=required.because)
-        progress("asking which versions of Node there are")
+        progress("looking up the available versions of Node")
         offer = await self._offer(machine)
         fetched = await self._fetch(required.range, offer, progress, newest=required.by_user)
         if fetched is not None:

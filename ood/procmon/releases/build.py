@@ -54,7 +54,7 @@ def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
         if f"/{UPLOADS_DIRECTORY}/" in source.path and not userfiles.exists(source.path):
             raise ReleaseError(
                 f"{os.path.basename(source.path)} was uploaded in the browser, and isn't kept",
-                "upload the next version there, or name a source: ood deploy APP SOURCE",
+                "upload the next version there, or specify a source: ood deploy APP SOURCE",
             )
         if not userfiles.is_directory(source.path):
             problem = "is no file" if userfiles.exists(source.path) else "does not exist"

@@ -22,8 +22,8 @@ from ood.model.release import Order
 from ood.procmon.releases.steps import Steps
 
 USUAL_REDIS = (
-    "it looks for Redis only at 127.0.0.1:6379, where Debian's package has it, for all programs of "
-    "this machine: apt install redis-server"
+    "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
+    "machine: apt install redis-server"
 )
 MONGODB = "mongodb"
 """URL scheme prefix of MongoDB databases."""
@@ -36,10 +36,10 @@ def no_mongodb(name: str, variable: str) -> str:
     """
     url = f"{MONGODB}://127.0.0.1/{re.sub(r'[^a-z0-9]+', '-', name.lower())}"
     setting = f"ood config -a {quote(name)} -s {quote(f'env.{variable}')} {quote(url)}"
-    address = f"its address: {setting}" if variable else "the variable that has its address"
+    address = f"its address: {setting}" if variable else "the variable with its address"
     return (
-        "it needs MongoDB, which Debian doesn't have: install the packages of its makers, or use "
-        f"one elsewhere, and set {address}"
+        "it needs MongoDB, which Debian doesn't ship: install the vendor's packages, or use a "
+        f"server elsewhere, and set {address}"
     )
 
 
@@ -94,8 +94,8 @@ async def provide_variables(
     moved = {name: env[name] for name in data_paths if name in env and name not in kept}
     taken = [f"{name}={env[name]}" for name in new if env[name] == usual.get(name)]
     own = [name for name in new if env[name] != usual.get(name)]
-    notes = [f"has values of its own for {', '.join(own)}"] if own else []
-    notes += [f"takes from its example of .env: {', '.join(taken)}"] if taken else []
+    notes = [f"generated values for {', '.join(own)}"] if own else []
+    notes += [f"uses defaults from its example .env: {', '.join(taken)}"] if taken else []
     if moved:
         notes.append(f"keeps its data in its data directory: {', '.join(moved)}")
         directories = map(_directory_of, filled(moved).values())

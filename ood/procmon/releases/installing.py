@@ -56,7 +56,7 @@ async def install(steps: Steps, argv: tuple[str, ...], step: str, *, directory: 
             raise
         # Later commands would refuse them, too.
         steps.context = steps.context.with_variables(LENIENT)
-        steps.begin(f"{step}, despite conflicting requirements of packages")
+        steps.begin(f"{step}, ignoring conflicts between packages")
         await steps.run(argv, directory=directory)
 
 
@@ -140,7 +140,7 @@ class Installation:
                 self.files = files
                 self._warn(f"{lock} doesn't match package.json: using {other.manager.because}")
                 return await self.run(other)
-            self._warn(f"{lock} doesn't match package.json: installing by the latter")
+            self._warn(f"{lock} doesn't match package.json: installing without it")
             command, prune = without_lock(plan.manager, command), without_lock(plan.manager, prune)
             await self._run_install(command, step, plan.base)
         self._steps.installed.managers[plan.base] = name
@@ -161,7 +161,7 @@ class Installation:
         if plan.manager.name == "npm":  # "npm ci" would start by removing them
             command = without_lock(plan.manager, command)
         try:
-            await self._run_install(command, f"{step}, those of the last try are here", plan.base)
+            await self._run_install(command, f"{step}, resuming the last attempt", plan.base)
         except ReleaseError:
             rest = os.path.join(plan.base, "node_modules")
             await self._steps.run(("rm", "-rf", "--", rest))
@@ -203,7 +203,7 @@ class Installation:
                 return
             if not has_type_errors(error):
                 raise
-            self._warn("its TypeScript has errors of types: building without that check")
+            self._warn("its TypeScript has type errors: building without that check")
             if not build.unchecked:
                 self.type_errors = error  # the compiler may have written all files nevertheless
                 return

@@ -130,6 +130,6 @@ class ApiAddress:
 
     async def rewrite(self, steps: Steps, directory: str) -> None:
         """Replace the developer's address in the build output."""
-        steps.begin("connecting the front end with its API")
+        steps.begin("connecting the front end to its API")
         command = ("node", "-e", REWRITE, *self.arguments)
         await steps.run(command, REWRITE_SECONDS_MAX, directory=directory)

@@ -169,7 +169,7 @@ class ProjectBuild:
 
     async def _with_pages(self, found: Detected, path: str) -> Detected:
         """Add built pages that ood serves in front of a server."""
-        self._steps.begin("having the front end call the API of this site")
+        self._steps.begin("pointing the front end at this site's API")
         await self._steps.run(("sh", "-c", TO_OWN_API, "sh", path), COPY_SECONDS_MAX)
         notes = (*found.notes, f"front end: the files in {path}")
         return Detected({**found.settings, "frontend": path}, notes)

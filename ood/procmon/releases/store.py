@@ -52,7 +52,7 @@ KEYS_DIRECTORY = "keys"
 """Directory of the keys for private repositories, beside the apps."""
 TIDY_SECONDS = 3600.0
 """Interval between cleanups of the remains of failed builds."""
-RESUMED = "what it has installed is kept: the next try goes on from there"
+RESUMED = "the installed packages are kept: the next attempt resumes from there"
 
 
 class _NothingNewError(Exception):

@@ -167,7 +167,7 @@ class Restart:
                 result.raiseException()
         self._raise_if_aborted()
         if failed:
-            self._app.log("going on with one worker at a time")
+            self._app.log("continuing with one worker at a time")
 
     async def _roll_back(self) -> None:
         """Restore the previous settings of replaced workers."""

@@ -113,7 +113,7 @@ class _Reader:
     def take(self, size: int) -> bytes:
         end = self._at + size
         if end > len(self._data):
-            raise HelloError(DECODE_ERROR, "a length is beyond the end")
+            raise HelloError(DECODE_ERROR, "a length exceeds the message")
         data, self._at = self._data[self._at : end], end
         return data
 
@@ -137,7 +137,7 @@ def _read_message(body: bytes) -> ClientHello:
     if len(session_id) > _SESSION_ID_BYTES_MAX or not ciphers or len(ciphers) % 2:
         raise HelloError(DECODE_ERROR, "the session or the ciphers are malformed")
     if not compressions:
-        raise HelloError(DECODE_ERROR, "no compression is offered, not even none")
+        raise HelloError(DECODE_ERROR, "the list of compression methods is empty")
     extensions = _extensions(reader.vector(2)) if reader else {}
     reader.end()
     names, protocols = extensions.get(_SERVER_NAME), extensions.get(_ALPN)
@@ -161,7 +161,7 @@ def _extensions(body: bytes) -> dict[int, bytes]:
             raise HelloError(ILLEGAL_PARAMETER, "an extension occurs twice")
         found[kind] = body[start:at]
     if at > end:
-        raise HelloError(DECODE_ERROR, "a length is beyond the end")
+        raise HelloError(DECODE_ERROR, "a length exceeds the message")
     return found
 
 

@@ -96,7 +96,7 @@ def _check(pseudo: dict[bytes, bytes], regular: list[Field]) -> None:
     if not _NAMES.fullmatch(b"".join([name + b"\n" for name in names])):
         raise StreamError("a field's name is not allowed")
     if not _OF_A_CONNECTION.isdisjoint(names):
-        raise StreamError("a field belongs to a connection of HTTP/1.1")
+        raise StreamError("a field is specific to HTTP/1.1 connections")
     values = b"\x00".join([value for _, value in regular])
     if values.count(b"\x00") >= max(len(regular), 1) or _PADDED.search(values):
         raise StreamError("a field's value holds NUL, or begins or ends with a space")
@@ -135,7 +135,7 @@ def _framing(regular: list[Field], *, ended: bool) -> bytes:
     lengths = [value for name, value in regular if name == b"content-length"]
     if ended:
         if any(length.strip(b"0") for length in lengths):
-            raise StreamError("a body is announced, and there is none")
+            raise StreamError("a body is announced, but there is none")
         return b""
     return b"" if lengths else b"transfer-encoding: chunked\r\n"
 

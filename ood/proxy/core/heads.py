@@ -288,7 +288,7 @@ class Preface(enum.Enum):
     """Opening bytes that aren't an HTTP/1.1 request."""
 
     INCOMPLETE = "too short to classify"
-    LONG = "a request whose head is longer than most apps take"
+    LONG = "a request whose head is longer than most apps accept"
     TLS = "a TLS handshake"
     HTTP2 = "HTTP/2 with prior knowledge"
 

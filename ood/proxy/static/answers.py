@@ -46,8 +46,8 @@ _MISSING = LocalReply(404, "This page does not exist.")
 _UNREADABLE = LocalReply(
     403,
     "This page is not available.",
-    "Its file is not readable for everybody.",
-    "To make it so: chmod o+r FILE",
+    "Its file is not world-readable.",
+    "To fix that: chmod o+r FILE",
 )
 _NO_ROOT = localreply.unavailable("the site's files can't be read", "Does the app's cwd exist?")
 _METHOD = LocalReply(

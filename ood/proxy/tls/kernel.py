@@ -74,7 +74,7 @@ def probe() -> Support:
         if error.errno == errno.ENOENT:
             return Support(frozenset(), "its module tls is not loaded, or was not built")
         return Support(frozenset(), error.strerror or str(error))
-    return Support(frozenset(supported), "" if supported else "it knows none of the ciphers")
+    return Support(frozenset(supported), "" if supported else "it supports none of the ciphers")
 
 
 def _supports(cipher: Cipher) -> bool:
@@ -95,7 +95,10 @@ def _supports(cipher: Cipher) -> bool:
 def describe(support: Support) -> str:
     """Return a human-readable summary of ``support``."""
     if not support:
-        return f"the kernel can't do TLS: {support.why_not} (modprobe tls); ood encrypts by itself"
+        return (
+            f"the kernel can't do TLS: {support.why_not} (modprobe tls); ood does the encryption "
+            "itself"
+        )
     names = ", ".join(
         text for name, text in _PROBED.items() if CIPHERS[name].number in support.ciphers
     )

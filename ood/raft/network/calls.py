@@ -87,7 +87,7 @@ class FrameReader:
         if length > self._frame_bytes:
             raise FrameError(
                 f"a frame of {length} bytes, at most {self._frame_bytes} are allowed",
-                "something else than ood.raft may be talking to this port",
+                "a program other than ood.raft may be connecting to this port",
             )
         return length
 

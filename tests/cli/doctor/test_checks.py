@@ -430,9 +430,9 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     ),
     (
         cluster.check_machines,
-        a_cluster({}, {"troubles": ["etcd does not run"]}),
+        a_cluster({}, {"troubles": ["etcd is not running"]}),
         FAIL,
-        "server2: etcd does not run",
+        "server2: etcd is not running",
         "on server2, see",
     ),
     (

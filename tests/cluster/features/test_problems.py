@@ -12,7 +12,7 @@ from ood.cluster.features.view import problems
 from ood.model.cluster import ClusterStatus, MachineStatus
 from tests.support.seen import SeenCase
 
-TEXT = "no floating address can come here: keepalived ends"
+TEXT = "this machine can't take a floating address: keepalived ends"
 
 
 class ProblemTests(SeenCase):

@@ -73,7 +73,7 @@ class FramingTests(SynchronousTestCase):
         """A frame above the limit is refused before it is read."""
         with self.assertRaises(FrameError) as caught:
             list(FrameReader().feed(b"GET / HTTP/1.1\r\n"))
-        self.assertIn("something else than ood.raft", str(caught.exception))
+        self.assertIn("a program other than ood.raft", str(caught.exception))
 
 
 class CallsTests(SynchronousTestCase):
@@ -164,7 +164,7 @@ class InboundTests(SynchronousTestCase):
         """A client, which has no incarnation, can't send Raft messages."""
         self.greeted()
         error = self.failureResultOf(self.answer(MESSAGES, encode_messages([]))).value
-        self.assertIn("only members", str(error))
+        self.assertIn("reserved for members", str(error))
 
     def test_member_speaks_for_itself(self) -> None:
         """A member can't send messages in another member's name."""

@@ -128,13 +128,13 @@ class Admin:
         if name not in self._machines:
             raise NotFoundError(f"there is no machine {name} in this cluster", SEE)
         if name == self._me.name:
-            raise ConflictError(f"{name} is this machine", "to take it out: ood cluster leave")
+            raise ConflictError(f"{name} is this machine", "to remove it: ood cluster leave")
         if await self._responds(name):
             raise ConflictError(f"{name} still responds", "run on it: sudo ood cluster leave")
         if not self._link.values.mirror.has_quorum:
             raise UnavailableError(
                 f"{name} can't be removed while no majority of the machines responds",
-                "if the others are gone for good, start anew here: sudo ood cluster leave --force",
+                "if the others are gone for good, start over here: sudo ood cluster leave --force",
             )
         await self._remove_member(self._machines[name])
         await self._replace_authority()
@@ -182,7 +182,7 @@ class Admin:
         has_quorum = self._link.values.mirror.has_quorum and not removed
         if not (has_quorum or removed or force):
             raise UnavailableError(
-                "no majority of the machines can be reached, which would go on counting this one",
+                "no majority of the machines can be reached, and they would still count this one",
                 "if they are gone for good: ood cluster leave --force",
             )
         document = standalone_document(self._store.document, machine)

@@ -54,7 +54,7 @@ def with_local_apps(shared: Document, local: Document, machine: Machine, *, root
     """
     for name in local.apps.keys() & shared.apps.keys():
         raise ConflictError(
-            f"the cluster has an app {name}, too",
+            f"the cluster also has an app {name}",
             f"to use the cluster's: --apps {REMOVE}; to keep both, give one another name",
         )
     known = {one.id for one in shared.services}

@@ -139,7 +139,7 @@ class Founder:
         except InvalidError as error:
             raise StoreError(
                 f"the backup can't be used: {error.message}",
-                f"it is of ood {backup.version}; this machine runs {ood.__version__}",
+                f"it was written by ood {backup.version}; this machine runs {ood.__version__}",
             ) from None
         machine = _machine(place)
         local = without(self._store.document, document.apps)
@@ -360,7 +360,8 @@ class Founder:
                     reason = problem and (last_message(self._directory / ETCD_DIRECTORY) or problem)
                     raise UnavailableError(
                         f"etcd can't be used: {reason or error.message}",
-                        "the machines need TCP ports 2017 to 2019 of one another: check firewalls",
+                        "the machines must reach each other on TCP ports 2017 to 2019: check "
+                        "firewalls",
                     ) from None
             await deferLater(self._clock, POLL_SECONDS)
 

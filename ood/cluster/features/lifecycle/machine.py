@@ -61,7 +61,9 @@ def _check_address(
         address = ""
     if not address or all(address not in addresses for addresses in interfaces.values()):
         allowed = ", ".join(found) or "an address of this machine"
-        raise InvalidError([Fault("address", f"{wanted} is no address of this machine", allowed)])
+        raise InvalidError(
+            [Fault("address", f"{wanted} is not an address of this machine", allowed)]
+        )
     if ip_address(address).is_loopback:
         raise InvalidError(
             [Fault("address", f"no other machine reaches {wanted}", ", ".join(found))]
@@ -114,4 +116,4 @@ def address_towards(host: str, port: int) -> str:
             return str(probe.getsockname()[0])
     except OSError as error:
         reason = f"{host} can't be reached: {error.strerror}"
-        raise UnavailableError(reason, "name the machine by its IP address") from None
+        raise UnavailableError(reason, "specify the machine's IP address") from None
