@@ -23,6 +23,8 @@ from ood.procmon.system.process import RootProcess, spawn
 
 ERROR_BYTES_MAX = 4096
 """Bytes of stderr to keep: the first error is the one that matters."""
+EDGE_BYTES = 200
+"""Bytes at the start and end of a dump in which to look for its first and last comments."""
 UNPRIVILEGED = "nobody"
 """User for clients that access a server on a site's behalf: dumps may contain anything."""
 
@@ -186,3 +188,18 @@ def open_dump(path: Path) -> BinaryIO:
         return path.open("rb")
     except OSError as error:
         raise NotFoundError(f"can't read {path}: {error.strerror}") from None
+
+
+def check_complete(dump: BinaryIO, first: bytes, last: bytes) -> None:
+    """Refuse SQL that a failed program or connection has cut short; it would load without errors.
+
+    :param first: part of the comment with which the engine's dumps begin; ``last`` ends them.
+    :raises DatabaseError: the dump is empty or truncated.
+    """
+    size = os.fstat(dump.fileno()).st_size
+    if size == 0:
+        raise DatabaseError("the dump is empty")
+    begin = os.pread(dump.fileno(), EDGE_BYTES, 0)
+    end = os.pread(dump.fileno(), EDGE_BYTES, max(size - EDGE_BYTES, 0))
+    if first in begin and last not in end:
+        raise DatabaseError("the dump is incomplete: its last line is missing")

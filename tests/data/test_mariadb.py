@@ -59,7 +59,7 @@ class MariadbTests(TestCase):
         await mysql(engine, wiki, "CREATE TABLE late (x int); DELETE FROM pages")
         dump = (directory / engine.file).read_bytes()
         now = {**COUNTS, "pages": 0, "late": 0}
-        for wrong in (dump[:-100], dump.replace(b"CREATE TABLE `pages`", b"CREATE THING")):
+        for wrong in (b"", dump[:-100], dump.replace(b"CREATE TABLE `pages`", b"CREATE THING")):
             (directory / engine.file).write_bytes(wrong)
             await self.refused(engine.load(wiki, directory))
             self.assertEqual(await engine.counts(wiki), now)

@@ -21,7 +21,7 @@ from zope.interface import implementer
 from ood.common.atomic import sync_directory
 from ood.common.background import Background, to_the_end
 from ood.common.system import SYSTEM_PATH
-from ood.data.clients import Clients, DatabaseError, TakenError, open_dump, undoing, unprivileged
+from ood.data.clients import Clients, TakenError, check_complete, open_dump, undoing, unprivileged
 from ood.data.core import mariadb as sql
 from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
 from ood.data.logins import LOOPBACK, database_name, new_login
@@ -44,8 +44,6 @@ DUMPING = (
 )
 FIRST_LINE, LAST_LINE = b"-- M", b"-- Dump completed"
 """Parts of the first and last lines of a complete dump."""
-EDGE_BYTES = 200
-"""Bytes at the start and end of a dump in which to look for these markers."""
 BEFORE = "before"
 """Directory for databases' previous content while a dump is loaded."""
 PRIVATE_DIRECTORY = 0o700
@@ -203,7 +201,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         """
         before = self._rollback_file(login)
         with open_dump(directory / self.file) as dump:
-            _check_complete(dump.fileno())
+            check_complete(dump, FIRST_LINE, LAST_LINE)
             async with self._locks[before]:
                 await self._rollbacks[before].stop()
                 if not before.exists():
@@ -286,14 +284,3 @@ def _as_site(login: Login, name: str, *options: str) -> ClientProgram:
         arguments=(program(name), secret, "--protocol=TCP", *connection, *options, login.database),
         secret=sql.option_file(login),
     )
-
-
-def _check_complete(dump: int) -> None:
-    """:raises DatabaseError: the dump is truncated."""
-    size = os.fstat(dump).st_size
-    begin, end = (
-        os.pread(dump, EDGE_BYTES, 0),
-        os.pread(dump, EDGE_BYTES, max(size - EDGE_BYTES, 0)),
-    )
-    if FIRST_LINE in begin and LAST_LINE not in end:
-        raise DatabaseError("the dump is incomplete: its last line is missing")

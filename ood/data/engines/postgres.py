@@ -12,7 +12,7 @@ from pathlib import Path
 
 from zope.interface import implementer
 
-from ood.data.clients import TakenError, open_dump, undoing, unprivileged
+from ood.data.clients import TakenError, check_complete, open_dump, undoing, unprivileged
 from ood.data.core import postgres as sql
 from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
 from ood.data.logins import LOOPBACK, database_name, new_login
@@ -33,6 +33,8 @@ ADMINISTRATION = "postgres"
 """Database for administrative connections."""
 CUSTOM_FORMAT = b"PGDMP"
 """Magic bytes of a dump in PostgreSQL's custom format."""
+FIRST_LINE, LAST_LINE = b"-- PostgreSQL database dump", b"-- PostgreSQL database dump complete"
+"""First and last comments of a complete dump in SQL."""
 SALT_BYTES = 16
 QUERY = ("--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1")
 RESTORE = ("--no-owner", "--no-privileges", "--exit-on-error", "--file=-")
@@ -173,6 +175,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """
         with open_dump(directory / self.file) as dump:
             is_custom = os.pread(dump.fileno(), len(CUSTOM_FORMAT), 0) == CUSTOM_FORMAT
+            if not is_custom:
+                check_complete(dump, FIRST_LINE, LAST_LINE)
             reader = (program("pg_restore"), *RESTORE) if is_custom else sql.WITHOUT_OWNERS
             script = ("/bin/sh", "-c", REPLACING, "sh", sql.EMPTY, *reader)
             await self._clients.pipe(
