@@ -182,6 +182,10 @@ class TakenError(ConflictError):
     """A database or user with this name exists already."""
 
 
+class NotLoadableError(ConflictError):
+    """The server never takes dumps from ood."""
+
+
 def open_dump(path: Path) -> BinaryIO:
     """:raises NotFoundError: the dump can't be read."""
     try:

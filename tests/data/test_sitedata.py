@@ -11,6 +11,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
@@ -20,6 +21,7 @@ from ood.data.contents.directories import STAGING, ReplaceableDirectory
 from ood.data.contents.replacing import HELD
 from ood.data.contents.saved import DamagedError, SavedDirectory
 from ood.data.contents.sitedata import RETRY_SECONDS
+from ood.data.engines.redis import RedisEngine
 from ood.errors import UnavailableError
 from ood.interfaces.data import ISiteData
 from ood.model.apptypes import WORKER
@@ -166,6 +168,22 @@ class LoadTests(SiteDataCase):
         failed = Deferred.fromCoroutine(self.machine.sites.load("shop", self.saved))
         self.failureResultOf(failed, UnavailableError)
         self.assertEqual(self.machine.state(), before)
+
+    def test_external_redis(self) -> None:
+        """A server that can't take a dump doesn't keep the rest of the site from being restored."""
+        databases: Any = self.machine.databases
+        lines, (own,) = databases.engine("lines"), databases.of("shop")
+        cache = replace(own, engine="redis", external=True)
+        redis = RedisEngine(None, self.machine.clock, self.top / "redis")
+        self.patch(redis, "counts", lines.counts)
+        self.patch(redis, "dump", lines.dump)
+        self.patch(databases, "of", lambda _: [own, cache])
+        self.patch(databases, "engine", {"lines": lines, "redis": redis}.get)
+        old = self.machine.state()
+        self.save()
+        self.ruin()
+        self.done(self.machine.sites.load("shop", self.saved))
+        self.assertEqual(self.machine.state(), old)
 
     def test_finished_later(self) -> None:
         """A restore interrupted by an I/O error is retried while visitors are held."""

@@ -18,6 +18,7 @@ from twisted.logger import Logger
 
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import InThread, to_the_end
+from ood.data.clients import NotLoadableError
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.plan import Planned
 from ood.data.contents.saved import Owners, SavedDirectory, SavedSite
@@ -221,8 +222,12 @@ class Replacer:
                     continue  # it is external, and still exists
             else:
                 login = await self.databases.provide(name, database.engine)
-            await engine.load(login, saved.dump(number))
-            replaced.append(login.database)
+            try:
+                await engine.load(login, saved.dump(number))
+            except NotLoadableError as error:
+                self.log.warn("a database of {name} stays: {error}", name=name, error=str(error))
+            else:
+                replaced.append(login.database)
 
     # -- steps that also run after an interruption
 

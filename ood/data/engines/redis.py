@@ -22,10 +22,17 @@ from zope.interface import implementer
 from ood.common.atomic import PRIVATE_MODE, write_file
 from ood.common.daemons import running_in
 from ood.common.system import SYSTEM_PATH
-from ood.data.clients import Clients, DatabaseError, TakenError, open_dump, undoing
+from ood.data.clients import (
+    Clients,
+    DatabaseError,
+    NotLoadableError,
+    TakenError,
+    open_dump,
+    undoing,
+)
 from ood.data.logins import new_login
 from ood.data.serverprocess import DATA, ServerProcess, account, make_data
-from ood.errors import ConflictError, MissingPackagesError
+from ood.errors import MissingPackagesError
 from ood.interfaces.data import IDatabaseEngine
 from ood.model.logins import ClientProgram, Login
 from ood.net.listen import port_is_free
@@ -197,7 +204,7 @@ class RedisEngine:
     async def load(self, login: Login, directory: Path) -> None:
         """Restart a site's server with a dump; if that fails, with its previous data."""
         if login.external:
-            raise ConflictError(
+            raise NotLoadableError(
                 "a dump can't be loaded into an external Redis server",
                 "copy the file to its server, and start it there",
             )
