@@ -261,6 +261,15 @@ class LoadTests(SiteDataCase):
         found = SavedDirectory(self.saved).site().outside
         self.assertEqual(found, (str(disk / "photos"),))
 
+    def test_link_in_latin1(self) -> None:
+        """The name of such a target needn't be UTF-8."""
+        target = self.top / "disk" / os.fsdecode(b"caf\xe9.png")
+        self.machine.write(target, "")
+        (self.machine.apps / "shop/data/photo").symlink_to(target)
+        self.save()
+        found = SavedDirectory(self.saved).site().outside
+        self.assertEqual(found, (f"{self.top}/disk/caf\\xe9.png",))
+
     def test_check(self) -> None:
         """The check detects a damaged copy."""
         self.save()

@@ -382,15 +382,19 @@ class TreeCopy:
             return
         with suppress(OSError):  # its target is missing, or the site can't access it
             if userfiles.status(path).st_uid in self._reader.owners - {0}:
-                self.copied.outside.add(path)
+                self.copied.outside.add(_printable(path))
 
     def _record_owner(self, status: os.stat_result) -> None:
         self.copied.users.add(status.st_uid)
         self.copied.groups.add(status.st_gid)
 
     def _problem(self, path: str, what: str) -> None:
-        shown = path.encode(errors="surrogateescape").decode(errors="backslashreplace")
-        self._problems.append(f"{shown} is {what}")
+        self._problems.append(f"{_printable(path)} is {what}")
+
+
+def _printable(path: str) -> str:
+    """Escape the bytes of a path that aren't UTF-8."""
+    return path.encode(errors="surrogateescape").decode(errors="backslashreplace")
 
 
 def quoted(path: str) -> str:
