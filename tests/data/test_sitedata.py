@@ -16,7 +16,8 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from ood.data.contents import directories, plan
+from ood.data.contents import cloning, directories, plan
+from ood.data.contents.copying import NoRoomError
 from ood.data.contents.directories import STAGING, ReplaceableDirectory
 from ood.data.contents.replacing import HELD
 from ood.data.contents.saved import DamagedError, SavedDirectory
@@ -269,6 +270,14 @@ class LoadTests(SiteDataCase):
         self.save()
         found = SavedDirectory(self.saved).site().outside
         self.assertEqual(found, (f"{self.top}/disk/caf\\xe9.png",))
+
+    def test_no_room_for_sqlite(self) -> None:
+        """The copy of an SQLite database leaves room on the disk, as that of any other file."""
+        data = self.machine.apps / "shop/data"
+        self.machine.note(data / "notes.db", "x" * 200_000)
+        self.patch(cloning, "SPACE_CHECK_BYTES", 0)
+        self.patch(cloning, "room_bytes", lambda _: 100_000)
+        self.failureResultOf(Deferred.fromCoroutine(self.machine.sites.keep("shop")), NoRoomError)
 
     def test_check(self) -> None:
         """The check detects a damaged copy."""

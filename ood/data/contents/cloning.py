@@ -51,7 +51,7 @@ class FileCopier:
             tries = CHANGING_TRIES_MAX
             while True:
                 before = os.fstat(source)
-                self._check_space(copy, before.st_blocks * BLOCK_BYTES)
+                self.check_space(copy, before.st_blocks * BLOCK_BYTES)
                 clone(source, copy, before.st_size, self._interrupt)
                 tries -= 1
                 if tries == 0 or not self._has_changed(source, before):
@@ -59,11 +59,12 @@ class FileCopier:
         finally:
             os.close(copy)
 
-    def _check_space(self, copy: int, size: int) -> None:
+    def check_space(self, copy: int | str, size: int) -> None:
+        """:raises OSError: the disk of ``copy`` has no room for ``size`` more bytes."""
         self._unchecked += size
         if self._unchecked < SPACE_CHECK_BYTES:
             return
-        if room_bytes(os.fstatvfs(copy)) < self._unchecked:
+        if room_bytes(os.statvfs(copy)) < self._unchecked:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._unchecked = 0
 

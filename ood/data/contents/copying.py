@@ -335,6 +335,7 @@ class TreeCopy:
         trusted = self._root and uid != 0 and uid in self._reader.owners
         user = userfiles.identity_of(uid) if trusted else self._reader.user
         source = os.path.join(os.readlink(f"/proc/self/fd/{entry.directory}"), entry.name)
+        self._files.check_space(os.path.dirname(target), entry.status.st_size)
         rows = sqlite.copy(source, target, user)
         self.copied.databases[quoted(entry.path)] = dict(rows)
         self._copy_metadata(target, entry.status)
