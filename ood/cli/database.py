@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -206,6 +207,10 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
     if file is None:
         _run(program, None)
         return
+    if _is_stream(file):
+        with open(file, "wb") as stream:
+            _run(program, stream.fileno())
+        return
     new = f"{file}.new"
     with open(userfiles.open_file(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as output:
         try:
@@ -215,6 +220,20 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
             raise
     os.replace(new, file)
     invocation.output.say(f"Wrote {file}.")
+
+
+def _is_stream(file: str) -> bool:
+    """Whether a path names a pipe, a device or one of this process's descriptors.
+
+    Links elsewhere aren't followed, because a site may have created them.
+    """
+    if file in {"/dev/stdin", "/dev/stdout"} or file.startswith(("/dev/fd/", "/proc/self/fd/")):
+        return True
+    with suppress(OSError):
+        status = os.lstat(file)
+        is_special = stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode)
+        return is_special and userfiles.owner_of(file) in {0, os.geteuid()}
+    return False
 
 
 def _program(
@@ -308,12 +327,15 @@ def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes
 
 @contextmanager
 def _on_disk(file: str) -> Iterator[str]:
-    """Provide a path that the service can open, since it can't read this process's stdin."""
-    if file != STDIN:
+    """Provide a path that the service can open, since it can't read this process's pipes."""
+    if file != STDIN and not _is_stream(file):
         yield os.path.abspath(file)
         return
-    with tempfile.NamedTemporaryFile(dir="/var/tmp") as copy:
-        shutil.copyfileobj(sys.stdin.buffer, copy)
+    with (
+        nullcontext(sys.stdin.buffer) if file == STDIN else open(file, "rb") as source,
+        tempfile.NamedTemporaryFile(dir="/var/tmp") as copy,
+    ):
+        shutil.copyfileobj(source, copy)
         copy.flush()
         yield copy.name
 

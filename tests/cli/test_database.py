@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 from unittest import mock
 
@@ -10,6 +11,7 @@ from treq.testing import StubTreq
 from zope.interface import implementer
 
 from ood.api.site import Api
+from ood.common import userfiles
 from ood.errors import MissingPackagesError, OodError
 from ood.interfaces.data import IDatabaseAdmin
 from ood.model.logins import ClientProgram, Database
@@ -49,7 +51,7 @@ class MemoryDatabaseAdmin:
         return ClientProgram(arguments=("cat", "/proc/self/fd/3"), secret=f"{engine} {dumps}")
 
     async def load(self, app: str, engine: str, path: str) -> None:
-        assert Path(path).read_text() == "a dump"
+        assert userfiles.read_file(path, -1) == b"a dump"
 
 
 class AdminCase(PackageCase):
@@ -96,6 +98,23 @@ class DatabaseTests(AdminCase):
             self.assertEqual(self.ood("database", "load", "shop.example", "-", "--yes").status, 0)
         self.ood("database", "remove", "shop.example", "--yes")
         self.assertEqual(self.admin.kept, [])
+
+    def test_pipes(self) -> None:
+        """A FILE that is a pipe, as with ``<(zcat dump.gz)``, is used as one and not replaced."""
+        self.patch_environment("PATH", "/usr/bin:/bin")
+        self.ood("database", "add", "shop.example", "postgres")
+        fifo = Path(self.mktemp())
+        os.mkfifo(fifo)
+        with open(os.open(fifo, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+            dumped = self.ood("database", "dump", "shop.example", str(fifo))
+            self.assertEqual((dumped.status, reader.read()), (0, b"postgres True"), dumped.err)
+        self.assertTrue(fifo.is_fifo())
+        reading, writing = os.pipe()
+        self.addCleanup(os.close, reading)
+        os.write(writing, b"a dump")
+        os.close(writing)
+        loaded = self.ood("database", "load", "shop.example", f"/dev/fd/{reading}", "--yes")
+        self.assertEqual(loaded.status, 0, loaded.err)
 
 
 class InitTests(AdminCase):
