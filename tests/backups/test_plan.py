@@ -40,7 +40,8 @@ class ChosenTests(SynchronousTestCase):
         """A backup can be selected by date or by a prefix of its name."""
         for at in ("20260302", "2026-03-02", "20260302-0200"):
             self.assertEqual(self.ids(at=at, sites=("shop",)), ["1"])
-        self.assertRaises(NotFoundError, self.ids, at="2025")
+        for at in ("2025", "yesterday", "2 days ago"):
+            self.assertRaises(NotFoundError, self.ids, at=at)
 
     def test_machines(self) -> None:
         """A new machine asks which machine to restore if the repository holds several."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
@@ -36,6 +37,8 @@ RETRY_SECONDS = (600.0, 3600.0, 10_800.0)
 
 TAG = "ood"
 """Tag of all of ood's snapshots."""
+_TIME = re.compile(r"[0-9][0-9TZ :./_-]*")
+"""The beginning of a backup's name, or of its time."""
 
 
 DELETED_AFTER = timedelta(days=366)
@@ -185,7 +188,7 @@ def select_snapshots(snapshots: Iterable[Snapshot], order: RestoreOrder, here: s
     :raises NotFoundError: there is no such backup.
     :raises QuestionError: there are backups of several other machines.
     """
-    at = _digits(order.at)
+    at = _digits(order.at) if _TIME.fullmatch(order.at) else order.at  # words match no name
     fitting = [one for one in snapshots if _digits(name_of(one.time)).startswith(at)]
     fitting.sort(key=lambda one: one.time, reverse=True)
     machine = order.machine or _machine(fitting, here)
