@@ -64,6 +64,8 @@ class Schedule:
     def converge(self, *, wanted: bool) -> None:
         """Enable or disable the schedule."""
         self._timetable.converge(App(schedule=self._schedule, running=wanted))
+        if not wanted:
+            self._cancel_retry()
         if self._file.record.since is None:
             self._file.change(since=self._wall())
 
@@ -81,6 +83,7 @@ class Schedule:
     def _due(self) -> None:
         if self._possible() or self._file.record.wanted:
             self._cancel_retry()
+            self._file.change(failures=0)
             self._begin()
 
     def _begin(self) -> None:

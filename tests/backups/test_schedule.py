@@ -101,6 +101,22 @@ class ScheduleTests(SynchronousTestCase):
         self.wait(DAY)
         self.assertEqual(self.told()[1:], ["Backups work again."])
 
+    def test_second_night(self) -> None:
+        """Each night has all its attempts."""
+        self.fault = "the NAS is off"
+        self.wait(2 * DAY)
+        self.assertEqual(len(self.made), 2 * (1 + len(RETRY_SECONDS)))
+        self.assertEqual(len(self.told()), 2)
+
+    def test_turned_off(self) -> None:
+        """Turning backups off ends the retries."""
+        self.fault = "the NAS is off"
+        while not self.made:
+            self.wait(300)
+        self.schedule.converge(wanted=False)
+        self.wait(DAY)
+        self.assertEqual((len(self.made), self.told()), (1, []))
+
 
 class StateTests(SynchronousTestCase):
     def test_states(self) -> None:

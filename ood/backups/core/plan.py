@@ -54,7 +54,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar tried: start of the last backup; for ``good`` and ``checked`` see
         :class:`~ood.model.backups.BackupStatus`.
     :ivar begun: whether a backup was started and hasn't ended.
-    :ivar failures: failed attempts since the last good one.
+    :ivar failures: failed attempts since the last good one, or since this night's first.
     :ivar error: why the last backup failed; ``fault`` is why its test failed.
     :ivar notified: whether the user was notified of the problem.
     :ivar sizes: size of each site in bytes.
