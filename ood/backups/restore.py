@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 from pathlib import Path
 
 import msgspec
@@ -13,6 +12,7 @@ from ood.backups.core.plan import Snapshot, select_snapshots
 from ood.backups.errors import BackupError
 from ood.backups.restic import Restic
 from ood.common import userfiles
+from ood.common.atomic import replace_file
 from ood.common.clock import stamp
 from ood.common.paths import USERS_FILE
 from ood.errors import Fault, InvalidError, OodError
@@ -92,7 +92,7 @@ async def _restore_settings(context: BackupContext, restic: Restic, snapshot: Sn
             )
         users = directory / USERS_FILE
         if users.exists() and not (context.home / USERS_FILE).exists():
-            shutil.move(users, context.home / USERS_FILE)
+            replace_file(context.home / USERS_FILE, users.read_bytes())
             context.users_changed()
 
 

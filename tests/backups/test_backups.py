@@ -75,7 +75,7 @@ class BackupTests(BackupCase):
         settings = new.store.document.settings
         self.assertEqual((settings.acme_email, settings.http_port), ("me@shop.example", None))
         self.assertEqual(settings.backup_to, place)
-        self.assertTrue((new.home / "users.json").exists())
+        self.assertEqual((new.home / "users.json").stat().st_mode & 0o777, 0o600)
         await new.make(hours=1)
 
     async def test_routes(self) -> None:
