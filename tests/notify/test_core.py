@@ -56,6 +56,17 @@ class CoalesceTests(SynchronousTestCase):
             one.take(event(number, kind, app))
             self.assertEqual(len(one.ready(0.0)), 1)
 
+    def test_last_state(self) -> None:
+        """The last message about an app that fails and recovers repeatedly tells its state."""
+        for kinds in (("errored", "recovered"), ("recovered", "errored")):
+            one, sent = Coalescer(), []
+            for number in range(5):
+                one.take(event(number, kinds[number % 2]))
+                sent += one.ready(float(number))
+            while (due := one.due(5.0)) is not None:
+                sent += one.ready(due)
+            self.assertEqual([batch.event.id for batch in sent], [0, 1, 3, 4])
+
     def test_hour(self) -> None:
         """Messages over the hourly limit are held until the limit allows them."""
         one = Coalescer()

@@ -18,6 +18,8 @@ MESSAGES_PER_HOUR_MAX = 60
 HOUR_SECONDS = 3600.0
 KEYS_MAX = 1024
 """Maximum number of (app, kind) pairs to track, which bounds memory use."""
+OPPOSITES = {"errored": "recovered", "recovered": "errored"}
+"""Kinds of events whose order tells an app's state."""
 
 
 @dataclass(frozen=True)
@@ -72,7 +74,9 @@ class Coalescer:
     def ready(self, now: float) -> list[Notification]:
         """Return the messages that are due."""
         waiting = [
-            pending for pending in self._pending.values() if pending.count and pending.due <= now
+            pending
+            for pending in self._pending.values()
+            if pending.count and self._due(pending) <= now
         ]
         batches = []
         for pending in sorted(waiting, key=lambda one: one.event.id):
@@ -96,8 +100,16 @@ class Coalescer:
 
     def due(self, now: float) -> float | None:
         """Return when to call :meth:`ready` again; None if nothing is pending."""
-        moments = [pending.due for pending in self._pending.values() if pending.count]
+        moments = [self._due(pending) for pending in self._pending.values() if pending.count]
         return max(min(moments), self._full_until(now), now) if moments else None
+
+    def _due(self, pending: _Pending) -> float:
+        """Return when a message may be sent: never before an older one that it contradicts."""
+        event = pending.event
+        other = self._pending.get((event.app, OPPOSITES.get(event.kind, "")))
+        if other is not None and other.count and other.event.id < event.id:
+            return max(pending.due, other.due)
+        return pending.due
 
     def _full_until(self, now: float) -> float:
         """Return when the hourly limit allows another message."""
