@@ -22,7 +22,7 @@ from ood.data.clients import NotLoadableError
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.plan import Planned
 from ood.data.contents.saved import Owners, SavedDirectory, SavedSite
-from ood.errors import OodError, WorkerError
+from ood.errors import InvalidError, OodError, WorkerError
 from ood.interfaces import IApps, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.document import App, Document, to_plain
@@ -60,6 +60,21 @@ class Replacement(msgspec.Struct, frozen=True, kw_only=True):
 
 def _settings(name: str, plain: Mapping[str, Any]) -> App:
     return parse_document({"apps": {name: plain}}).app(name)
+
+
+def _with_changes(name: str, wanted: App, before: App, present: App) -> App:
+    """Add the settings that were changed since ``before``, unless the replacement changes them."""
+    if wanted.type != present.type:
+        return wanted
+    changes = {
+        key: getattr(present, key)
+        for key in App.__struct_fields__
+        if key not in {"running", "maintenance"} and getattr(wanted, key) == getattr(before, key)
+    }
+    try:
+        return _settings(name, to_plain(msgspec.structs.replace(wanted, **changes)))
+    except InvalidError:  # they don't suit the restored release
+        return wanted
 
 
 class Journals:
@@ -190,15 +205,35 @@ class Replacer:
         await self.store.update(change)
         await self.apps.find(name).settled()
 
-    async def _resume_site(self, name: str, app: App) -> None:
-        """Start a site if it should run, then admit its visitors."""
-        if app.running:
-            await self._store(name, msgspec.structs.replace(app, maintenance=HELD))
-            try:
-                await self.apps.find(name).settled()
-            except WorkerError as error:  # its state shows the error, too
-                self.log.warn("{name} doesn't start: {error}", name=name, error=str(error))
-        await self._store(name, app)
+    async def _resume_site(self, name: str, work: Replacement, wanted: Mapping[str, Any]) -> None:
+        """Start a site if it should run, then admit its visitors.
+
+        :param wanted: its settings, apart from changes that commands have made meanwhile.
+        """
+        if self._is_deleted(name, work):
+            return
+        app, present = _settings(name, wanted), self.store.document.apps.get(name)
+        if work.before is not None and present is not None:
+            app = _with_changes(name, app, _settings(name, work.before), present)
+        if not app.running:
+            await self._store(name, app)
+            return
+        await self._store(name, msgspec.structs.replace(app, maintenance=HELD))
+        try:
+            await self.apps.find(name).settled()
+        except WorkerError as error:  # its state shows the error, too
+            self.log.warn("{name} doesn't start: {error}", name=name, error=str(error))
+
+        def admit(document: Document) -> Document:
+            if name not in document.apps:
+                return document
+            started = msgspec.structs.replace(document.app(name), maintenance=app.maintenance)
+            return document.with_app(name, started)
+
+        await self.store.update(admit)
+
+    def _is_deleted(self, name: str, work: Replacement) -> bool:
+        return work.before is not None and name not in self.store.document.apps
 
     # -- databases
 
@@ -241,8 +276,15 @@ class Replacer:
     async def finish(self, name: str, work: Replacement) -> None:
         """Move the new content into place, and restart the site."""
         if work.state == COMMITTED:
-            await self.in_thread(self._exchange, work)
-            await self._resume_site(name, _settings(name, work.after))
+            present = self.store.document.apps.get(name)
+            if work.directories and present is not None and present.running:
+                await self._pause(name)  # a command has started it meanwhile
+            try:
+                await self.in_thread(self._exchange, work)
+            except FileNotFoundError:
+                if not self._is_deleted(name, work):
+                    raise
+            await self._resume_site(name, work, work.after)
             self.journals.write(name, msgspec.structs.replace(work, state=CLEANING))
         if await self.in_thread(self._discard, work):
             self.journals.remove(name)
@@ -278,7 +320,7 @@ class Replacer:
         if work.before is None:
             await self._store(name, None)
         else:
-            await self._resume_site(name, _settings(name, work.before))
+            await self._resume_site(name, work, work.before)
         self.journals.remove(name)
 
     async def _store(self, name: str, app: App | None) -> None:

@@ -1,0 +1,83 @@
+"""Commands that change a site while its data is being replaced."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+
+from ood.data.contents.directories import ReplaceableDirectory
+from ood.errors import UnavailableError
+from ood.model.logins import Login
+from tests.data.support import NEW, OLD
+from tests.data.test_sitedata import SiteDataCase
+
+
+class OverlapTests(SiteDataCase):
+    def restore(self, command: Callable[[], object], *, fails: bool = False) -> None:
+        """Restore the site, and run ``command`` while its database is being loaded."""
+        self.save()
+        self.ruin()
+        engine: Any = self.machine.databases.engine("lines")
+        engine.broken, load = fails, engine.load
+
+        async def slow(login: Login, directory: Path) -> None:
+            command()
+            await load(login, directory)
+
+        self.patch(engine, "load", slow)
+        loading = Deferred.fromCoroutine(self.machine.sites.load("shop", self.saved))
+        if fails:
+            self.failureResultOf(loading, UnavailableError)
+        else:
+            self.successResultOf(loading)
+
+    def change(self, **values: object) -> None:
+        self.machine.store.update(
+            lambda document: document.with_app("shop", replace(document.app("shop"), **values))
+        )
+
+    def delete(self) -> None:
+        self.machine.store.update(lambda document: document.without_app("shop"))
+
+    def test_started(self) -> None:
+        """Workers that were started meanwhile don't go on writing to the replaced files."""
+        running, exchange = set(), ReplaceableDirectory.replace
+
+        def exchanged(directory: ReplaceableDirectory) -> None:
+            running.add(self.machine.store.document.app("shop").running)
+            exchange(directory)
+
+        self.patch(ReplaceableDirectory, "replace", exchanged)
+        self.restore(lambda: self.change(running=True))
+        self.assertEqual(running, {False})
+        self.assertEqual(self.machine.state()["running"], (True, None))
+
+    def test_configured(self) -> None:
+        """A setting that was changed meanwhile stays."""
+        self.restore(lambda: self.change(env={"KEY": "new"}))
+        shop = self.machine.store.document.app("shop")
+        self.assertEqual((shop.env, shop.release), ({"KEY": "new"}, OLD))
+        self.assertEqual((shop.running, shop.maintenance), (True, None))
+
+    def test_configured_and_undone(self) -> None:
+        """It also stays if the restore fails."""
+        self.restore(lambda: self.change(env={"KEY": "new"}), fails=True)
+        shop = self.machine.store.document.app("shop")
+        self.assertEqual((shop.env, shop.release), ({"KEY": "new"}, NEW))
+        self.assertEqual((shop.running, shop.maintenance), (True, None))
+
+    def test_deleted(self) -> None:
+        """A site that was deleted meanwhile stays deleted."""
+        self.restore(self.delete, fails=True)
+        self.assertEqual(self.machine.store.document.apps, {})
+
+    def test_purged(self) -> None:
+        """A site whose files were removed meanwhile doesn't block its name."""
+        self.restore(lambda: (self.delete(), shutil.rmtree(self.machine.apps / "shop")))
+        self.assertEqual(self.machine.store.document.apps, {})
+        self.done(self.machine.sites.settled("shop"))
