@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from ood.certs.acme import Acme
 from ood.certs.core.plan import covers
 from ood.certs.core.schedule import Leaf, RenewalState, renewal_state
-from ood.certs.errors import CertificateError
+from ood.certs.errors import AcmeError, CertificateError
 from ood.certs.files import write_private
 from ood.certs.fromfiles import FileCertificate, absolute
 from ood.certs.manager import CertificateManager
@@ -154,7 +154,17 @@ class CertificateAdmin:
         if status.source != "acme" or issued is None:
             raise ConflictError(f"{status.name} was not issued by a CA that ood uses")
         renewed = await self._renew(status)
-        await self._ca().client.revoke(issued.certificate.chain_pem)
+        pending = self._manager.unrevoked.setdefault(status.name, set())
+        pending.add(issued.certificate.chain_pem)
+        for chain in tuple(pending):
+            try:
+                await self._ca().client.revoke(chain)
+            except AcmeError as error:
+                if 400 <= error.status < 500 and error.kind not in {"rateLimited", "badNonce"}:
+                    pending.discard(chain)  # asking again wouldn't help
+                if error.kind != "alreadyRevoked":
+                    raise
+            pending.discard(chain)
         self._manager.report(
             status.name, f"the old certificate of {status.name} is revoked", "revoked"
         )

@@ -43,6 +43,7 @@ class CertificateManager:
     :ivar acme: the CA in use; None if its terms aren't accepted or the settings are invalid.
     :ivar acme_problem: why the settings are invalid.
     :ivar issued: certificates of a CA.
+    :ivar unrevoked: replaced certificates that the CA has yet to revoke, by name.
     :ivar ordering: whether this machine orders certificates; in a cluster only one does.
     :ivar http: answers http-01, and ``tls`` tls-alpn-01.
     :ivar responders: answer the CA's challenges.
@@ -60,6 +61,7 @@ class CertificateManager:
         self.acme: Acme | None = None
         self.acme_problem = ""
         self.ordering = True
+        self.unrevoked: dict[str, set[bytes]] = {}
         self._ca_file_stamps: tuple[tuple[int, int], ...] = ()
         self._failures_reported: dict[str, int] = {}
         self._ca_lock = DeferredLock()

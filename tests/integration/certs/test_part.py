@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
@@ -192,11 +192,18 @@ class FreshTests(PartCase):
         return Deferred.fromCoroutine(work())
 
     def test_revoked(self) -> Deferred[None]:
-        """Revoking replaces the certificate and its key, and revokes the old one at the CA."""
+        """Revoking replaces the certificate and its key, and revokes the old one at the CA.
+
+        If the CA fails after the replacement, repeating the command still revokes the old one.
+        """
 
         async def work() -> None:
             self.begin("shop.ood-test.com")
             before = await self.served("shop.ood-test.com")
+            down = AcmeError("network", "the CA can't be reached")
+            patch = self.patch(AcmeClient, "revoke", lambda *_: fail(down))
+            await self.assertFailure(self.part.revoke_certificate("shop.ood-test.com"), AcmeError)
+            patch.restore()
             await self.part.revoke_certificate("shop.ood-test.com")
             after = await self.served("shop.ood-test.com")
             self.assertNotEqual(after.fingerprint, before.fingerprint)
