@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
 from ood.backups.core.plan import TAG, expired_snapshots, select_snapshots, settings_tags, site_tags
 from ood.backups.errors import BackupError, NoRoomError
 from ood.backups.restic import Restic
+from ood.common.atomic import remedy
 from ood.common.paths import USERS_FILE
 from ood.errors import OodError
 from ood.model.backups import OFF, RestoreOrder
@@ -39,18 +40,29 @@ async def make(context: BackupContext, progress: Progress) -> None:
     interrupted = record.record.begun
     record.change(tried=now, begun=True)
     try:
-        progress("opening the place")
-        restic = await _open(context)
-        if interrupted:
-            await restic.tidy()
-        sizes = await _Backup(context, restic, now).save(progress)
-        progress("removing old backups")
-        await _forget(restic, context.machine, context.store.document.settings)
+        with _disk_errors():
+            progress("opening the place")
+            restic = await _open(context)
+            if interrupted:
+                await restic.tidy()
+            sizes = await _Backup(context, restic, now).save(progress)
+            progress("removing old backups")
+            await _forget(restic, context.machine, context.store.document.settings)
     except OodError as error:
         failures = record.record.failures + 1
         record.change(begun=False, failures=failures, error=error.message, hint=error.hint)
         raise
     record.change(begun=False, good=now, failures=0, error="", hint="", sizes=sizes)
+
+
+@contextmanager
+def _disk_errors() -> Iterator[None]:
+    """Translate the errors of a disk, such as a stale mount."""
+    try:
+        yield
+    except OSError as error:
+        reason = f"can't use {error.filename or 'the disk'}: {error.strerror}"
+        raise BackupError(reason, remedy(error, "look at the disk")) from None
 
 
 async def _open(context: BackupContext) -> Restic:
@@ -167,27 +179,30 @@ async def check(context: BackupContext, progress: Progress) -> None:
     :raises OodError: a site can't be restored.
     """
     try:
-        restic = await context.repositories.open(context.place)
-        order = RestoreOrder(machine=context.machine)
-        known = await restic.snapshots()
-        found = select_snapshots(known, order, context.machine)
-        for number, one in enumerate(found.sites, 1):
-            progress(f"testing the backup of {one.site}, {number} of {len(found.sites)}")
-            async with context.temporary("check") as directory:
-                await context.fetch(restic, one, directory)
-                try:
-                    await context.data.check(directory)
-                except OodError as error:
-                    text = f"the backup of {one.site} can't be restored: {error.message}"
-                    raise BackupError(text, error.hint) from None
-        if found.missing:
-            raise BackupError(f"there is no backup of {', '.join(found.missing)}")
-        expired = expired_snapshots(
-            known, context.machine, context.store.document.apps, context.wall()
-        )
-        if expired:
-            await restic.forget(*expired)
+        with _disk_errors():
+            await _check(context, progress)
     except OodError as error:
         context.record.change(fault=error.message, hint=error.hint)
         raise
     context.record.change(checked=context.wall(), fault="")
+
+
+async def _check(context: BackupContext, progress: Progress) -> None:
+    restic = await context.repositories.open(context.place)
+    order = RestoreOrder(machine=context.machine)
+    known = await restic.snapshots()
+    found = select_snapshots(known, order, context.machine)
+    for number, one in enumerate(found.sites, 1):
+        progress(f"testing the backup of {one.site}, {number} of {len(found.sites)}")
+        async with context.temporary("check") as directory:
+            await context.fetch(restic, one, directory)
+            try:
+                await context.data.check(directory)
+            except OodError as error:
+                text = f"the backup of {one.site} can't be restored: {error.message}"
+                raise BackupError(text, error.hint) from None
+    if found.missing:
+        raise BackupError(f"there is no backup of {', '.join(found.missing)}")
+    expired = expired_snapshots(known, context.machine, context.store.document.apps, context.wall())
+    if expired:
+        await restic.forget(*expired)

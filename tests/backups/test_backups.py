@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 import unittest
@@ -12,6 +13,7 @@ from twisted.internet import reactor
 from twisted.internet.task import deferLater
 
 from ood.backups.errors import BackupError, KeyNeededError, NoRoomError, WrongKeyError
+from ood.backups.repositories import Repositories
 from ood.errors import NotFoundError, OodError
 from ood.model.backups import FAILED, GOOD
 from tests.backups.quick import KEY, make_repository
@@ -104,6 +106,18 @@ class BackupTests(BackupCase):
         await here.restore("shop")
         with self.assertRaises(NotFoundError):
             await here.restore("blog")
+
+    async def test_stale_mount(self) -> None:
+        """An error of the disk is a failure like any other: it is recorded, and so retried."""
+
+        async def stale(*_: object) -> None:
+            raise OSError(errno.ESTALE, "Stale file handle", "/mnt/nas/config")
+
+        here = self.machine()
+        self.patch(Repositories, "open", stale)
+        for work in (here.backups.check, here.backups.make):
+            await self.assertFailure(work(here.steps.append), BackupError)
+            self.assertEqual(here.backups.status().state, FAILED)
 
     async def test_killed_restic(self) -> None:
         """The stale lock of a killed restic does not block the next backup."""
