@@ -99,7 +99,7 @@ class MoveTests(MoveCase):
         """During a move clients wait but get no errors, and none of their writes is lost."""
         self.new.ood("init", HOST, "--upstream", "127.0.0.1:1")
         refused = self.old.run("move", HOST, f"other:{self.new.home}")
-        self.assertIn(f"other: there is an app {HOST}", refused.stderr)
+        self.assertIn(f"other: the app {HOST} already exists", refused.stderr)
         self.new.ood("delete", HOST, "--purge")
         written, over = [200] * NOTES, threading.Event()
 
