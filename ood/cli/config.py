@@ -315,7 +315,10 @@ _REQUIRED = object()
 
 def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) -> Any:
     """Return the value of ``key``, which may name an entry, as ``env.NAME`` does."""
-    head, _, entry = key.partition(".")
+    from ood.model.schema import APP_KEYS
+    from ood.model.schema.key import stored_key
+
+    head, _, entry = stored_key(APP_KEYS, values, key).partition(".")
     entries = values.get(head)
     if entry and isinstance(entries, dict) and entry in entries:
         return entries[entry]

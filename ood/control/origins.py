@@ -17,6 +17,7 @@ from ood.model.document import BY_HAND, FOUND, App, to_plain
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import APP_KEYS, check_app, parse_value
+from ood.model.schema.key import stored_key
 
 SHARED = "shared"
 """Paths that releases share; the app's own files are added to them."""
@@ -74,6 +75,7 @@ def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
     if app.release is None:
         return app
     plain = to_plain(app)
+    changes = {stored_key(APP_KEYS, plain, key): value for key, value in changes.items()}
     named = {key for change in changes for key in app.origins if _covers(change, key)}
     origins = {key: origin for key, origin in app.origins.items() if key not in named}
     for key, value in changes.items():

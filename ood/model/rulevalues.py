@@ -32,7 +32,7 @@ from ood.model.rules import (
     Route,
 )
 from ood.model.units import format_size_bytes
-from ood.model.urlpath import is_below, parse_path
+from ood.model.urlpath import is_below, parse_pattern, parse_prefix
 from ood.model.valuetypes import LIST_LENGTH_MAX, ValueType
 
 _RATE = re.compile(
@@ -82,7 +82,13 @@ Entry = Callable[[str, Any], tuple[str, Any]]
 """``entry(name, value)`` parses an entry of an object; raises ValueError."""
 
 
-def object_of(entry: Entry, allowed: str, one: str, schema: Mapping[str, Any]) -> ValueType:
+def object_of(
+    entry: Entry,
+    allowed: str,
+    one: str,
+    schema: Mapping[str, Any],
+    names: Callable[[str], str] = str,
+) -> ValueType:
     """Return the type of objects whose entries can be set one by one, as ``KEY.NAME``.
 
     :param one: notation of a single entry, for users who write no JSON.
@@ -105,7 +111,7 @@ def object_of(entry: Entry, allowed: str, one: str, schema: Mapping[str, Any]) -
         return found
 
     whole = {"type": "object", "additionalProperties": dict(schema)}
-    return ValueType(parse, allowed, whole, entries=True)
+    return ValueType(parse, allowed, whole, entries=True, entry_name=names)
 
 
 def _fields(value: Any, *names: str) -> dict[str, Any]:
@@ -118,20 +124,6 @@ def _fields(value: Any, *names: str) -> dict[str, Any]:
     if unknown or names[0] not in value:
         raise ValueError(f"must have {names[0]}, and nothing but {', '.join(names)}")
     return value
-
-
-def parse_prefix(name: str) -> str:
-    """Normalize a path prefix: without a slash or ``/*`` at its end."""
-    return parse_path(name.removesuffix("*")).rstrip("/") or "/"
-
-
-def _pattern(name: str) -> str:
-    """Normalize a path, which may end with ``/*`` to include everything below it."""
-    if name.endswith("/*"):
-        return parse_prefix(name).rstrip("/") + "/*"
-    if "*" in name:
-        raise ValueError("has a * that isn't part of /* at the end")
-    return parse_path(name)
 
 
 def _route(name: str, value: Any) -> tuple[str, Route]:
@@ -149,12 +141,16 @@ def _route(name: str, value: Any) -> tuple[str, Route]:
     return parse_prefix(name), Route(parse_app_name(plain["app"]), strip, restore)
 
 
+def _source(name: str) -> str:
+    return parse_pattern(name) if name.startswith("/") else parse_domain(name)
+
+
 def parse_redirect(name: str, value: Any) -> tuple[str, Redirect]:
     """Normalize a redirect's source and target.
 
     :raises ValueError: the redirect is invalid.
     """
-    source = _pattern(name) if name.startswith("/") else parse_domain(name)
+    source = _source(name)
     if source.startswith("*"):
         raise ValueError("stands for several hosts; redirect each of them")
     if isinstance(value, str) and not value.lstrip().startswith("{"):
@@ -207,14 +203,14 @@ def parse_redirect_target(value: Any) -> str:
 
 
 def _rewrite(name: str, value: Any) -> tuple[str, str]:
-    source = _pattern(name)
+    source = parse_pattern(name)
     if not isinstance(value, str):
         raise ValueError(f"has an invalid target: {valuetypes.type_name(value)}")
     path, mark, query = value.partition("?")
     if mark and not _TARGET.fullmatch(query):
         raise ValueError("has a target with an invalid query")
     try:
-        target = _pattern(path)
+        target = parse_pattern(path)
     except ValueError as error:
         raise ValueError(f"has a target that {error}") from None
     if target.endswith("/*") and not source.endswith("/*"):
@@ -255,7 +251,7 @@ def _headers(forbidden: frozenset[str], example: str) -> ValueType:
             raise ValueError("contains the same header twice")
         return found
 
-    return ValueType(parse, kind.allowed, kind.json_schema, entries=True)
+    return ValueType(parse, kind.allowed, kind.json_schema, entries=True, entry_name=str.lower)
 
 
 def _user(name: str, value: Any) -> tuple[str, str]:
@@ -321,6 +317,7 @@ ROUTES = object_of(
     'an object such as {"/api": "api"} or {"/api": {"app": "api", "strip": true}}',
     "--set routes./api APP, or 'APP strip', or 'APP strip restore'",
     _TEXT_OR_OBJECT,
+    parse_prefix,
 )
 REDIRECTS = object_of(
     parse_redirect,
@@ -329,6 +326,7 @@ REDIRECTS = object_of(
     "redirectsFile",
     "--set redirects./old /new, or '301 /new'",
     _TEXT_OR_OBJECT,
+    _source,
 )
 REDIRECTS_FILE = ValueType(
     valuetypes.TEXT.parse,
@@ -341,6 +339,7 @@ REWRITES = object_of(
     'an object such as {"/old": "/new", "/old/*": "/new/*"}',
     "--set rewrites./old/* /new/*",
     {"type": "string"},
+    parse_pattern,
 )
 RESPONSE_HEADERS = _headers(HOP_BY_HOP, "--set headers.X-Frame-Options DENY")
 REQUEST_HEADERS = _headers(HOP_BY_HOP | SET_BY_OOD, "--set requestHeaders.X-Stage test")
@@ -440,9 +439,12 @@ def _from_words(text: str) -> dict[str, Any]:
     return found
 
 
+def _scope(name: str) -> str:
+    return name.lower() if _EXTENSION.fullmatch(name) else parse_prefix(name)
+
+
 def _rule(name: str, value: Any) -> tuple[str, PathRule]:
-    extension = _EXTENSION.fullmatch(name) is not None
-    path = name.lower() if extension else parse_prefix(name)
+    path = _scope(name)
     if isinstance(value, str):
         value = (
             valuetypes.from_json(value) if value.lstrip().startswith("{") else _from_words(value)
@@ -452,7 +454,7 @@ def _rule(name: str, value: Any) -> tuple[str, PathRule]:
     unknown = sorted(set(value) - {*_RULE_PARSERS})
     if unknown:
         raise ValueError(f"has {valuetypes.show(unknown[0])}; allowed: {', '.join(_RULE_PARSERS)}")
-    if extension and set(value) != {"headers"}:
+    if _EXTENSION.fullmatch(name) and set(value) != {"headers"}:
         raise ValueError("is for headers only: apps may take /admin/x.css for /admin")
     parsed = {}
     for key, one in value.items():
@@ -468,5 +470,6 @@ RULES = object_of(
     'an object such as {"/admin": {"allow": ["10.0.0.0/8"]}, "*.js": {"headers": {...}}}, with '
     + ", ".join(_RULE_PARSERS),
     '--set rules./admin allow=10.0.0.0/8, or "basicAuth=off rateLimit=5/m headers.NAME=VALUE"',
-    {"type": ["string", "object"]},
+    _TEXT_OR_OBJECT,
+    _scope,
 )

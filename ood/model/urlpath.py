@@ -140,6 +140,20 @@ def parse_path(text: str) -> str:
     return exact.decode("ascii")
 
 
+def parse_prefix(name: str) -> str:
+    """Normalize a path prefix: without a slash or ``/*`` at its end."""
+    return parse_path(name.removesuffix("*")).rstrip("/") or "/"
+
+
+def parse_pattern(name: str) -> str:
+    """Normalize a path, which may end with ``/*`` to include everything below it."""
+    if name.endswith("/*"):
+        return parse_prefix(name).rstrip("/") + "/*"
+    if "*" in name:
+        raise ValueError("has a * that isn't part of /* at the end")
+    return parse_path(name)
+
+
 def _quoted(character: str) -> str:
     if "!" <= character <= "~":
         return character

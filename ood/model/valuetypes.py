@@ -43,6 +43,7 @@ class ValueType:
     :ivar entries: whether the value is an object whose entries can be set one by one, as
         ``KEY.NAME``.
     :ivar unit: unit of a plain number: ``ms``, ``s`` or ``bytes``; otherwise empty.
+    :ivar entry_name: normalizes the name of an entry for comparison; may raise ValueError.
     """
 
     parse: Callable[[Any], Any]
@@ -50,6 +51,7 @@ class ValueType:
     json_schema: Mapping[str, Any] = field(default_factory=dict)
     entries: bool = False
     unit: str = ""
+    entry_name: Callable[[str], str] = str
 
 
 def no_control(text: str) -> str:

@@ -1,4 +1,4 @@
-"""``ood maintenance`` and ``ood password``."""
+"""``ood maintenance``, ``ood password``, and rules in ``ood config``."""
 
 from __future__ import annotations
 
@@ -8,6 +8,14 @@ from ood.model import passwords
 from ood.model.passwords import verify
 from ood.model.rules import HOLD_MS_MAX, Maintenance
 from tests.cli.support import CliCase, piped
+
+
+class RuleTests(CliCase):
+    def test_entry_as_typed(self) -> None:
+        """An entry is shown by the name that it was set with."""
+        config = ("config", "-a", "shop.example")
+        self.assertEqual(self.ood(*config, "-s", "rewrites./ä", "/b").out, "rewrites./ä  /b\n")
+        self.assertEqual(self.ood(*config, "-g", "rewrites./ä").out, "/b\n")
 
 
 class MaintenanceTests(CliCase):

@@ -50,6 +50,14 @@ class OriginsTests(TestCase):
             back, _ = with_release("a", self.change(again, instances=None), brought)
             self.assertEqual(back.instances, 4)
 
+    def test_entry_as_typed(self) -> None:
+        """A user's entry wins over the release's, however its name is spelled."""
+        brought = release({}, {"rewrites": {"/ä": "/a"}, "headers": {"X-A": "a"}})
+        app, _ = with_release("a", self.app, brought)
+        mine = self.change(app, **{"rewrites./ä": "/b", "headers.x-a": "b"})
+        again, _ = with_release("a", mine, brought)
+        self.assertEqual((again.rewrites, again.headers), ({"/%C3%A4": "/b"}, {"X-A": "b"}))
+
     def test_written_paths(self) -> None:
         """Paths that the app wrote stay shared, along with those that a release declares."""
         brought = release({"shared": ["count.txt"]})

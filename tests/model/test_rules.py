@@ -180,6 +180,23 @@ class KindTests(SynchronousTestCase):
         self.assertEqual({"B": "2"}, app.headers)
         self.assertEqual({}, changed_app("site", app, {"headers": None}).headers)
 
+    def test_entry_as_typed(self) -> None:
+        """An entry is changed and unset by any spelling of its name, not only the stored one."""
+        for key, other, first, second in (
+            ("redirects./über", "redirects./über", "/a", "/b"),
+            ("redirects.www.Bücher.example", "redirects.WWW.bücher.example", "/a", "/b"),
+            ("routes./api/", "routes./api/*", "a", "b"),
+            ("rewrites./ä/*", "rewrites./ä/*", "/a", "/b"),
+            ("rules./admin/", "rules./admin/", "allow=10.0.0.1", "allow=10.0.0.2"),
+            ("rules.*.JS", "rules.*.JS", "headers.A=1", "headers.A=2"),
+            ("headers.X-Robots-Tag", "headers.x-robots-tag", "a", "b"),
+        ):
+            app = self.set(key, first)
+            self.assertEqual(self.set(key, second), changed_app("site", app, {other: second}))
+            self.assertEqual(BASE, changed_app("site", app, {other: None}))
+        app = self.set("env.A", "1")
+        self.assertEqual(app, changed_app("site", app, {"env.a": None, "routes.no path": None}))
+
     def test_what_is_stored_is_read_back(self) -> None:
         """Every rule survives a round trip through the stored document."""
         app = changed_app("site", BASE, {

@@ -13,7 +13,7 @@ from ood.model.document import App, Settings, to_plain
 from ood.model.notify import restored
 from ood.model.schema.app import APP_KEYS
 from ood.model.schema.checks import check_app, check_settings
-from ood.model.schema.key import Key, unknown
+from ood.model.schema.key import Key, stored_key, unknown
 from ood.model.schema.settings import SETTINGS_KEYS
 
 
@@ -32,7 +32,7 @@ def _changed(
 ) -> dict[str, Any]:
     # Apply whole values before single entries, since JSON objects are unordered.
     for key, value in sorted(changes.items(), key=lambda change: "." in change[0]):
-        head, _, entry = key.partition(".")
+        head, _, entry = stored_key(table, plain, key).partition(".")
         if entry and head in table and table[head].kind.entries:
             plain[head] = _with_entry(plain.get(head, {}), entry, value)
         elif value is None and key in table:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -37,6 +38,19 @@ def unknown(key: str, table: Mapping[str, Key], prefix: str) -> Fault:
     allowed = ", ".join(name for name, entry in table.items() if not entry.internal)
     problem = f"unknown key; did you mean {near[0]}?" if near else "unknown key"
     return Fault(prefix + key, problem, "" if near else allowed)
+
+
+def stored_key(table: Mapping[str, Key], plain: Mapping[str, Any], key: str) -> str:
+    """Return ``KEY.NAME`` with the name spelled as in ``plain``, if that has such an entry."""
+    head, _, name = key.partition(".")
+    entries = plain.get(head)
+    if name and head in table and isinstance(entries, dict) and name not in entries:
+        normalized = table[head].kind.entry_name
+        with suppress(ValueError):  # the value's type reports it
+            for stored in entries:
+                if normalized(stored) == normalized(name):
+                    return f"{head}.{stored}"
+    return key
 
 
 def parse_value(table: Mapping[str, Key], key: str, value: Any, prefix: str = "") -> Any:
