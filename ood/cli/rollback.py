@@ -90,6 +90,8 @@ async def show_undo_hint(session: CommandContext, app: str, known: str = "") -> 
 
     :param known: the previously newest copy; if it is still the newest, nothing was replaced.
     """
+    if session.output.json:
+        return
     copies = await _copies(session, app)
     if copies and copies[0]["name"] != known:
         release = copies[0]["release"] or OWN_DIRECTORY

@@ -87,6 +87,7 @@ class DeployTests(CliCase):
             self.assertIn(way_back, self.ood(*typed).out)
             self.assertEqual(self.controller.calls[-1], ("rollback", "shop.example", copy))
         self.assertIn("there are copies of: R1, cwd, R2", self.ood(*typed[:2], "R9", "--data").err)
+        self.assertEqual(self.ood(*typed, "--json").value["name"], "shop.example")
 
     def test_rollback(self) -> None:
         """``rollback`` selects the previous or a named release, which is then listed as current."""
