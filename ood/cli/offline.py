@@ -12,6 +12,7 @@ import msgspec
 from twisted.internet.defer import maybeDeferred
 
 from ood.common.home import Home
+from ood.common.paths import default_home
 from ood.errors import OodError, StartupError
 from ood.model.conflicts import check_change
 from ood.model.document import Document
@@ -34,6 +35,10 @@ def change_settings(path: Path, changes: Mapping[str, Any], fault: OodError) -> 
     try:
         if path.stat().st_uid != os.geteuid():
             raise fault
+    except FileNotFoundError:
+        # The default home is created: a port may have to change before the first start.
+        if path != default_home().expanduser().absolute():
+            raise fault from None
     except OSError:
         raise fault from None
     home = _opened(path, fault)

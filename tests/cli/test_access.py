@@ -7,12 +7,21 @@ import os
 import shutil
 import tempfile
 from pathlib import Path
+from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.types import DEFAULT_PORT
 from ood.cli import access
-from ood.cli.access import ANY_USER, find_access, is_taken, listening_user, resolve_home
+from ood.cli.access import (
+    ANY_USER,
+    find_access,
+    is_taken,
+    listening_user,
+    not_running,
+    resolve_home,
+)
+from ood.cli.offline import change_settings
 from ood.errors import OodError
 
 HEAD = (
@@ -106,6 +115,16 @@ class AccessTests(SynchronousTestCase):
     def test_no_home(self) -> None:
         """A missing home is reported as a service that isn't running."""
         self.assertIn("not running", self.refused(self.home / "missing"))
+
+    def test_settings_before_the_first_start(self) -> None:
+        """Changing a setting creates the default home, but no other, which may be a typo."""
+        default, other = self.home / "default", self.home / "other"
+        with mock.patch.dict(os.environ, OOD_HOME=str(default)):
+            change = {"httpPort": 8081}
+            self.assertRaises(OodError, change_settings, other, change, not_running(other))
+            change_settings(default, change, not_running(default))
+        self.assertEqual(json.loads((default / "config.json").read_text())["settings"], change)
+        self.assertFalse(other.exists())
 
     def test_system_home(self) -> None:
         """A user without a home of their own is pointed to the system home."""
