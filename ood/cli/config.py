@@ -122,6 +122,8 @@ def config_command(
 
     Several changes are made together: all, or none if one of them is invalid.
     """
+    if app == "":  # an unset variable in a script must not select the service's settings
+        raise click.UsageError("--app is empty")
     if env_file is not None and (app is None or reload or export is not None):
         raise click.UsageError(
             "--env-file requires --app, and can't be combined with --export and --reload"

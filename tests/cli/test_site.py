@@ -17,6 +17,11 @@ class RuleTests(CliCase):
         self.assertEqual(self.ood(*config, "-s", "rewrites./ä", "/b").out, "rewrites./ä  /b\n")
         self.assertEqual(self.ood(*config, "-g", "rewrites./ä").out, "/b\n")
 
+    def test_empty_app(self) -> None:
+        """An empty name doesn't change the setting for all apps."""
+        self.assertEqual(self.ood("config", "-a", "", "-s", "accessLog", "json").status, 2)
+        self.assertEqual(self.ood("config", "-g", "accessLog").out, "off\n")
+
 
 class MaintenanceTests(CliCase):
     @property
