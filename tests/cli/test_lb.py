@@ -89,6 +89,16 @@ class VerbTests(LbCase):
         self.lb("remove-server", *WHERE, *SERVER)
         self.assertEqual(self.kept()[0]["servers"], [])
 
+    def test_remove_what_is_missing(self) -> None:
+        """A mistyped name isn't reported as removed; an app's name may be spelled as elsewhere."""
+        self.lb("add-service", *WHERE)
+        self.lb("add-server", ID, "--app", "Shop.example")
+        self.assertNotIn("Removed", self.lb("remove-service", "10.0.0.1:80").out)
+        self.assertNotIn("Removed", self.lb("remove-server", ID, "10.0.1.1:80").out)
+        self.assertIn("Removed", self.lb("remove-server", ID, "--app", "Shop.example").out)
+        self.assertEqual(self.kept()[0]["servers"], [])
+        self.assertIn("Removed", self.lb("remove-service", ID).out)
+
     def test_change_a_server(self) -> None:
         """``set-server`` changes only the given field. Weight 0 reports open connections."""
         self.lb("add-service", *WHERE)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import click
 
@@ -305,11 +305,17 @@ async def _replace(session: CommandContext, path: str, values: object) -> None:
 
 
 async def _remove(session: CommandContext, path: str, name: str = "") -> None:
-    """Remove a service, or the server ``name`` of one."""
+    """Remove a service, or the server ``name`` of one; a missing one isn't an error."""
+    service = unquote(path.split("/")[2])
+    existed = any(
+        one["id"] == service and name in {"", *(server["id"] for server in one["servers"])}
+        for one in await _ask(session, "GET", "/services")
+    )
     answer = await _ask(session, "DELETE", f"{path}/{quote(name, safe='')}" if name else path)
-    session.output.result(answer, f"Removed {name or path.rpartition('/')[2]}.")
+    missing = f"server {name} of {service}" if name else f"service {service}"
+    done = f"Removed {name or service}." if existed else f"There is no {missing}."
+    session.output.result(answer, done)
     if not session.output.json:
-        service = path.split("/")[2]
         for server in await _draining(session, service):
             if name in {"", server["server"]} and server["connections"]:
                 session.output.say(f"{server['server']} of {draining_status(server)}")

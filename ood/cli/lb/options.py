@@ -11,6 +11,7 @@ from urllib.parse import quote
 import click
 
 from ood.cli.input import STDIN, read_bytes
+from ood.cli.names import APP
 from ood.errors import NotFoundError
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
@@ -162,7 +163,7 @@ SERVER = options(
         callback=port_callback("server_host"),
         help="Port of the server.",
     ),
-    click.option("--app", metavar="APP", help="An app of ood instead of an address."),
+    click.option("--app", type=APP, metavar="APP", help="An app of ood instead of an address."),
 )
 SERVER_ID = click.argument("server", required=False)
 SERVER_FIELDS = options(
