@@ -274,6 +274,8 @@ class FailureTests(LbCase):
             "set-services -j {",
             "set-services -j @/nothing",
             f"add-server {ID} -j []",
+            f"set-service {ID} --check script --check-script it's",
+            f'set-service {ID} -j {{"check":"http"}}',
             "watch --interval 0",
             "show-servicee",
         ):

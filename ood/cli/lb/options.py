@@ -235,17 +235,26 @@ def service_fields(given: Options) -> Options:
     }
     check["on_failure"] = given.pop("on_failure")
     check["status"] = _status(check["status"])
-    check["script"] = shlex.split(check["script"]) if check["script"] else None
+    check["script"] = _script(check["script"])
     check = {key: value for key, value in check.items() if value is not None}
     flags = given.pop("flags")
     if flags is not None:
         given["flags"] = [flag for flag in flags.split(",") if flag]
     found = fields(given)
+    if not isinstance(found.get("check") or {}, dict):
+        raise click.UsageError("-j: expected a JSON object for check")
     if check.get("type") == "none":
         return {**found, "check": None}
     if check:
         found["check"] = merged_check(found.get("check"), check)
     return found
+
+
+def _script(text: str | None) -> list[str] | None:
+    try:
+        return shlex.split(text) if text else None
+    except ValueError as error:
+        raise click.UsageError(f"--check-script: {str(error).lower()}") from None
 
 
 def _status(text: str | None) -> list[int] | None:
