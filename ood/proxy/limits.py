@@ -80,8 +80,10 @@ RETRY_PAUSE_SECONDS: Final = 0.05
 """Pause before a request whose worker died is repeated: an exiting process still accepts
 connections for some milliseconds.
 """
-UPSTREAMS_PER_APP_MAX = 2048
-"""Upstream connections to one app; each has an unanswered request."""
+UPSTREAMS_PER_APP_MAX = 25_000
+"""Upstream connections to one app, at each edge. Every visitor with a WebSocket, an event stream or
+a long poll holds one; Linux has 28,232 local ports for connections to one address.
+"""
 PROBE_SECONDS: Final = 1.0
 """Interval at which a new upstream connection is opened although there are idle ones, to find
 new workers.

@@ -46,6 +46,7 @@ class ReverseProxy(Service):
         self.context = context
         self.peers = Peers(reactor, context.clock, number, context.sites)
         self._ceiling = max(open_files - limits.RESERVED_DESCRIPTORS, open_files // 2)
+        context.upstreams.descriptors_per_app = open_files // 2
         self._dispatcher = Dispatcher(context)
         self._tls = TlsAcceptor(context, self._dispatcher)
         self._cluster: MachineAcceptor | None = None

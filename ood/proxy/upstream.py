@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import select
 import socket
+import sys
 from typing import TYPE_CHECKING, Protocol, cast
 
 from twisted.internet.interfaces import IReactorFDSet
@@ -291,6 +292,7 @@ class UpstreamPool:
     """All connections to workers.
 
     :ivar logins: whether any of them has used connection-based authentication.
+    :ivar descriptors_per_app: one app's share of the descriptors; other apps need some, too.
     """
 
     def __init__(
@@ -304,6 +306,7 @@ class UpstreamPool:
         self._machines: dict[str, AppConnections] = {}
         self.draining = False
         self.logins = False
+        self.descriptors_per_app = sys.maxsize
 
     def take(
         self,
@@ -387,7 +390,7 @@ class UpstreamPool:
     def _connect(
         self, app: str, connections: AppConnections, wanted: Backend | None = None
     ) -> UpstreamConnection | None:
-        if connections.total >= limits.UPSTREAMS_PER_APP_MAX:
+        if connections.total >= min(limits.UPSTREAMS_PER_APP_MAX, self.descriptors_per_app):
             return None
         if wanted is not None and wanted.elsewhere:
             upstream = cast("MachineBackend", wanted).connect()

@@ -1,6 +1,11 @@
 from __future__ import annotations
 
 import socket
+from unittest.mock import Mock
+
+from twisted.internet.task import Clock
+from twisted.internet.testing import MemoryReactor
+from twisted.trial.unittest import SynchronousTestCase
 
 from ood.interfaces import Backend, BackendConnection, Refused
 from ood.model.document import App, Document
@@ -10,6 +15,7 @@ from ood.proxy.client import PIPELINE_BYTES_MAX, ClientConnection
 from ood.testing.workerpool import FakeBackend
 from tests.proxy.support import ProxyTestCase, Server, Wire
 from tests.support.ports import free_port
+from tests.support.proxy import ProxyAlone
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
@@ -88,6 +94,26 @@ class UpstreamBoundTests(ProxyTestCase):
         other.send(OK)
         await client.until(b"ok")
         self.assertEqual(b"", wire.data)
+
+
+class ManyUpstreamsTests(SynchronousTestCase):
+    def opened(self, wanted: int, open_files: int) -> int:
+        """Return how many of the wanted connections to one app can be open at once."""
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            apps, connection = Mock(), BackendConnection(ours, Backend("chat", 0), pipe=True)
+            apps.backends("chat").connect = lambda _: connection
+            proxy = ProxyAlone(MemoryReactor(), Clock(), apps, open_files=open_files)
+            proxy.context.upstreams.reactor = MemoryReactor()  # type: ignore[assignment]
+            return sum(proxy.context.upstreams.take("chat") is not None for _ in range(wanted))
+
+    def test_thousands_of_visitors(self) -> None:
+        """Each visitor of a chat holds a connection to the app."""
+        self.assertEqual(5000, self.opened(5000, open_files=65_536))
+
+    def test_few_descriptors(self) -> None:
+        """One app can't take all descriptors."""
+        self.assertEqual(512, self.opened(1000, open_files=1024))
 
 
 class PoolTroubleTests(ProxyTestCase):
