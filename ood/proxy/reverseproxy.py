@@ -70,6 +70,9 @@ class ReverseProxy(Service):
         self._listen(sock, self.peers.share(receiver, entry), entry)
 
     def _listen(self, sock: socket.socket, receiver: Receiver, entry: EntryPoint) -> None:
+        if self.context.draining:
+            sock.close()
+            return
         clock, ceiling = self.context.clock, self._ceiling
         listener = Listener(self.context.reactor, clock, receiver, sock, entry, ceiling=ceiling)
         self._listeners.append(listener)

@@ -12,6 +12,7 @@ from ood.model.document import App, Document
 from ood.net.stream import READ_BYTES_MAX, WRITE_HIGH_BYTES
 from ood.proxy import limits
 from ood.proxy.client import PIPELINE_BYTES_MAX, ClientConnection
+from ood.proxy.listener import Listener
 from ood.testing.workerpool import FakeBackend
 from tests.proxy.support import ProxyTestCase, Server, Wire
 from tests.support.ports import free_port
@@ -114,6 +115,15 @@ class ManyUpstreamsTests(SynchronousTestCase):
     def test_few_descriptors(self) -> None:
         """One app can't take all descriptors."""
         self.assertEqual(512, self.opened(1000, open_files=1024))
+
+
+class RetiringTests(ProxyTestCase):
+    async def test_new_port(self) -> None:
+        """A proxy that retires leaves the ports of new apps to other edges."""
+        await self.proxy.retire()
+        self.converge("site", "new")
+        readers = self.proxy.context.reactor.getReaders()
+        self.assertEqual([], [reader for reader in readers if isinstance(reader, Listener)])
 
 
 class PoolTroubleTests(ProxyTestCase):
