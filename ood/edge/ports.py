@@ -45,9 +45,18 @@ class AppPorts:
 
     def converge(self, document: Document) -> None:
         self._wanted = {name: app.port for name, app in document.apps.items()}
-        for name, sock in list(self.open.items()):
-            if self._wanted.get(name) != sock.getsockname()[1]:
-                self._close(name)
+        owners = {port: name for name, port in self._wanted.items()}
+        before, self.open = self.open, {}
+        for name, sock in before.items():
+            owner = owners.get(sock.getsockname()[1])
+            if owner != name:
+                self._closed(sock)
+            if owner is None:
+                sock.close()
+                continue
+            self.open[owner] = sock  # it can't be bound again until edges have closed it, too
+            if owner != name:
+                self._opened(sock, owner)
         self._open_missing()
 
     def close(self) -> None:
@@ -55,8 +64,10 @@ class AppPorts:
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
-        for name in list(self.open):
-            self._close(name)
+        while self.open:
+            _, sock = self.open.popitem()
+            self._closed(sock)
+            sock.close()
 
     def trouble(self, app: str) -> tuple[str, ...]:
         """Return why the app's own port does not answer, if it doesn't."""
@@ -64,11 +75,6 @@ class AppPorts:
             return ()
         _, error = self._occupied[app]
         return (f"{error.message}; {error.hint}",)
-
-    def _close(self, name: str) -> None:
-        sock = self.open.pop(name)
-        self._closed(sock)
-        sock.close()
 
     def _open_missing(self) -> None:
         """Listen on every port that is still missing; try again later if one is taken."""
