@@ -56,12 +56,14 @@ class WaitingRequests:
     def release(self) -> None:
         """Let all requests continue."""
         for waiter in list(self._timers):
-            self._forget(waiter)
-            waiter.callback(None)
+            if waiter in self._timers:  # an earlier one's callback may have ended it
+                self._forget(waiter)
+                waiter.callback(None)
 
     def refuse(self) -> None:
         for waiter in list(self._timers):
-            self._refuse(waiter)
+            if waiter in self._timers:
+                self._refuse(waiter)
 
     def _refuse(self, waiter: Deferred[None]) -> None:
         self._forget(waiter)
