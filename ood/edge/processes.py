@@ -33,6 +33,8 @@ UPTIME_SECONDS_MIN = 5.0
 """An edge that exits sooner than this has failed to start, so its successor is delayed."""
 RESTART_DELAY_SECONDS = 1.0
 """Delay before an edge that died young, or couldn't be forked, is replaced."""
+STALL_DELAY_FACTOR = 5
+"""A fork blocks the service while the helper hangs; the next try waits this many times as long."""
 DEFAULT_COUNT_MAX = 4
 """Default limit for the number of edges: most sites' workers need the other processors more."""
 SMALL_MACHINE_BYTES = 1_000_000_000
@@ -174,12 +176,14 @@ class EdgeProcesses:
         """Start missing edges; if there are too many, the newest ones accept no new clients."""
         edges = self.accepting()
         if self._restart_delay is None:
+            began = self._clock.seconds()
             try:
                 for _ in range(self._wanted - len(edges)):
                     self._start()
             except StartupError as error:
                 self.log.error("{error}", error=str(error))
-                self._restart_later()
+                stalled = self._clock.seconds() - began
+                self._restart_later(max(RESTART_DELAY_SECONDS, STALL_DELAY_FACTOR * stalled))
         for edge in edges[self._wanted :]:
             self._drain(edge)
 
@@ -249,12 +253,12 @@ class EdgeProcesses:
         if self._clock.seconds() - edge.started >= UPTIME_SECONDS_MIN:
             self._scale()
         else:
-            self._restart_later()
+            self._restart_later(RESTART_DELAY_SECONDS)
 
-    def _restart_later(self) -> None:
+    def _restart_later(self, seconds: float) -> None:
         self._failed = True
         if self._restart_delay is None:
-            self._restart_delay = self._clock.callLater(RESTART_DELAY_SECONDS, self._restart)
+            self._restart_delay = self._clock.callLater(seconds, self._restart)
 
     def _restart(self) -> None:
         self._restart_delay = None

@@ -24,11 +24,13 @@ from ood.proxy import messages as m
 
 class ProcessesTests(SynchronousTestCase):
     forks_fail = False
+    fork_seconds = 0
 
     def setUp(self) -> None:
         launched: list[socket.socket] = []
 
         def launch(sock: socket.socket, _begin: m.Begin) -> Mock:
+            self.clock.rightNow += self.fork_seconds  # no timer runs meanwhile
             if self.forks_fail:
                 raise StartupError("can't start an edge process")
             launched.append(sock.dup())
@@ -113,4 +115,15 @@ class ProcessesTests(SynchronousTestCase):
         self.forks_fail = False
         self.clock.advance(RESTART_DELAY_SECONDS)
         self.assertEqual(len(self.edges.accepting()), 2)
+        self.edges.retire()
+
+    def test_hung_helper(self) -> None:
+        """Forks that block until their timeout leave most of the time for other work."""
+        self.forks_fail, self.fork_seconds = True, 10
+        self.edges.scale_to(1)
+        self.forks_fail, self.fork_seconds = False, 0
+        self.clock.advance(20)
+        self.assertEqual(self.edges.accepting(), [])
+        self.clock.advance(40)
+        self.assertEqual(len(self.edges.accepting()), 1)
         self.edges.retire()
