@@ -158,7 +158,7 @@ class Root:
                 continue
             if other is None:
                 continue
-            if other.modified_ns < file.modified_ns:
+            if _is_older(other, file):
                 other.close()
                 continue
             file.close()
@@ -166,6 +166,14 @@ class Root:
             file.modified_ns, file.version_ns = other.modified_ns, other.version_ns
             return coding
         return ""
+
+
+def _is_older(variant: File, original: File) -> bool:
+    """Compare modification times; ``brotli`` and ``pigz`` copy only whole seconds."""
+    seconds, fraction = divmod(variant.modified_ns, 1_000_000_000)
+    if fraction:
+        return variant.modified_ns < original.modified_ns
+    return seconds < original.modified_ns // 1_000_000_000
 
 
 def open_to_all(path: str, real: bytes) -> bool:

@@ -157,6 +157,19 @@ class RootTests(SynchronousTestCase):
         self.assertEqual((file.size, file.read(0, 10)), (2, b"gz"))
         file.close()
 
+    def test_variant_with_whole_seconds(self) -> None:
+        """A copy of the original's time without its fraction doesn't make a variant older."""
+        second = 1_700_000_000
+        os.utime(self.root / "a.txt", (second + 0.5, second + 0.5))
+        (self.root / "a.txt.br").write_bytes(b"br")
+        for seconds, coding in ((second, "br"), (second - 1, ""), (second + 0.25, "")):
+            os.utime(self.root / "a.txt.br", (seconds, seconds))
+            with Root(str(self.root)) as root:
+                file = root.open(b"a.txt")
+                assert file is not None
+                self.addCleanup(file.close)
+                self.assertEqual(root.variants(b"a.txt", file, [("br", b".br")]), coding)
+
     def test_targets(self) -> None:
         """No target can reach a directory next to the root."""
         for target in (b"/../www-secret/c.txt", b"/%2e%2e/www-secret/c.txt", b"/..%2fwww-secret"):
