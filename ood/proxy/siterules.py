@@ -92,6 +92,7 @@ class SiteRules:
     :ivar every_request: some rule must see every request of the app.
     :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
     :ivar response_seconds: timeout for the beginning of the app's response.
+    :ivar rate: counts requests; shared with the paths that inherit the limit.
     :ivar listed: redirects read from a file.
     :ivar error_pages: the site's own pages by status, or ``maintenance``.
     """
@@ -103,7 +104,7 @@ class SiteRules:
         self.error_pages: Mapping[str, bytes] = {} if before is None else before.error_pages
         self.listed: ListedRedirects | None = None if before is None else before.listed
         self._access = AccessRules(app.allow, app.deny) if app.allow or app.deny else None
-        self._rate = _rate(app, before)
+        self.rate = _rate(app, before)
         self._by_address = bool(
             app.allow or app.deny or app.rate_limit or (app.maintenance and app.maintenance_allow)
         )
@@ -145,16 +146,20 @@ class SiteRules:
         found: dict[str, SiteRules] = {}
         if not self.app.rules:
             return found
-        earlier = {} if before is None else before.below
+        earlier = {} if before is None else before.with_own_limit()
         for path in sorted((prefix for prefix in self.app.rules if prefix[0] == "/"), key=len):
             up = [
                 prefix for prefix in found if is_below(path.encode(), prefix.rstrip("/").encode())
             ]
             above = found[up[-1]] if up else self
             app = above.app.with_rule(self.app.rules[path])
-            shares = _limit(app) == _limit(above.app)
+            shares = self.app.rules[path].rate_limit is None
             found[path] = SiteRules(self.name, app, above if shares else earlier.get(path))
         return found
+
+    def with_own_limit(self) -> dict[str, SiteRules]:
+        """Return the rules for each path whose requests are counted separately."""
+        return {path: part for path, part in self.below.items() if self.app.rules[path].rate_limit}
 
     def use_files(self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None) -> None:
         for rules in (self, *self.below.values()):
@@ -169,8 +174,11 @@ class SiteRules:
 
     # Access control, which also applies to requests that another app's routes forward here.
 
-    def admit(self, peer: Peer, context: RuleContext) -> LocalReply | Hold | None:
-        """Return the response that refuses a client, if it has no access."""
+    def admit(self, peer: Peer, *, counted: bool, now: float) -> LocalReply | Hold | None:
+        """Return the response that refuses a client, if it has no access.
+
+        :param counted: the rate limit has already counted this request.
+        """
         has_address = peer.address != NO_ADDRESS
         if has_address and self._access is not None and not self._access.allows(peer.address):
             return self.customize_page(localreply.forbidden())
@@ -179,8 +187,8 @@ class SiteRules:
             return self.customize_page(localreply.no_client_certificate(asked=asked))
         if self._by_address and not (has_address and peer.sender in ("", self.name)):
             return localreply.misdirected()  # don't trust another site's report of the client
-        if self._rate is not None and not context.again and not self._unlimited.find(peer.address):
-            late = self._rate.take(peer.address, context.now)
+        if self.rate is not None and not counted and not self._unlimited.find(peer.address):
+            late = self.rate.take(peer.address, now)
             if late:
                 return self.customize_page(localreply.rate_limited(math.ceil(late)))
         maintenance = self.app.maintenance
@@ -292,7 +300,7 @@ def _rate(app: App, before: SiteRules | None) -> RateLimit | None:
     if app.rate_limit is None:
         return None
     if before is not None and _limit(before.app) == _limit(app):
-        return before._rate
+        return before.rate
     requests, seconds = rate_of(app.rate_limit)
     return RateLimit(requests, seconds, app.rate_limit_burst or requests)
 
@@ -372,8 +380,9 @@ def _access_refusal(
     parts: tuple[SiteRules, ...], peer: Peer, context: RuleContext
 ) -> LocalReply | Hold | None:
     """Return the response that refuses a client, if it has no access."""
-    for rules in parts:
-        stop = rules.admit(peer, context)
+    for index, rules in enumerate(parts):
+        counted = index > 0 and any(other.rate is rules.rate for other in parts[:index])
+        stop = rules.admit(peer, counted=counted or context.again, now=context.now)
         if stop is not None:
             return stop
     return None

@@ -78,6 +78,22 @@ class PathRuleTests(SiteTestCase):
             self.routed("/health")
             self.routed("/login", peer=INSIDE)
 
+    def test_counted_once(self) -> None:
+        """A request that falls under several rules counts once for a limit that they share."""
+        self.set("site", {"rateLimit": "2/m", "rewrites./shop/*": "/store/*",
+                          "rules./store": "bodyLimit=1K"})  # fmt: skip
+        self.routed("/shop/a")
+        self.routed("/STORE/a")
+        self.assertEqual(429, self.page("/shop/a").status)
+
+    def test_equal_rates(self) -> None:
+        """A path's own limit counts separately even if the site has the same one."""
+        self.set("site", {"rateLimit": "1/m", "rules./api": "bodyLimit=1K"})
+        self.routed("/")
+        self.set("site", {"rateLimit": "1/m", "rules./api": "rateLimit=1/m"})
+        self.routed("/api")
+        self.assertEqual(429, self.page("/api").status)
+
     def test_bodies_and_times(self) -> None:
         deep = "bodyLimit=off responseTimeout=0 requestBuffering=on"
         self.set("site", {"bodyLimit": "1K", "responseTimeout": "5s",
