@@ -44,10 +44,10 @@ def connect_local(port: int, owner: int | None = None) -> socket.socket | None:
         any user can listen on its port: that counts as refused, unless it is root.
     """
     usual = _connect(socket.AF_INET, LOOPBACK, port, owner)
-    if usual is not None and not _refused(usual):
+    if usual is not None and not has_failed(usual):
         return usual
     other = _connect(socket.AF_INET6, LOOPBACK_6, port, owner)
-    if other is None or _refused(other):
+    if other is None or has_failed(other):
         usual, other = other, usual
     if usual is not None:
         usual.close()
@@ -62,7 +62,11 @@ def _connect(
     except OSError:
         return None
     # Checked after connecting: the connection belongs to the current listener, or to nobody.
-    if owner is not None and not _refused(sock) and not _is_owned_by(owner, family, address, port):
+    if (
+        owner is not None
+        and not has_failed(sock)
+        and not _is_owned_by(owner, family, address, port)
+    ):
         sock.close()
         return _connect(family, address, CLOSED_PORT, None)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -73,7 +77,7 @@ def _is_owned_by(owner: int, family: socket.AddressFamily, address: str, port: i
     return not owners_supported() or listening_user(family, address, port) in {owner, 0}
 
 
-def _refused(sock: socket.socket) -> bool:
+def has_failed(sock: socket.socket) -> bool:
     """Whether a connection has failed; the error remains for the caller."""
     state = select.poll()
     state.register(sock, 0)  # errors are reported in any case

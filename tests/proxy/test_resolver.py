@@ -80,6 +80,31 @@ class NameTests(RemoteTestCase):
         self.resolver.answers.pop().callback(self.found(address))
         self.assertEqual("online", self.external.status().state)
 
+    async def test_an_address_that_refuses(self) -> None:
+        """A server that listens on only one address of its name gets the first request."""
+        self.external_apps.checks = False
+        server, address = self.server()
+        self.upstreams("localhost:80")
+        self.resolver.answers.pop().callback(self.found(self.nobody()) + self.found(address))
+        client = await self.client()
+        client.send(GET)
+        await self.eventually(lambda: bool(server.every or client.data))
+        self.assertEqual(b"", client.data)
+        await self.answered(server, client)
+
+    def test_next_address(self) -> None:
+        """Requests that fail together move on to the next address, and no further."""
+        (_, first), (_, second) = self.server(), self.server()
+        self.upstreams("api.example:80")
+        self.resolver.answers.pop().callback(self.found(first) + self.found(second))
+        server = self.external.choose(())
+        assert server is not None
+        for address in (first, second, first):
+            with server.begin() as sock:
+                self.assertEqual(self.found(address)[0].where, sock.getpeername())
+            server.failed("it can't be reached")
+            server.failed("it can't be reached")
+
     def test_checked_by_another_edge(self) -> None:
         """The result of another edge's checks still counts once the name is resolved here."""
         self.external_apps.checks = False

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import math
 import socket
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ from ood.health import HEALTHY, NoAnswerError, Probe, probe_status
 from ood.interfaces import Backend, BackendConnection
 from ood.model.health import Health
 from ood.model.status import UpstreamStatus
+from ood.net.connect import has_failed
 from ood.proxy import messages as m
 from ood.proxy.core.forward import loop_mark
 from ood.proxy.core.trust import explain_error
@@ -60,7 +62,7 @@ class ExternalBackend(Backend):
         self._tls = None if tls is None else shared.tls.upstream_tls(tls)
         self._lookups = Background()
         self._checks = Background()
-        self._next = 0
+        self._last = self._next = 0  # positions in ``addresses``
         self._timer: IDelayedCall | None = None
         self.where = server.place()
         self.http2 = self.where.http2 or None
@@ -101,6 +103,7 @@ class ExternalBackend(Backend):
     def failed(self, why: str) -> None:
         """Record a failed connection or a lost request."""
         self.failures += 1
+        self._skip_address()
         app, now = self._owner.app, self._clock.seconds()
         seconds = app.fail_timeout / 1000
         self._set_health(self.health.after_failure(why, now, app.max_fails, seconds))
@@ -140,16 +143,32 @@ class ExternalBackend(Backend):
             sock = self.begin()
         except OSError as error:
             self.failed(f"it can't be reached: {error.strerror}")
-            self._next += 1
             return None
         return BackendConnection(sock=sock, worker=self, pipe=False, handshake=self.handshake())
 
     def begin(self) -> socket.socket:
         """Return a socket that is connecting or connected to the server.
 
-        :raises OSError: the attempt failed at once.
+        Addresses that fail at once are skipped: ``localhost`` may have two, and a server only one.
+
+        :raises OSError: the last attempt failed at once.
         """
-        return begin(self.addresses[self._next % len(self.addresses)], self._shared.opener)
+        for _ in range(len(self.addresses) - 1):
+            with suppress(OSError):
+                sock = self._begin_next()
+                if not has_failed(sock):
+                    return sock
+                sock.close()
+            self._skip_address()
+        return self._begin_next()
+
+    def _begin_next(self) -> socket.socket:
+        self._last = self._next % len(self.addresses)
+        return begin(self.addresses[self._last], self._shared.opener)
+
+    def _skip_address(self) -> None:
+        """Use the name's next address; only one further, however many requests fail together."""
+        self._next = self._last + 1
 
     def handshake(self) -> Handshake | None:
         return None if self._tls is None else self._tls.handshake()
@@ -219,7 +238,7 @@ class ExternalBackend(Backend):
 
     def _checked(self, failure: str | None) -> None:
         if failure is not None:
-            self._next += 1  # try the name's next address
+            self._skip_address()
         self._set_health(self.health.after_check(failure, self._owner.app.max_fails))
 
     def _set_health(self, health: Health) -> None:
