@@ -284,6 +284,7 @@ class SecureTests(OutgoingTestCase):
         await self.eventually(lambda: any(app.ended for app in server.apps))
         self.assertEqual([[b"h2"]], settings.protocols)
         app = server.apps[0]
+        self.assertEqual(b"https", app.heads[1][b":scheme"])
         app.say(1, OK, b"say")
         app.finish(1, DONE)
         await client.until(b"say")

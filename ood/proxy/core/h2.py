@@ -148,11 +148,11 @@ def _websocket_fields(regular: list[Field], key: bytes) -> bytes:
     return b"connection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-key: %b\r\n" % key
 
 
-def request_list(request: Request) -> list[Field]:
+def request_list(request: Request, scheme: bytes) -> list[Field]:
     """Convert a request for an HTTP/1.1 upstream to HTTP/2."""
     return [
         (b":method", request.method),
-        (b":scheme", b"http"),
+        (b":scheme", scheme),
         (b":authority", request.host or b""),
         (b":path", request.target),
         *(field for field in trailer_list(request.fields) if field[0] not in _NOT_SENT),

@@ -72,7 +72,8 @@ class Http2Upstream(UpstreamConnection):
         self._body = new_body(request.length)
         self._to_head = request.method == b"HEAD"
         self._response_done = False
-        self._stream = self._session.request(request_list(request), ended=not request.length)
+        fields = request_list(request, self.scheme)
+        self._stream = self._session.request(fields, ended=not request.length)
 
     def _send_body(self, data: bytes) -> None:
         payload, _ = self._body.feed(data)
