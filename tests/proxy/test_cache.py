@@ -156,6 +156,15 @@ class StoringTests(CacheTestCase):
         found = await self.shown(get("/", "Range: bytes=5-"))
         self.assertTrue(found.endswith(b"\r\n\r\n" + body[5:].encode()))
 
+    async def test_range_of_compressed(self) -> None:
+        """A range never refers to the bytes that ood's own compression made."""
+        self.cached(compress=True)
+        client = await self.ask(get("/", "Accept-Encoding: gzip"))
+        await self.answered(answer("a" * 5000, MINUTE, "Content-Type: text/plain"))
+        await client.until(b"\r\n0\r\n\r\n")
+        found = await self.shown(get("/", "Accept-Encoding: gzip", "Range: bytes=100-199"))
+        self.assertIn(b"HTTP/1.1 200 ", found)
+
     async def test_cut_off(self) -> None:
         """A truncated response is not cached."""
         client = await self.ask(get())

@@ -128,7 +128,9 @@ def _piece(
     since = read.http_time(request_fields.get(b"if-modified-since"), now)
     if since is not None:
         conditions[b"if-modified-since"] = conditional.http_date(since)
-    if b"range" in request_fields:
+    # ood compresses only whole responses; the client would expect a part of the original.
+    recoded = b"content-encoding" in response_fields and b"accept-ranges" not in response_fields
+    if b"range" in request_fields and not recoded:
         conditions[b"range"] = request_fields[b"range"]
     return conditional.decide(version, conditions, get=get)
 
