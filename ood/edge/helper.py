@@ -89,6 +89,7 @@ class ForkServer:
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
+        self._unanswered = False
         sock.settimeout(ANSWER_SECONDS)
 
     def __call__(self, sock: socket.socket, begin: m.Begin) -> Callable[[], None]:
@@ -97,14 +98,22 @@ class ForkServer:
         :raises StartupError: the helper has exited, or can't fork.
         """
         try:
+            if self._unanswered:
+                self._read_pid()  # of an edge that came too late, and has ended
             socket.send_fds(self._sock, [_encode(begin)], [sock.fileno()])
-            pid = int(self._sock.recv(16) or b"0")
+            self._unanswered = True
+            pid = self._read_pid()
             process = os.pidfd_open(pid) if pid else -1
         except OSError as error:
             raise StartupError(f"can't start an edge process: {error}") from None
         if process < 0:
             raise StartupError("can't start an edge process", "see: ulimit -u")
         return _Killer(process)
+
+    def _read_pid(self) -> int:
+        answer = self._sock.recv(16)
+        self._unanswered = False
+        return int(answer or b"0")
 
     def allow(self, openable: Openable) -> None:
         """Set the files that may be opened for edges."""

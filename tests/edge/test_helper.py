@@ -8,14 +8,15 @@ import secrets
 import subprocess
 import sys
 from pathlib import Path
-from socket import socketpair
+from socket import AF_UNIX, SOCK_SEQPACKET, socketpair
 
 from msgspec.structs import replace
 from psutil import Process
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edge import helper
-from ood.edge.helper import start_helper
+from ood.edge.helper import ForkServer, start_helper
+from ood.errors import StartupError
 from ood.proxy.messages import Begin
 from tests.procmon.test_fdstore import saved
 
@@ -49,6 +50,20 @@ def writable_memory(pid: int) -> bytes:
             file.seek(int(begin, 16))
             found.append(file.read(int(end, 16) - int(begin, 16)))
     return b"".join(found)
+
+
+class LateAnswerTests(SynchronousTestCase):
+    def test_late_answer(self) -> None:
+        """An answer that comes after its timeout isn't taken for the next one."""
+        self.patch(helper, "ANSWER_SECONDS", 0.001)
+        ours, theirs = socketpair(AF_UNIX, SOCK_SEQPACKET)
+        with ours, theirs, subprocess.Popen(["cat"], stdin=subprocess.PIPE) as edge:
+            launch = ForkServer(ours)
+            self.assertRaises(StartupError, launch, theirs, BEGIN)
+            theirs.send(b"0")
+            theirs.send(b"%d" % edge.pid)
+            launch(theirs, BEGIN)()
+            self.assertEqual(-9, edge.wait())
 
 
 class HelperTests(SynchronousTestCase):
