@@ -13,8 +13,8 @@ from ood.errors import Fault, InvalidError
 
 _IGNORED = re.compile(r"[^\S\n]*(?:#[^\n]*)?(?:\n|$)")
 _VARIABLE = re.compile(
-    r"""[^\S\n]*(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*(?:=|:[^\S\n])[^\S\n]*"""
-    r"""(?:('(?:\\'|[^'])*'|"(?:\\"|[^"])*"|`(?:\\`|[^`])*`)|(?!["'`])([^\n]*?))"""
+    r"""[^\S\n]*(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*(?:=|:(?=[^\S\n]))(?:[^\S\n]+(?![\s#]))?"""
+    r"""(?:('(?:\\'|[^'])*'|"(?:\\"|[^"])*"|`(?:\\`|[^`])*`)|(?![^\S\n]*["'`])([^\n]*?))"""
     r"""(?:[^\S\n]+\#[^\n]*|[^\S\n]*)(?:\n|$)"""
 )
 _REFERENCE = re.compile(r"\\\$|\$\{([A-Za-z_]\w*)(?::?-([^}]*))?\}|\$([A-Za-z_]\w*)")
@@ -27,7 +27,7 @@ def variables_in(path: str) -> dict[str, str]:
     :raises NotFoundError: the file can't be read.
     :raises InvalidError: a line is invalid, or the file sets no variables.
     """
-    text = read_text(path).replace("\r\n", "\n")
+    text = re.sub("\r\n?", "\n", read_text(path))
     found: dict[str, str] = {}
     position = 0
     while position < len(text):

@@ -29,6 +29,8 @@ line 2"
 J=
 K='a\nb'
 L=pa$word
+M= # optional
+N=  "a"
 """
 
 
@@ -56,9 +58,13 @@ class EnvFileTests(SynchronousTestCase):
         self.assertEqual(found["URL"], "pg://shop:a$b@h/main")
         self.assertEqual((found["Q"], found["R"]), ("${U}", "$U ${V}"))
 
+    def test_line_ends(self) -> None:
+        for end in ("\r\n", "\r"):
+            self.assertEqual(self.read(f"A=1{end}B: #{end}C: 3"), {"A": "1", "B": "", "C": "3"})
+
     def test_refused(self) -> None:
         """A syntax error has the right line number, even after a multi-line value."""
-        for text, line in (("A='1\n2'\nfoo bar\n", 3), ('A="1\n', 1), ("A='b'c\n", 1)):
+        for text, line in (("A='1\n2'\nfoo bar\n", 3), ('A="1\n', 1), ("A= 'b'c\n", 1)):
             with self.assertRaisesRegex(InvalidError, f"line {line}: is not understood"):
                 self.read(text)
         with self.assertRaisesRegex(InvalidError, "sets nothing"):
