@@ -6,8 +6,9 @@ import os
 import re
 import signal
 import sys
+from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -15,7 +16,7 @@ from twisted.internet.defer import DeferredSemaphore
 
 from ood.api.problems import WebRequest, answer
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
-from ood.common.clock import MonotonicClock
+from ood.common.clock import MonotonicClock, stamp
 from ood.common.descriptors import content_of, file_with
 from ood.control.searching import Search
 from ood.errors import Fault, InvalidError, OodError
@@ -96,4 +97,14 @@ def parse_search(request: WebRequest) -> Search:
     ):
         if not 0 < value <= most:
             raise InvalidError([Fault(name, "is not valid", f"a whole number from 1 to {most}")])
-    return wanted
+    return msgspec.structs.replace(
+        wanted, since=_as_logged(wanted.since), until=_as_logged(wanted.until)
+    )
+
+
+def _as_logged(moment: str) -> str:
+    """Convert an RFC 3339 time to the format of log lines, which are compared as text."""
+    try:
+        return stamp(msgspec.convert(moment, Annotated[datetime, msgspec.Meta(tz=True)]))
+    except (msgspec.ValidationError, OverflowError):
+        return moment  # a prefix, such as a date, compares correctly as it is

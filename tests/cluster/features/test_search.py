@@ -14,7 +14,7 @@ from ood.cli.history import Filter
 from ood.cli.status.logs import compiled
 from ood.cluster.features.view.logs import ClusterLogSearch
 from ood.common.paths import LOGS_DIRECTORY
-from ood.control.logsearch import LogSearch, SearchError
+from ood.control.logsearch import LogSearch, SearchError, parse_search
 from ood.errors import InvalidError
 from ood.logfile import CURRENT, encode
 from ood.testing.controller import MemoryController
@@ -76,6 +76,13 @@ class SearchTests(TestCase):
             (Filter(since=since), 1, [here[4]]),
         ):
             self.assertEqual(await self.search(which.query(lines)), expected, which)
+
+    def test_times(self) -> None:
+        """A time without milliseconds, or with an offset, selects the same lines."""
+        for time in ("2026-01-02T03:00:02Z", "2026-01-02T04:00:02+01:00"):
+            wanted = parse_search(Request({"since": time, "until": time}))
+            self.assertEqual({wanted.since, wanted.until}, {"2026-01-02T03:00:02.000Z"})
+        self.assertEqual(parse_search(Request({"since": "2026-01-02"})).since, "2026-01-02")
 
     async def test_refused(self) -> None:
         """An invalid pattern or line count is rejected."""
