@@ -18,6 +18,7 @@ from ood.model.schema import (
     check_app,
     check_document,
 )
+from ood.model.schema.changes import scaled
 from ood.model.units import format_duration_ms, parse_duration_ms, parse_size_bytes
 
 plain_values = st.recursive(
@@ -220,6 +221,9 @@ class CommandLine(SynchronousTestCase):
             self.assertEqual(changed_app("x", app, changes).env, {"A": "1"})
         both = {"env.A": [], "env": None}
         self.assertRaises(InvalidError, changed_app, "x", app, both)
+
+    def test_scale_by_no_number(self):
+        self.assertRaises(InvalidError, scaled, App(cwd="/srv", port=3001), "+²")
 
     def test_international_name(self):
         """Internationalized domain names are converted to Punycode, as browsers do."""

@@ -100,7 +100,7 @@ def scaled(app: App, wanted: str) -> int | str:
     :raises InvalidError: ``wanted`` is invalid.
     """
     text = wanted.strip()
-    relative = text[:1] in {"+", "-"} and text[1:].isdigit()
+    relative = text[:1] in {"+", "-"} and text[1:].isdecimal()
     value: Any = text
     if relative:
         least, most = app.worker_range()
