@@ -100,16 +100,32 @@ def require_confirmation(output: Output, question: str, command: str) -> None:
         raise click.Abort
 
 
+def ask_secret(prompt: str) -> str:
+    """Read a line from the terminal without showing it.
+
+    :raises InvalidError: it isn't UTF-8.
+    :raises click.Abort: the input has ended.
+    """
+    from getpass import getpass
+
+    try:
+        secret = getpass(prompt)
+        secret.encode()  # stdin passes on invalid bytes as lone surrogates
+    except UnicodeError:
+        raise InvalidError([Fault("input", "is not UTF-8", "text from a UTF-8 terminal")]) from None
+    except EOFError:
+        raise click.Abort from None
+    return secret
+
+
 def read_password(user: str) -> str:
     """Ask for a password, twice on a terminal, and return it.
 
     :raises InvalidError: the password is empty, or the two entries differ.
     """
     if sys.stdin is not None and sys.stdin.isatty():
-        from getpass import getpass
-
-        secret = getpass(f"Password for {user}: ")
-        if getpass("Repeat password: ") != secret:
+        secret = ask_secret(f"Password for {user}: ")
+        if ask_secret("Repeat password: ") != secret:
             raise InvalidError([Fault("password", "does not match")])
     else:
         from ood.cli.input import STDIN, read_line

@@ -15,6 +15,7 @@ from ood.cli.access import ApiError
 from ood.cli.asking import (
     UnconfirmedError,
     ask_question,
+    ask_secret,
     confirm,
     interruptible_prompt,
     is_interactive,
@@ -243,10 +244,8 @@ async def find(
         except ApiError as error:
             if error.code != KEY_NEEDED or not is_interactive(session.output):
                 raise
-            from getpass import getpass
-
             with interruptible_prompt():
-                key = getpass("Recovery key: ")
+                key = ask_secret("Recovery key: ")
         else:
             return key, found["backups"]
 

@@ -6,11 +6,11 @@ copy.
 
 from __future__ import annotations
 
-import getpass
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from ood.cli.asking import ask_secret
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.errors import Fault, InvalidError, NotFoundError
@@ -80,4 +80,4 @@ def _ask_password(locked: str, *, again: bool) -> str:
     if sys.stdin is None or not sys.stdin.isatty():
         hint = "specify a file that contains it: --password-file FILE"
         raise NotFoundError(f"{locked} is protected by a password", hint)
-    return getpass.getpass(f"{'Wrong password. ' if again else ''}Password for {locked}: ")
+    return ask_secret(f"{'Wrong password. ' if again else ''}Password for {locked}: ")

@@ -87,6 +87,8 @@ class CertTests(CliCase):
         self.patch(sys, "stdin", Terminal())
         self.patch(getpass, "getpass", lambda _: "wrong")
         self.assertIn(f"it is wrong for {container}", self.ood(*command).err)
+        self.patch(getpass, "getpass", lambda _: "Grüße".encode("latin-1").decode())
+        self.assertIn("is not UTF-8", self.ood(*command).err)
         typed = iter(("wrong", "Grüße"))
         self.patch(getpass, "getpass", lambda _: next(typed))
         added = self.ood(*command)
