@@ -30,6 +30,7 @@ START_SECONDS = 60
 """Time allowed for the process to start on a busy machine; it then enforces its own timeout."""
 PROCESSES_MAX = 2
 """Maximum number of concurrent searches: each uses a whole processor."""
+_TIME_PREFIX = re.compile(r"(?:[0-9]{4}[0-9T:.Z-]*)?")
 
 
 class SearchError(OodError):
@@ -98,13 +99,15 @@ def parse_search(request: WebRequest) -> Search:
         if not 0 < value <= most:
             raise InvalidError([Fault(name, "is not valid", f"a whole number from 1 to {most}")])
     return msgspec.structs.replace(
-        wanted, since=_as_logged(wanted.since), until=_as_logged(wanted.until)
+        wanted, since=_as_logged("since", wanted.since), until=_as_logged("until", wanted.until)
     )
 
 
-def _as_logged(moment: str) -> str:
+def _as_logged(name: str, moment: str) -> str:
     """Convert an RFC 3339 time to the format of log lines, which are compared as text."""
     try:
         return stamp(msgspec.convert(moment, Annotated[datetime, msgspec.Meta(tz=True)]))
     except (msgspec.ValidationError, OverflowError):
-        return moment  # a prefix, such as a date, compares correctly as it is
+        if _TIME_PREFIX.fullmatch(moment):
+            return moment  # it compares correctly as it is
+        raise InvalidError([Fault(name, "is not a time", "such as 2026-01-31T12:00:00Z")]) from None

@@ -83,6 +83,7 @@ class SearchTests(TestCase):
             wanted = parse_search(Request({"since": time, "until": time}))
             self.assertEqual({wanted.since, wanted.until}, {"2026-01-02T03:00:02.000Z"})
         self.assertEqual(parse_search(Request({"since": "2026-01-02"})).since, "2026-01-02")
+        self.assertRaises(InvalidError, parse_search, Request({"since": "yesterday"}))
 
     async def test_refused(self) -> None:
         """An invalid pattern or line count is rejected."""
