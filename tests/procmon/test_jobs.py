@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta, timezone
+from itertools import pairwise
+from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
 import msgspec
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.common.recordfile import RecordFile
 from ood.errors import WorkerError
 from ood.model.document import App, Document
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.jobs.app import WATCHED_SECONDS, JobApp
-from ood.procmon.jobs.timetable import next_time
+from ood.procmon.jobs.timetable import JobRecord, Timetable, due, next_time
 from tests.procmon.machine import MachineTestCase, Node
 
 EVENING = datetime(2026, 3, 1, 22, 0, tzinfo=timezone.utc)
+AUTUMN = datetime(2026, 10, 24, 23, 50, tzinfo=timezone.utc)
+"""01:50 in Vienna, where the hour from 02:00 is about to pass twice."""
 HOUR = 3600
 STEP_SECONDS = 360
 
@@ -28,6 +34,33 @@ class TimeTests(SynchronousTestCase):
         moments = [next_time("0 4 * * *", before + timedelta(days=day)) for day in range(2)]
         self.assertEqual([one.hour for one in moments], [4, 4])
         self.assertEqual([one.utcoffset() for one in moments], [timedelta(hours=2)] * 2)
+
+    def test_repeated_hour(self) -> None:
+        """When the clocks go back, a time of day runs once, and an interval keeps its pace."""
+        for schedule, minutes in (("30 2 * * *", [40]), ("*/30 * * * *", [10, 40, 70, 100, 130])):
+            self.assertEqual(self.runs(schedule, 140), minutes)
+
+    def runs(self, schedule: str, minutes: int) -> list[float]:
+        """Return the minutes after :data:`AUTUMN` at which a job runs."""
+        clock, runs = Clock(), []
+
+        def wall() -> datetime:
+            checks.append(clock.seconds())
+            self.assertLess(len(checks), 10 * minutes, "it checks without a pause")
+            return AUTUMN + timedelta(seconds=clock.seconds())
+
+        checks: list[float] = []
+        record = RecordFile(Path(self.mktemp()), JobRecord)
+        timetable = Timetable(clock, record, lambda: runs.append(clock.seconds() / 60), wall)
+        timetable.converge(App(running=True, schedule=schedule, timezone="Europe/Vienna"))
+        clock.pump([60] * minutes)
+        return runs
+
+    def test_due_in_repeated_hour(self) -> None:
+        """Polling, as for cronRestart, finds a time of day once."""
+        zone = ZoneInfo("Europe/Vienna")
+        polls = [(AUTUMN + timedelta(minutes=minute)).astimezone(zone) for minute in range(140)]
+        self.assertEqual(sum(due("30 2 * * *", *pair) for pair in pairwise(polls)), 1)
 
 
 class JobTests(MachineTestCase):

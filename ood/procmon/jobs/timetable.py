@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from datetime import datetime, timezone, tzinfo
 from zoneinfo import ZoneInfo
 
@@ -24,13 +24,19 @@ LOCAL_FILE = "/etc/localtime"
 
 def next_time(expression: str, after: datetime) -> datetime:
     """Return the first time after ``after`` that ``expression`` matches, in the same time zone."""
-    found: datetime = next(CronSim(expression, after))
-    return found
+    # In an hour that the clocks repeat, CronSim yields times of day that have already passed.
+    matches: Iterator[datetime] = CronSim(expression, after)
+    return next(match for match in matches if _seconds_between(after, match) > 0)
+
+
+def _seconds_between(earlier: datetime, later: datetime) -> float:
+    """Return the elapsed time; within one zone, ``-`` and ``<`` ignore clock changes."""
+    return later.timestamp() - earlier.timestamp()
 
 
 def due(expression: str, since: datetime, now: datetime) -> bool:
     """Whether ``expression`` matches a time after ``since`` and not after ``now``."""
-    return since < now and next_time(expression, since) <= now
+    return _seconds_between(next_time(expression, since), now) >= 0
 
 
 class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -87,7 +93,7 @@ class Timetable:
             return
         times = f"{app.schedule} {app.timezone or ''}".rstrip()
         if self._record.record.schedule != times:
-            self._record.change(schedule=times, since=self._now())
+            self._record.change(schedule=times, since=self._wall())
         self._check()
 
     def stop(self) -> None:
@@ -99,15 +105,16 @@ class Timetable:
         self._timer = None
 
     def _check(self) -> None:
-        now, since, schedule = self._now(), self._record.record.since, self._app.schedule
+        now, since, schedule = self._wall(), self._record.record.since, self._app.schedule
         if schedule is None:
             return
+        zone = find_zone(self._app.timezone)
         if since is None or since > now:  # the clock was set back
             self._record.change(since=now)
-        elif due(schedule, since.astimezone(now.tzinfo), now):
+        elif due(schedule, since.astimezone(zone), now):
             self._record.change(since=now)
             self._run()
-        seconds = (next_time(schedule, now) - now).total_seconds()
+        seconds = _seconds_between(now, next_time(schedule, now.astimezone(zone)))
         self._timer = self._clock.callLater(min(max(seconds, 0), CHECK_SECONDS_MAX), self._check)
 
 
