@@ -308,6 +308,7 @@ class NodeApp(BaseApp):
         }
         error: OodError | None = None
         try:
+            self._check_running()
             trusted = self._trust.covers(target)
             self.rolling = Restart(self.launcher, self.slots, target, trusted=trusted)
             self._trust.remember(await self.rolling.run())
@@ -335,6 +336,10 @@ class NodeApp(BaseApp):
                     waiter.callback(None)
                 else:
                     waiter.errback(error)
+
+    def _check_running(self) -> None:
+        if not self.settings.running:
+            raise WorkerError(f"{self.name}: the app was stopped")
 
     def _publish_result(self, error: OodError | None) -> None:
         count, reason = len(self.slots), error.message if error else ""

@@ -308,3 +308,11 @@ class CandidateTests(RollTestCase):
         self.converge(env={"R": "new"})
         self.clock.advance(1)
         self.assertEqual(self.listen().env["R"], "new")
+
+    def test_stopped_while_queued(self) -> None:
+        """A candidate that still waits for its turn fails with a stop: it was never tried."""
+        self.start()
+        first, second = self.node_app.roll(), self.roll(env={"R": "new"})
+        self.converge(running=False)
+        for done in (first, second):
+            self.assertIn("stopped", self.failureResultOf(done, WorkerError).value.message)
