@@ -39,8 +39,15 @@ def _release(app: App) -> tuple[object, ...]:
 
 
 def _with_changes(candidate: App, before: App, now: App) -> App:
-    """Return ``candidate`` with the settings that were changed while it was tried."""
-    keys = (key for key in RUNTIME_KEYS if getattr(now, key) != getattr(before, key))
+    """Return ``candidate`` with the settings that were changed since ``before``.
+
+    If both have changed a setting that needs new workers, the candidate's value stays.
+    """
+
+    def differences(app: App) -> set[str]:
+        return {key for key in app.__struct_fields__ if getattr(app, key) != getattr(before, key)}
+
+    keys = differences(now) - (differences(candidate) - set(RUNTIME_KEYS))
     changes = {key: getattr(now, key) for key in ("running", *keys)}
     return msgspec.structs.replace(candidate, **changes)
 
@@ -293,16 +300,17 @@ class NodeApp(BaseApp):
         try:
             while self._requests or self._replacements:
                 if self._requests:
-                    await self._restart(next(iter(self._requests.values())).candidate)
+                    await self._restart(next(iter(self._requests.values())))
                 else:
                     worker = next(iter(self._replacements))
                     await self._replace(worker, self._replacements.pop(worker))
         finally:
             self.restarting = False
 
-    async def _restart(self, candidate: App | None) -> None:
+    async def _restart(self, oldest: _RestartRequest) -> None:
         """Restart; fire the Deferreds of all requests that this satisfies."""
-        wanted, target = self.settings, candidate or self.settings
+        wanted, candidate = self.settings, oldest.candidate
+        target = wanted if candidate is None else _with_changes(candidate, oldest.wanted, wanted)
         first = {
             waiter for waiter, request in self._requests.items() if request.candidate == candidate
         }
@@ -314,7 +322,7 @@ class NodeApp(BaseApp):
             self._trust.remember(await self.rolling.run())
             self.spare.drop()  # it may run outdated files
             if candidate is not None:
-                self._reconcile(_with_changes(candidate, wanted, self.settings), self.hosts)
+                self._reconcile(_with_changes(target, wanted, self.settings), self.hosts)
         except OodError as reason:
             error = reason
         except BaseException:

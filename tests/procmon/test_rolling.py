@@ -316,3 +316,36 @@ class CandidateTests(RollTestCase):
         self.converge(running=False)
         for done in (first, second):
             self.assertIn("stopped", self.failureResultOf(done, WorkerError).value.message)
+
+    def finish(self) -> None:
+        """Let new workers listen and old ones exit, until no restart is left."""
+        while self.node_app.restarting:
+            for worker in self.node_app.workers:
+                node = next(node for node in self.machine.nodes if node.pid == worker.pid)
+                if worker.state == "launching":
+                    node.listen()
+                elif worker.owner is None and not node.protocol.exited:
+                    node.exit()
+            self.machine.pump()
+            self.clock.advance(1)
+
+    def test_configured_and_restarted_meanwhile(self) -> None:
+        """A restart that follows a candidate applies what was configured during its trial."""
+        self.start()
+        first = self.roll(release="2")
+        self.converge(env={"R": "new"})
+        second = self.node_app.roll()
+        self.finish()
+        self.successResultOf(first)
+        self.successResultOf(second)
+        self.assertEqual((self.releases(), self.container.settings.release), (["new"], "2"))
+
+    def test_changed_while_queued(self) -> None:
+        """A candidate doesn't undo what was changed while it waited for its turn."""
+        self.start()
+        self.roll(release="2")
+        done = self.roll(env={"R": "new"})
+        self.converge(instances=2)
+        self.finish()
+        self.successResultOf(done)
+        self.assertEqual((self.releases(), self.container.settings.release), (["new"] * 2, "2"))
