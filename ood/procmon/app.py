@@ -322,7 +322,7 @@ class NodeApp(BaseApp):
             self._trust.remember(await self.rolling.run())
             self.spare.drop()  # it may run outdated files
             if candidate is not None:
-                self._reconcile(_with_changes(target, wanted, self.settings), self.hosts)
+                self._reconfigure(_with_changes(target, wanted, self.settings), self.hosts)
         except OodError as reason:
             error = reason
         except BaseException:

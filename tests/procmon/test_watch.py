@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from shutil import copytree, rmtree
+
+from msgspec.structs import replace
+
 from ood.procmon.core.watching import QUIET_SECONDS
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
 from tests.procmon.machine import ContainerTestCase, Node
@@ -57,6 +61,20 @@ class WatchTests(ContainerTestCase):
         self.leave(0)
         self.clock.advance(60)
         self.assertEqual(len(self.machine.nodes), 2)
+
+    def test_deployed(self) -> None:
+        """After a deployment the new directory is watched, and the old one no longer."""
+        release = self.context.run.with_name(f"{self.context.run.name}-release")
+        self.addCleanup(rmtree, copytree(self.home, release))
+        self.node_app.roll(replace(self.app, cwd=str(release)))
+        self.listen()
+        self.leave(0)
+        self.converge(cwd=str(release))
+        self.turn()
+        for path, processes in (("server.js", 2), (str(release / "server.js"), 3)):
+            self.save(path)
+            self.rest()
+            self.assertEqual(len(self.machine.nodes), processes)
 
     def test_changed_meanwhile(self) -> None:
         """Changes made during a restart cause exactly one more restart."""
