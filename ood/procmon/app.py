@@ -234,10 +234,11 @@ class NodeApp(BaseApp):
     def settled(self) -> Deferred[None]:
         """Fire when the app reaches the desired state; fail if a new worker can't start."""
         waiter = self.settling.wait()
+        failures = (self.failure, *(slot.failure for slot in self.slots.values()))
         if self._is_settled:
             self.settling.release()
-        elif self.failure is not None:
-            self.fail(self.failure)
+        elif (failure := next(filter(None, failures), None)) is not None:
+            self.settling.fail(failure)
         return waiter
 
     def status(self) -> AppStatus:

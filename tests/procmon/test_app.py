@@ -303,6 +303,19 @@ class DeathTests(ContainerTestCase):
         error = self.failureResultOf(settled, WorkerError).value
         self.assertIn("status 4", str(error))
 
+    def test_scaled_beside_a_dead_one(self) -> None:
+        """A command doesn't wait for a worker that is left stopped, or pauses for long."""
+        for settings in ({"autorestart": False}, {"autorestart": True, "restart_delay": 3_600_000}):
+            self.converge(running=False, **settings)
+            self.converge(running=True, instances=1)
+            node = self.machine.nodes[-1]
+            node.listen()
+            self.machine.pump()
+            node.exit(1)
+            self.converge(instances=2)
+            error = self.failureResultOf(self.container.settled(), WorkerError).value
+            self.assertIn("exited with status 1", error.message)
+
     def test_stop_while_waiting(self) -> None:
         """Stopping the app cancels the pending restart."""
         self.converge()

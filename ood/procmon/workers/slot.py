@@ -108,6 +108,7 @@ class Slot(WorkerOwner):
     :ivar failed_starts: consecutive workers that ended before they were online.
     :ivar restarts: number of replacements after deaths.
     :ivar reason: why the last worker ended.
+    :ivar failure: the error for commands that would wait in vain, because no start is due soon.
     :ivar proven: settings that have run well here, if any; the next worker gets them.
     """
 
@@ -120,6 +121,7 @@ class Slot(WorkerOwner):
         self.failed_starts = 0
         self.restarts = 0
         self.reason = ""
+        self.failure: WorkerError | None = None
         self.proven: App | None = None
         self._app = launcher.app
         self._launcher = launcher
@@ -212,7 +214,7 @@ class Slot(WorkerOwner):
         """Cancel a planned start."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
-        self._timer = None
+        self._timer = self.failure = None
 
     # -- the worker's events
 
@@ -239,13 +241,15 @@ class Slot(WorkerOwner):
         self.history, self.state, self.reason = decision.history, decision.state, death.reason
         self.failed_starts = 0 if was_online else self.failed_starts + 1
         self.restart_delay = decision.delay
+        gives_up = decision.delay is None or decision.delay > restart.DELAY_MAX_SECONDS
+        self.failure = error if gives_up else None
         if decision.delay is not None:
             self.restarts += 1
         if decision.delay == 0:
             self.fill()
         elif decision.delay is not None:
             self._timer = clock.callLater(decision.delay, self.fill)
-        if not was_online or decision.delay is None:
+        if not was_online or gives_up:
             app.fail(error)  # last, because callbacks may change everything
 
     def _report(self, death: Death, decision: restart.Decision, error: WorkerError) -> None:
