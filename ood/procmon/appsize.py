@@ -32,15 +32,14 @@ class AppSize:
         """Keep the number within the range of ``settings``."""
         before, self._settings = self._settings, settings
         least, most = settings.worker_range()
-        if not settings.running:
+        if not settings.running or settings is before:
             return
         if least == most:
             self.count = most
             return
         lowest = max(least, 1)
         if before is None:
-            last = next(iter(self.changes()), None)
-            self.count = lowest if last is None else last.workers
+            self.count = self._recorded(lowest)
         elif not before.running:
             self.change(lowest, "it was started")
         if least or self.count:
@@ -49,8 +48,14 @@ class AppSize:
     def change(self, count: int, reason: str) -> None:
         """Set the desired number of workers."""
         before, self.count = self.count, count
+        if count == before:
+            before = self._recorded(count)  # outdated after a stop, or a time without a range
         if count != before:
             self.record(before, reason)
+
+    def _recorded(self, default: int) -> int:
+        """Return the number with which the next service would begin."""
+        return next((change.workers for change in self.changes()), default)
 
     def record(self, before: int, reason: str) -> None:
         """Record why the number changed from ``before``."""

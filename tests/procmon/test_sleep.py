@@ -66,14 +66,35 @@ class SleepTests(SleepTestCase):
     def test_sleeps_on(self) -> None:
         """A sleeping app stays asleep when the service restarts, but a manual start wakes it."""
         self.sleep()
-        document = Document(apps={"app": self.app})
-        again = NodeApp(self.context, "app", self.app, HostsByApp(document).of("app"))
-        again.converge(document, HostsByApp(document).of("app"))
+        again = self.next_service()
         self.successResultOf(again.settled())
         self.successResultOf(again.restart())
         self.assertEqual((again.status().state, len(self.machine.nodes)), ("asleep", 1))
         self.node_app.retry()
         self.assertEqual(len(self.machine.nodes), 2)
+
+    def next_service(self) -> NodeApp:
+        """Return the app as a freshly started service has it."""
+        document = Document(apps={"app": self.app})
+        again = NodeApp(self.context, "app", self.app, HostsByApp(document).of("app"))
+        again.converge(document, HostsByApp(document).of("app"))
+        self.addCleanup(again.end)
+        return again
+
+    def test_woken_by_scaling(self) -> None:
+        """An app that a fixed number of workers has woken is still awake in the next service."""
+        self.sleep()
+        self.converge(instances=1)
+        self.converge(instances="0-2")
+        self.assertFalse(self.next_service().asleep)
+
+    def test_stopped_asleep(self) -> None:
+        """An app that was stopped in its sleep stays awake once a later service starts it."""
+        self.sleep()
+        self.converge(running=False)
+        self.node_app = self.container = self.next_service()
+        self.converge(running=True)
+        self.assertFalse(self.next_service().asleep)
 
     def test_settings(self) -> None:
         """Changing settings doesn't wake the app, unless the minimum of instances is raised."""
