@@ -112,6 +112,31 @@ class InTurnTests(RollTestCase):
         self.assertIn("exited with status 1 soon after it started", error.message)
         self.assertEqual(self.states(), ["online"])
 
+    def test_never_listens(self) -> None:
+        """The old release starts again only when the failed worker has ended."""
+        self.converge(overlap=False, listen_timeout=1000)
+        (old,) = self.start()
+        done = self.node_app.roll(msgspec.structs.replace(self.app, env={"R": "new"}))
+        old.exit()
+        self.clock.pump([0.1] * 15)
+        self.assertEqual([worker.state for worker in self.node_app.workers], ["stopping"])
+        self.machine.nodes[-1].exit(signal=15)
+        self.clock.advance(0.1)
+        self.assertNotIn("R", self.listen().env)
+        self.failureResultOf(done, WorkerError)
+
+    def test_still_leaving(self) -> None:
+        """A restart waits for a worker that was stopped before it."""
+        self.converge(overlap=False)
+        (old,) = self.start()
+        self.converge(running=False)
+        self.converge(running=True)
+        done = self.node_app.roll()
+        self.assertEqual(len(self.machine.nodes), 1)
+        self.leave(old)
+        self.listen()
+        self.successResultOf(done)
+
 
 class SilentTests(RollTestCase):
     """A queue worker."""

@@ -251,7 +251,9 @@ class Restart:
             try:
                 fresh = await self._start(Replacement(self._launcher, slot.instance, target), 0)
             except BaseException:
-                await self._fill(slot)
+                if self._has_slot(slot):
+                    await self._empty(slot, drain=False)
+                    await self._fill(slot)
                 raise
         if not self._put(slot, fresh):
             return
@@ -304,11 +306,14 @@ class Restart:
         return False
 
     async def _empty(self, slot: Slot, *, drain: bool) -> None:
-        """Stop the worker in ``slot``, and wait until all its processes have exited."""
+        """Stop the worker in ``slot``, and wait until it and its predecessors have exited."""
         old = slot.vacate()
         if old is not None:
             old.stop(drain=drain)
-            await self._until(lambda: old not in self._launcher.workers, self._stop_seconds())
+        await self._until(
+            lambda: all(worker.instance != slot.instance for worker in self._launcher.leaving),
+            self._stop_seconds(),
+        )
 
     async def _fill(self, slot: Slot) -> None:
         """Start a worker with the slot's previous settings; wait until it responds or dies."""
