@@ -201,3 +201,25 @@ class JobTests(MachineTestCase):
         self.assertEqual((self.outcome(), self.job.deaths().deaths), ("stopped", ()))
         self.pass_hours(8)
         self.assertEqual((len(self.nodes), self.job.status().state), (1, "stopped"))
+
+    def test_started_while_stopping(self) -> None:
+        """A new run waits for the end of a stopped one, and the stop returns then."""
+        self.job.run_now()
+        self.converge(running=False)
+        stopped = self.job.settled()
+        self.converge(running=True)
+        self.job.run_now()
+        started = self.job.settled()
+        self.assertEqual(len(self.nodes), 1)
+        self.nodes[0].exit(signal=15)
+        self.clock.advance(1)
+        self.successResultOf(stopped)
+        self.assertNoResult(started)
+        self.nodes[1].exit()
+        self.successResultOf(started)
+
+    def test_stopped_before_its_run(self) -> None:
+        """A start that a stop has overtaken runs nothing."""
+        self.converge(running=False)
+        self.job.run_now()
+        self.assertEqual(self.nodes, [])

@@ -51,6 +51,7 @@ class JobApp(BaseApp, WorkerOwner):
         super().__init__(context, name, settings, hosts, when_gone)
         self._launcher = Launcher(self)
         self._run: Worker | None = None
+        self._queued = False
         self._skipped = ""
         self._record = RecordFile(self._file("jobs"), JobRecord)
         self._timetable = Timetable(context.clock, self._record, self._due, wall)
@@ -94,7 +95,7 @@ class JobApp(BaseApp, WorkerOwner):
             self._stop()
 
     def _stop(self) -> None:
-        run, self._run = self._run, None
+        run, self._run, self._queued = self._run, None, False
         if run is not None:
             self._record_run("stopped", self.context.clock.seconds() - run.started)
             run.stop(drain=False)
@@ -105,12 +106,14 @@ class JobApp(BaseApp, WorkerOwner):
         """Wait until the run ends or takes too long, or the job stops; fail if the run fails."""
         changes, now = self.changes, self.context.clock.seconds()
         if self.settings.running:
-            await changes.until(lambda: self._run is None, now + WATCHED_SECONDS)
+            await changes.until(
+                lambda: self._run is None and not self._queued, now + WATCHED_SECONDS
+            )
             if self.failure is not None:
                 raise self.failure
         else:
             slack = self.settings.kill_timeout / 1000 + STOP_SLACK_SECONDS
-            await changes.until(lambda: self.gone, now + slack)
+            await changes.until(lambda: self.gone or self._run is not None, now + slack)
 
     def retry(self) -> None:
         """Do nothing: the job runs on its schedule."""
@@ -134,10 +137,13 @@ class JobApp(BaseApp, WorkerOwner):
         self.log(self._skipped)
 
     def run_now(self) -> None:
-        """Start a run, unless one is in progress."""
-        if self._run is not None:
+        """Start a run, unless one is in progress; one that is being stopped has to end first."""
+        if self._run is not None or not self.settings.running:
             return
         self._skipped, self.failure = "", None
+        self._queued = bool(self._launcher.workers)
+        if self._queued:
+            return
         try:
             self._run = self._launcher.launch(0, self.settings, self)
         except OodError as error:
@@ -171,6 +177,8 @@ class JobApp(BaseApp, WorkerOwner):
     def changed(self) -> None:
         if not self._launcher.workers:
             self._launcher.close()
+            if self._queued:
+                self.run_now()
         if self.gone:
             self._stop_tracing()
             self._when_gone()
