@@ -56,6 +56,7 @@ class ProcessMonitor(Service):
         self._document = Document()
         self._hosts = HostsByApp(self._document)
         self._unstarted: dict[str, None] = {}
+        self._stopping = False
         self.apps: dict[str, Program] = {}
         clock = context.clock
         self._changes = Condition(clock)
@@ -176,8 +177,10 @@ class ProcessMonitor(Service):
     async def _stop(self) -> None:
         deadline = self._context.clock.seconds() + self.stop_seconds()
         self.converge(Document(settings=self._document.settings))
+        self._stopping = True
         await self._changes.until(lambda: not self.apps, deadline)
         await self._context.background.stop()
+        self._stopping = False
         if not self.apps:
             self._leftovers.close()
 
@@ -196,6 +199,8 @@ class ProcessMonitor(Service):
 
     def converge(self, document: Document) -> None:
         """Start converging on ``document`` if the service is running, without waiting."""
+        if self._stopping:
+            return  # a command may still save its change, but all apps have to end
         before, self._document = self._document, document
         self._context.public_ports = frozenset(document.settings.ports(root=os.getuid() == 0))
         self._hosts = hosts = HostsByApp(document, self._reserved)

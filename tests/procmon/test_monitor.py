@@ -16,7 +16,9 @@ from ood.interfaces import IApp, ILogs
 from ood.model.document import App, Document
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.system.inheritance import InheritedWorkers, SavedWorker
+from tests.procmon.machine import MachineTestCase
 from tests.procmon.support import SERVER, MonitorTestCase, alive, until
+from tests.support.monitor import make_monitor
 from tests.support.ports import free_port
 
 
@@ -159,3 +161,26 @@ class MonitorTests(MonitorTestCase):
             self.assertEqual(self.monitor.apps["api"].status().state, "online")
 
         return Deferred.fromCoroutine(play())
+
+
+class DocumentTests(MachineTestCase):
+    """Documents at awkward moments, on an in-memory machine."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.app = App(
+            cwd=str(self.home), port=3000, script="server.js", handoff="cluster", running=True
+        )
+        self.monitor = make_monitor(self.context)
+        self.addCleanup(self.clock.pump, [1] * 10)
+        self.addCleanup(self.monitor.stopService)
+
+    def test_while_stopping(self) -> None:
+        """A change that is saved while the service stops doesn't delay its end."""
+        self.monitor.converge(Document(apps={"app": self.app}))
+        self.monitor.startService()
+        stopped = self.monitor.stopService()
+        self.monitor.converge(Document(apps={"app": self.app}))
+        self.machine.nodes[0].exit()
+        self.clock.pump([1] * 3)
+        self.successResultOf(stopped)
