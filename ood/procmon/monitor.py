@@ -204,9 +204,10 @@ class ProcessMonitor(Service):
         before, self._document = self._document, document
         self._context.public_ports = frozenset(document.settings.ports(root=os.getuid() == 0))
         self._hosts = hosts = HostsByApp(document, self._reserved)
-        for name in [name for name in self.apps if not self._is_wanted(name)]:
-            self.apps[name].end()
-            self._forget_if_gone(name)
+        for name in [*self.apps]:  # an app that changes its type calls this method again
+            if name in self.apps and not self._is_wanted(name):
+                self.apps[name].end()
+                self._forget_if_gone(name)
         for name, app in document.apps.items():
             if app.is_program and name not in self.apps:
                 self.apps[name] = self._create(name, document, hosts)

@@ -184,3 +184,12 @@ class DocumentTests(MachineTestCase):
         self.machine.nodes[0].exit()
         self.clock.pump([1] * 3)
         self.successResultOf(stopped)
+
+    def test_retyped_and_deleted(self) -> None:
+        """One edit can turn an app into a job and delete another."""
+        stopped = msgspec.structs.replace(self.app, running=False)
+        self.monitor.converge(Document(apps={"first": stopped, "second": stopped}))
+        self.monitor.startService()
+        job = msgspec.structs.replace(stopped, type="job")
+        self.monitor.converge(Document(apps={"first": job}))
+        self.assertEqual([app.status().type for app in self.monitor.apps.values()], ["job"])
