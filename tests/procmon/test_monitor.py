@@ -18,6 +18,7 @@ from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.system.inheritance import InheritedWorkers, SavedWorker
 from tests.procmon.machine import MachineTestCase
 from tests.procmon.support import SERVER, MonitorTestCase, alive, until
+from tests.procmon.test_inheritance import SERVING
 from tests.support.monitor import make_monitor
 from tests.support.ports import free_port
 
@@ -95,6 +96,22 @@ class MonitorTests(MonitorTestCase):
             self.converge()
             await until(lambda: len(self.pids()) == 1 and alive(self.pids()[0]))
             self.assertEqual(len(self.node_app.workers), 1)
+
+        return Deferred.fromCoroutine(play())
+
+    def test_inherited_without_user(self) -> Deferred[None]:
+        """A worker whose user is gone is ended; it doesn't keep the service from starting."""
+        child = subprocess.Popen(["sleep", "600"], start_new_session=True)
+        self.addCleanup(child.kill)
+        app = msgspec.structs.replace(self.app, user="ood-renamed")
+        saved = msgspec.structs.replace(SERVING, name="app", app=app, pid=child.pid)
+        self.context.inherited_workers = InheritedWorkers((saved,))
+
+        async def play() -> None:
+            self.converge(user="ood-renamed")
+            await until(lambda: not self.node_app.workers)
+            self.assertFalse(alive(child.pid))
+            self.assertIn("there is no user ood-renamed", self.node_app.status().workers[0].reason)
 
         return Deferred.fromCoroutine(play())
 

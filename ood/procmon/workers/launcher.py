@@ -7,6 +7,7 @@ import secrets
 import socket
 from collections.abc import Iterable
 from contextlib import ExitStack
+from pathlib import Path
 from shlex import quote
 from signal import Signals
 
@@ -149,7 +150,7 @@ class Launcher:
             record = replace(record, pid=pid, ipc=ours.detach() if ours else None)
         if group is not None:
             group.take(pid)
-        return self._add(record, root, group, listener, owner)
+        return self._add(record, root, group, listener.join_path.parent, owner)
 
     def _make_group(self, record: SavedWorker) -> WorkerGroup | None:
         """Return a worker's control group, with its limits, if ood can use control groups."""
@@ -204,10 +205,9 @@ class Launcher:
         record: SavedWorker,
         root: RootProcess,
         group: WorkerGroup | None,
-        listener: JoinListener,
+        reports: Path,
         owner: WorkerOwner | None,
     ) -> Worker:
-        reports = listener.join_path.parent
         worker = Worker(self.app, record, root, group, reports, owner=owner, gone=self._worker_gone)
         self.workers.append(worker)
         return worker
@@ -221,26 +221,35 @@ class Launcher:
     def adopt_inherited(self, instance: int, owner: WorkerOwner) -> Worker | None:
         """Take over the worker that an earlier ood had in a slot; None if there is none.
 
-        :raises OodError: its processes can't join.
+        A worker whose processes can't join, for example because its user is gone, is stopped.
         """
         saved = self.app.context.inherited_workers.take(self.app.name, instance)
-        return None if saved is None else self._adopt(saved, owner)
+        if saved is None:
+            return None
+        try:
+            reports = self._join_listener(saved.app).join_path.parent
+        except OodError as error:
+            self.log(f"can't take over process {saved.pid}: {error.message}")
+            self.end_inherited([saved])
+            return None
+        return self._adopt(saved, reports, owner)
 
     def end_inherited(self, workers: Iterable[SavedWorker]) -> None:
         """Stop workers of an earlier ood that can't be taken over, or aren't wanted."""
         for saved in workers:
             try:
-                self._adopt(saved, None).stop(drain=True)
-            except OodError as error:
-                self.log(f"can't stop process {saved.pid}: {error}")
+                reports = self._join_listener(saved.app).join_path.parent
+            except OodError:
+                reports = self.app.context.run  # has no crash reports
+            self._adopt(saved, reports, None).stop(drain=True)
 
-    def _adopt(self, saved: SavedWorker, owner: WorkerOwner | None) -> Worker:
+    def _adopt(self, saved: SavedWorker, reports: Path, owner: WorkerOwner | None) -> Worker:
         context = self.app.context
         self.serial = max(self.serial, saved.serial)
-        listener, group = self._join_listener(saved.app), self._make_group(saved)
+        group = self._make_group(saved)
         root = RootProcess(context.clock)
         AdoptedProcess(context.reactor, root, saved.pid, saved.outputs, saved.began)
-        worker = self._add(saved, root, group, listener, owner)
+        worker = self._add(saved, root, group, reports, owner)
         if group is not None and not group.members():  # an older ood has started it
             for process in worker.tree.alive():
                 group.take(process.pid)
