@@ -72,6 +72,8 @@ class Renewal:
 
     async def _upgrade(self) -> None:
         await deferLater(self._clock, ANSWER_SECONDS)
+        if self._store.is_stopping:
+            return
         try:
             await self._hand_over()
         except Exception:  # stopped parts can't be started again
@@ -85,6 +87,8 @@ class Renewal:
         await DeferredList(stops, consumeErrors=True)
         for stop in self._last:
             await stop()
+        if self._store.is_stopping:
+            return  # the next version wouldn't know that it has to stop
         store = self._store.fileno()
         left = Inheritance(
             self._workers.saved_or_ended(),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from unittest.mock import Mock
 
-from twisted.internet.defer import succeed
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -26,7 +26,7 @@ class RenewalTests(SynchronousTestCase):
 
     def make(self) -> Renewal:
         systemd = Mock(**{"environment.return_value": {}})
-        store = Mock(pid=1, **{"fileno.return_value": 3})
+        self.store = store = Mock(pid=1, is_stopping=False, **{"fileno.return_value": 3})
         return Renewal(
             self.clock,
             Mock(),
@@ -56,3 +56,14 @@ class RenewalTests(SynchronousTestCase):
             self.clock.advance(ANSWER_SECONDS)
             self.assertEqual(self.signals.pop(), signal.SIGTERM)
             self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
+
+    def test_stopped_meanwhile(self) -> None:
+        """A service that is told to stop during the handover stops, instead of starting anew."""
+        become = Mock()
+        self.patch(renewal, "exec_next", become)
+        stopped = self.part.stopService.return_value = Deferred()
+        self.successResultOf(self.renewal.renew())
+        self.clock.advance(ANSWER_SECONDS)
+        self.store.is_stopping = True
+        stopped.callback(None)
+        become.assert_not_called()

@@ -69,6 +69,7 @@ class FdStore:
 
     :param sock: the connection to the store process.
     :ivar pid: the store's process id.
+    :ivar is_stopping: whether the service has announced its end.
     """
 
     log = Logger(namespace="ood")
@@ -76,6 +77,7 @@ class FdStore:
     def __init__(self, sock: socket.socket, pid: int) -> None:
         self._sock, self.pid = sock, pid
         sock.settimeout(ANSWER_SECONDS)
+        self.is_stopping = False
         self._previous: socket.socket | None = None
         self._path: Path | None = None
         self._reactor: IReactorFDSet | None = None
@@ -203,6 +205,7 @@ class FdStore:
 
     async def stopping(self) -> None:
         """Have the store release the listening sockets, and end workers that outlive us."""
+        self.is_stopping = True
         self._send(m.Forget(VISITORS))
         self._send(m.Stopping())
 
