@@ -335,8 +335,10 @@ class Deployments:
         # It runs on the Node that it was built with, or a compatible one.
         built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
         node = await self._machines.provide_node(name, built)
+        app = self._app(name)  # it may have been started or changed meanwhile
         if app.running:
-            await self._machines.restart(name, msgspec.structs.replace(candidate, node_choice=node))
+            candidate = msgspec.structs.replace(change(app), node_choice=node)
+            await self._machines.restart(name, candidate)
         try:
             await self._store.update(
                 lambda document: document.with_app(

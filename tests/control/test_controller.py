@@ -458,6 +458,17 @@ class Deployments(ControllerCase):
         self.assertEqual((status.state, self.monitor.restarted), ("stopped", []))
         self.assertEqual([one.current for one in self.controller.releases(self.NAME)], [True])
 
+    def test_started_meanwhile(self):
+        """Workers that start while a deployment waits for its Node get the new release, too."""
+        chosen = Deferred()
+        choosing = self.patch(self.nodes, "choose", lambda _app: chosen)
+        deployed = self.deploy()
+        choosing.restore()
+        self.start_app()
+        chosen.callback(None)
+        self.successResultOf(deployed)
+        self.assertEqual(self.monitor.candidates, [self.monitor.document.apps[self.NAME]])
+
     def test_bad_release(self):
         """A release that fails to start leaves the document and the disk unchanged."""
         self.start_app()
