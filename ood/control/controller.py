@@ -266,6 +266,8 @@ class Controller:
             check_no_routes_to(self._store.document, name)
             if self._app(name).running:
                 await self._stop(name)
+            else:
+                await self._apps.find(name).settled()  # an earlier stop may still be under way
             user = self._app(name).user
             await self._store.update(lambda document: document.without_app(name))
             if purge:

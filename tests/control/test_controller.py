@@ -330,6 +330,16 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.delete("example.com"))
         self.assertEqual((self.store.document.apps, self.site.exists()), ({}, True))
 
+    def test_delete_while_stopping(self):
+        """An app's files and user stay until the workers of an earlier stop have ended."""
+        self.successResultOf(self.init())
+        ended = Deferred()
+        self.patch(self.monitor, "settled", lambda _name: ended)
+        deleted = self.controller.delete("example.com", purge=True)
+        self.assertNoResult(deleted)
+        ended.callback(None)
+        self.successResultOf(deleted)
+
     def test_delete_what_others_need(self):
         """An app that another routes to can't be deleted, and the error names the other."""
         self.successResultOf(self.init())
