@@ -349,3 +349,22 @@ class CandidateTests(RollTestCase):
         self.finish()
         self.successResultOf(done)
         self.assertEqual((self.releases(), self.container.settings.release), (["new"] * 2, "2"))
+
+    def test_not_a_way_back(self) -> None:
+        """A later restart that fails doesn't return to a candidate that has failed."""
+        self.converge()
+        self.machine.nodes[-1].exit(1)
+        self.clock.advance(1)
+        done = self.roll(env={"R": "bad"})
+        self.machine.nodes[-1].listen()
+        self.machine.pump()
+        self.machine.nodes[-1].exit(1)
+        self.clock.pump([1] * 3)
+        self.failureResultOf(done, WorkerError)
+        done = self.node_app.roll()
+        self.machine.nodes[-1].listen()
+        self.machine.pump()
+        self.machine.nodes[-1].exit(1)
+        self.finish()
+        self.failureResultOf(done, WorkerError)
+        self.assertEqual(self.releases(), ["old"])

@@ -177,6 +177,8 @@ class Restart:
             return self._has_slot(slot) and (new is None or needs_new_workers(new.settings, old))
 
         done, self._done = self._done, {}
+        for slot, (_, before) in done.items():
+            slot.proven = before
         previous = {
             slot: with_runtime_settings(before, self._app.settings)
             for slot, (_, before) in done.items()
