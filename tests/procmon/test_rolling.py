@@ -368,3 +368,19 @@ class CandidateTests(RollTestCase):
         self.finish()
         self.failureResultOf(done, WorkerError)
         self.assertEqual(self.releases(), ["old"])
+
+    def test_successor_dies(self) -> None:
+        """A candidate fails if a crash loop brings the old settings back during its trial."""
+        self.converge(min_uptime=100)
+        self.machine.nodes[-1].exit(1)
+        self.clock.advance(1)
+        done = self.roll(env={"R": "new"})
+        for uptime in (0.2, 0):  # the first death is no worse than those of the old workers
+            self.machine.nodes[-1].listen()
+            self.machine.pump()
+            self.clock.advance(uptime)
+            self.machine.nodes[-1].exit(1)
+        self.clock.advance(0.2)
+        self.finish()
+        self.failureResultOf(done, WorkerError)
+        self.assertEqual(self.releases(), ["old"])

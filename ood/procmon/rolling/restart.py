@@ -375,6 +375,10 @@ class Restart:
                 error = self._died_soon(new, self._early_death_seconds)
                 if error is not None:
                     return error
+                if slot.history.early_deaths:  # its next worker gets the previous settings
+                    name = self._app.name
+                    message = f"{name}: the new worker {slot.instance} keeps exiting"
+                    return WorkerError(message, f"see: ood why {quote(name)}")
         return None
 
     def _died_soon(self, worker: Worker, seconds: float) -> WorkerError | None:
