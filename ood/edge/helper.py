@@ -195,6 +195,8 @@ class _ForkLoop:
             data, descriptors, _, _ = socket.recv_fds(self._control, BEGIN_BYTES_MAX, 1)
         except BlockingIOError:
             return False
+        except ConnectionError:  # the service died with an answer unread
+            data, descriptors = b"", []
         if not data:
             self._control.close()
             return False
@@ -207,7 +209,8 @@ class _ForkLoop:
             pid = self._fork(socket.socket(fileno=descriptors[0]), message)
         except OSError:
             pid = 0
-        self._control.send(b"%d" % pid)
+        with suppress(ConnectionError):  # the service has died, and its workers need the store
+            self._control.send(b"%d" % pid)
         return True
 
     def _fork(self, sock: socket.socket, begin: m.Begin) -> int:

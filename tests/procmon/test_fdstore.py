@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -11,16 +12,20 @@ import sys
 import tempfile
 from pathlib import Path
 from shutil import rmtree
+from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.edge import helper
 from ood.edge.helper import start_helper
+from ood.errors import StartupError
 from ood.model.document import App
 from ood.procmon.core.join import Stats
 from ood.procmon.fdstore import process
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.system import processes
 from ood.procmon.system.inheritance import UNKNOWN, SavedEndpoint, SavedWorker
+from ood.proxy.messages import Begin
 from tests.support.ood import PATIENCE_SECONDS
 
 OUTPUT = 1
@@ -136,6 +141,37 @@ class FdStoreTests(SynchronousTestCase):
         self.assertEqual(found, [b"first\n", b"first\nsecond\n"])
         os.close(reader)
         os.close(writer)
+
+    def test_killed_while_forking(self) -> None:
+        """The store outlives a service that dies before it has read the pid of a new edge."""
+        reader, writer = os.pipe()
+        self.addCleanup(os.close, reader)
+        self.addCleanup(os.close, writer)
+        self.patch(helper, "run", lambda *_: None)
+        for answered in (False, True):
+            launch, store = start_helper()
+            store.keep(saved(os.getpid(), reader, writer))
+            store.lead(self.run_directory)
+
+            def die(sock: socket.socket, _size: int, answered: bool = answered) -> bytes:
+                if answered:
+                    select.select([sock], [], [], PATIENCE_SECONDS)
+                sock.close()
+                return b""
+
+            ours, theirs = socket.socketpair()
+            dying = patch.object(socket.socket, "recv", die)
+            with ours, theirs, dying, self.assertRaises(StartupError):
+                launch(theirs, Begin(1, b"", (0, 0), 100))
+            lose(store)
+            following = started()
+            left = following.left_by_killed(self.run_directory)
+            following.lead(self.run_directory)
+            following.end()
+            os.waitpid(store.pid, 0)
+            (worker,) = left.workers
+            for descriptor in (*worker.descriptors(), *worker.unread.values()):
+                os.close(descriptor)
 
     def test_no_workers(self) -> None:
         """A store without workers exits and releases its ports."""
