@@ -45,6 +45,10 @@ class AppSize:
         if least or self.count:
             self.change(min(max(self.count, lowest), most), f"instances is {settings.instances}")
 
+    def begins_asleep(self, settings: App) -> bool:
+        """Whether the app slept when the previous service ended, and may go on sleeping."""
+        return settings.may_sleep and not self._recorded(1)
+
     def change(self, count: int, reason: str) -> None:
         """Set the desired number of workers."""
         before, self.count = self.count, count

@@ -108,6 +108,9 @@ class ProcessMonitor(Service):
             else:
                 self._end_deleted(saved)
         self._context.inherited_workers.close()
+        for name, app in self._document.apps.items():
+            if app.is_program and self.apps[name].size.begins_asleep(app):
+                self._converge_one(name)  # edges only wake an app that they know to be asleep
         self._context.store.lead(run)
         self._context.background.run("starting the apps", self._start_each())
 

@@ -210,3 +210,13 @@ class DocumentTests(MachineTestCase):
         job = msgspec.structs.replace(stopped, type="job")
         self.monitor.converge(Document(apps={"first": job}))
         self.assertEqual([app.status().type for app in self.monitor.apps.values()], ["job"])
+
+    def test_asleep_from_the_start(self) -> None:
+        """Visitors who waited for the service can wake an app before its turn to start."""
+        sleepy = msgspec.structs.replace(self.app, instances="0-1")
+        self.monitor.converge(Document(apps={"first": self.app, "sleepy": sleepy}))
+        self.monitor.apps["sleepy"].size.change(0, "nobody came")
+        self.monitor.startService()
+        self.assertTrue(self.monitor.apps["sleepy"].pool.asleep)
+        self.monitor.wake("sleepy")
+        self.assertEqual([node.env["OOD_APP"] for node in self.machine.nodes], ["first", "sleepy"])
