@@ -384,3 +384,13 @@ class CandidateTests(RollTestCase):
         self.finish()
         self.failureResultOf(done, WorkerError)
         self.assertEqual(self.releases(), ["old"])
+
+    def test_scaled_at_the_end(self) -> None:
+        """A worker that is added while the last old one drains gets the candidate, too."""
+        self.start()
+        done = self.roll(env={"R": "new"})
+        self.listen()
+        self.converge(instances=2)
+        self.finish()
+        self.successResultOf(done)
+        self.assertEqual(self.releases(), ["new", "new"])

@@ -113,7 +113,12 @@ class Restart:
 
         targets = dict.fromkeys(remaining, self._target)
         await self._replace_in_parallel(targets, self._probation_seconds(), activity, on_replaced)
-        # Workers that can't overlap or failed beside others, and those started meanwhile.
+        await self._replace_rest()
+        while self._remaining():  # started while the last old workers drained
+            await self._replace_rest()
+
+    async def _replace_rest(self) -> None:
+        """Replace workers that can't overlap, failed beside others, or were started meanwhile."""
         while remaining := self._remaining():
             self._raise_if_aborted()
             await self._replace_next(remaining[0])
@@ -376,9 +381,8 @@ class Restart:
                 if error is not None:
                     return error
                 if slot.history.early_deaths:  # its next worker gets the previous settings
-                    name = self._app.name
-                    message = f"{name}: the new worker {slot.instance} keeps exiting"
-                    return WorkerError(message, f"see: ood why {quote(name)}")
+                    message = f"{self._app.name}: the new worker {slot.instance} keeps exiting"
+                    return WorkerError(message, f"see: ood why {quote(self._app.name)}")
         return None
 
     def _died_soon(self, worker: Worker, seconds: float) -> WorkerError | None:
