@@ -161,6 +161,23 @@ class DataTests(AppDataCase):
             self.assertTrue((first / name).is_dir(), name)
 
     @run
+    async def test_directory_of_shared_paths(self) -> None:
+        """Shared paths keep their content when the directory above them becomes shared."""
+        first = self.release(self.app, "var/db.json", "var/pictures/a.png", "var/seed.json")
+        inner = ("var/db.json", "var/pictures", "var/later.db")
+        await self.keeper.share("shop", msgspec.structs.replace(self.app, shared=inner), None, ())
+        (first / "var/db.json").write_text("orders")
+        second = self.release(self.next, "server.js")
+        wanted = msgspec.structs.replace(self.next, shared=("var",))
+        await self.keeper.share("shop", wanted, self.app, ())
+        for release in (first, second):
+            self.assertEqual((release / "var/db.json").read_text(), "orders")
+            self.assertEqual(os.listdir(release / "var/pictures"), ["a.png"])
+        self.assertEqual(
+            sorted(os.listdir(self.data / "var")), ["db.json", "pictures", "seed.json"]
+        )
+
+    @run
     async def test_links_lead_nowhere(self) -> None:
         """A symlink in a shared path can't make ood change files outside the app."""
         outside = self.apps.parent / "outside"

@@ -223,6 +223,7 @@ def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
     """Move ``path`` to the data directory, and link it into both releases."""
     plain = path.rstrip("/")
     if old is not None and old.is_real(plain):
+        _take_back(old, data, plain)
         _take(data, old, plain)
         old.link(plain, data.path / plain)
     elif not data.is_real(plain):
@@ -233,12 +234,23 @@ def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
     new.link(plain, data.path / plain)
 
 
-def _take(data: Tree, release: Tree, path: str) -> None:
-    """Move ``path`` to the data directory, along with a database's auxiliary files."""
-    data.take(release, path)
+def _take_back(release: Tree, data: Tree, directory: str) -> None:
+    """Replace the links to shared paths in ``directory`` with their targets.
+
+    The directory is about to take the place of the one that holds them.
+    """
+    for path in release.links_into(data, directory):
+        release.remove(path)
+        if data.is_real(path):
+            _take(release, data, path)
+
+
+def _take(target: Tree, source: Tree, path: str) -> None:
+    """Move ``path`` to ``target``, along with a database's auxiliary files."""
+    target.take(source, path)
     for end in SQLITE_SIDECARS:
-        if release.is_real(path + end):
-            data.take(release, path + end)
+        if source.is_real(path + end):
+            target.take(source, path + end)
 
 
 def _explained(work: Any) -> Any:

@@ -140,6 +140,26 @@ class Tree:
                     found[path] = (status.st_mtime_ns, status.st_size)
         return found
 
+    def links_into(self, other: Tree, directory: str) -> list[str]:
+        """Return the links below ``directory`` that lead to the same path in the tree ``other``."""
+        found = []
+        with self.parent(directory) as (above, top), suppress(NotADirectoryError):
+            start = os.open(top, userfiles.DIRECTORY_FLAGS, dir_fd=above)
+            try:
+                for place, inner, names, handle in os.fwalk(".", dir_fd=start):
+                    for name in (*inner, *names):
+                        path = os.path.normpath(f"{directory}/{place}/{name}")
+                        with suppress(OSError):  # it isn't a link
+                            target = os.readlink(name, dir_fd=handle)
+                            if target == self._relative(path, other.path / path):
+                                found.append(path)
+            finally:
+                os.close(start)
+        return found
+
+    def _relative(self, path: str, target: Path) -> str:
+        return os.path.relpath(target, (self.path / path).parent)
+
     def is_real(self, path: str) -> bool:
         """Whether there is a file or directory at ``path``, not a link."""
         try:
@@ -184,7 +204,7 @@ class Tree:
 
     def link(self, path: str, target: Path) -> None:
         """Create a symbolic link to ``target`` at ``path``, replacing any existing entry."""
-        relative = os.path.relpath(target, (self.path / path).parent)
+        relative = self._relative(path, target)
         with self.parent(path, make=True) as (handle, name):
             self._remove(handle, name)
             with self._as_owner_of(handle):
@@ -195,6 +215,10 @@ class Tree:
         with other.parent(path) as (from_, name), self.parent(path, make=True) as (to, _):
             self._remove(to, name)
             os.link(name, name, src_dir_fd=from_, dst_dir_fd=to, follow_symlinks=False)
+
+    def remove(self, path: str) -> None:
+        with self.parent(path) as (handle, name):
+            self._remove(handle, name)
 
     @staticmethod
     def _remove(handle: int, name: str) -> None:
