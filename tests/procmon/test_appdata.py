@@ -24,6 +24,7 @@ from ood.errors import ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.document import App
 from ood.procmon.appdata.store import AppData
+from ood.procmon.core.written import SIBLINGS_MAX
 from tests.procmon.test_releases import run
 
 
@@ -176,6 +177,40 @@ class DataTests(AppDataCase):
         self.assertEqual(
             sorted(os.listdir(self.data / "var")), ["db.json", "pictures", "seed.json"]
         )
+
+    def upload_many(self, directory: Path) -> list[str]:
+        """Write more files than are shared one by one; return their names."""
+        names = [f"{number}.png" for number in range(SIBLINGS_MAX + 1)]
+        for name in names:
+            (directory / name).write_text(name)
+        return names
+
+    @run
+    async def test_many_in_a_shared_directory(self) -> None:
+        """Uploads needn't be brought along if their directory is shared, or they are gone."""
+        first = self.release(self.app, "img/logo.svg", "old/logo.svg")
+        await self.keeper.share("shop", self.app, None, ())
+        names = self.upload_many(first / "img")
+        self.upload_many(first / "old")
+        wrote = await self.keeper.written("shop", self.app)
+        (first / "old/0.png").unlink()
+        second = self.release(self.next, "server.js")
+        wanted = msgspec.structs.replace(self.next, shared=("img",))
+        await self.keeper.share("shop", wanted, self.app, wrote.along)
+        self.assertCountEqual(os.listdir(second / "img"), [*names, "logo.svg"])
+        self.assertCountEqual(os.listdir(second / "old"), names[1:])
+
+    @run
+    async def test_many_beside_its_directory(self) -> None:
+        """Uploads among the sources of another package are brought along."""
+        app = msgspec.structs.replace(self.app, directory="api")
+        first = self.release(app, "api/server.js", "web/logo.svg")
+        await self.keeper.share("shop", app, None, ())
+        names = self.upload_many(first / "web")
+        new = msgspec.structs.replace(app, release=self.next.release)
+        second = self.release(new, "api/server.js", "web/logo.svg")
+        await self.keeper.share("shop", new, app, ())
+        self.assertCountEqual(os.listdir(second / "web"), [*names, "logo.svg"])
 
     @run
     async def test_links_lead_nowhere(self) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from ood.model.written import Written
 from ood.procmon.appdata.tree import Tree
 from ood.procmon.core.written import Files, written
 
@@ -34,12 +35,12 @@ def files_beside(release: Tree, directory: str) -> Files:
     }
 
 
-def written_beside(manifest: Files | None, release: Tree, directory: str) -> Iterable[str]:
+def written_beside(manifest: Files | None, release: Tree, directory: str) -> Written:
     """Return files written outside ``directory`` since the manifest, if it covers such files."""
     before = {
         path.removeprefix(UP): version for path, version in (manifest or {}).items() if UP in path
     }
-    return written(before, files_beside(release, directory)).shared if before else ()
+    return written(before, files_beside(release, directory)) if before else Written()
 
 
 class KeptPaths:

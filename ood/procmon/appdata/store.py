@@ -168,8 +168,7 @@ class AppData(Service):
             for path in outermost(app.shared):
                 _share_one(path, data, new, old)
             if old is not None:
-                for path in along:
-                    new.join(old, path)
+                _bring_along(along, new, old)
         if app.directory:
             self._share_beside(name, app, before, account)
 
@@ -178,11 +177,13 @@ class AppData(Service):
         kept = KeptPaths(self._apps / name / "beside.json")
         with ExitStack() as stack:
             new = stack.enter_context(Tree(self._release(name, app), account))
-            old, paths = None, kept.with_new(())
+            old, wrote = None, Written()
             if before is not None and self._is_local(name, before):
                 old = stack.enter_context(Tree(self._release(name, before), account))
                 manifest = _manifest(self._release(name, before))
-                paths = kept.with_new(written_beside(manifest, old, before.directory))
+                wrote = written_beside(manifest, old, before.directory)
+                _bring_along(wrote.along, new, old)
+            paths = kept.with_new(wrote.shared)
             if not paths:
                 return
             with Tree(self._data(name), account) as data:
@@ -232,6 +233,14 @@ def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
         elif path != plain or "." not in plain.rpartition("/")[2].lstrip("."):
             data.make_directory(plain)  # the app creates a file itself, through the link
     new.link(plain, data.path / plain)
+
+
+def _bring_along(paths: Iterable[str], new: Tree, old: Tree) -> None:
+    """Hard-link files into a release, unless they have been shared or deleted meanwhile."""
+    for path in paths:
+        if old.is_real(path):
+            with suppress(FileNotFoundError):
+                new.join(old, path)
 
 
 def _take_back(release: Tree, data: Tree, directory: str) -> None:
