@@ -213,6 +213,22 @@ class DataTests(AppDataCase):
         self.assertCountEqual(os.listdir(second / "web"), [*names, "logo.svg"])
 
     @run
+    async def test_names_that_are_no_text(self) -> None:
+        """Sources and written files may have any name, although settings hold only text."""
+        app = msgspec.structs.replace(self.app, directory="api")
+        self.release(app, "api/server.js", "api/caf\udce9.txt")
+        await self.keeper.share("shop", app, None, ())
+        names = ("api/men\udcfc.pdf", "api/two\nlines/a.png", "K\udcf6ln.db")
+        self.release(app, *names)
+        wrote = await self.keeper.written("shop", app)
+        self.assertEqual(wrote.shared, ())
+        new = msgspec.structs.replace(app, release=self.next.release)
+        second = self.release(new, "api/server.js")
+        await self.keeper.share("shop", new, app, wrote.along)
+        self.assertEqual([name for name in names if not (second / name).is_file()], [])
+        self.assertFalse((second / "api/caf\udce9.txt").exists())
+
+    @run
     async def test_links_lead_nowhere(self) -> None:
         """A symlink in a shared path can't make ood change files outside the app."""
         outside = self.apps.parent / "outside"

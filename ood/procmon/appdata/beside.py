@@ -6,10 +6,9 @@ directory, so these files are recorded separately.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from pathlib import Path
-
-import msgspec
 
 from ood.model.written import Written
 from ood.procmon.appdata.tree import Tree
@@ -57,11 +56,11 @@ class KeptPaths:
         recorded = self._read()
         kept = tuple(dict.fromkeys((*recorded, *paths)))
         if kept != recorded:
-            self._file.write_bytes(msgspec.json.encode(kept))
+            self._file.write_bytes(json.dumps(kept).encode())
         return kept
 
     def _read(self) -> tuple[str, ...]:
         try:
-            return msgspec.json.decode(self._file.read_bytes(), type=tuple[str, ...])  # noqa: TID251 - ood's own record
-        except (OSError, msgspec.DecodeError):
+            return tuple(json.loads(self._file.read_bytes()))  # noqa: TID251 - ood's own record
+        except (OSError, ValueError):
             return ()

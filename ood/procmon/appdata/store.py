@@ -10,7 +10,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import re
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -38,6 +40,9 @@ from ood.procmon.system.runner import Runner
 
 PASSAGE_MODE = 0o711
 """Mode of the parent directories: the app's user can traverse but not list them."""
+
+_NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
+"""Control characters, and bytes that aren't UTF-8."""
 
 
 @implementer(IAppData)
@@ -151,7 +156,7 @@ class AppData(Service):
         if before is None:  # made by an older ood: the original files predate the record
             complete = Path(f"{release}.json").stat().st_mtime_ns
             before = {path: version for path, version in now.items() if version[0] <= complete}
-        return written(before, now)
+        return _storable(written(before, now), now)
 
     def _share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
         account = find(app.user, app.group)
@@ -194,15 +199,23 @@ class AppData(Service):
                 _share_one(path, data, new, old)
 
 
+def _storable(wrote: Written, files: Files) -> Written:
+    """Bring along the files whose paths the setting ``shared`` can't hold."""
+    odd = {path for path in wrote.shared if _NOT_TEXT.search(path)}
+    directories = tuple(f"{path}/" for path in odd)
+    along = (path for path in files if path in odd or path.startswith(directories))
+    return Written(tuple(path for path in wrote.shared if path not in odd), (*wrote.along, *along))
+
+
 def _manifest_path(release: Path) -> Path:
     return release.parents[1] / "manifests" / f"{release.name}.json"
 
 
 def _manifest(release: Path) -> Files | None:
     try:
-        content = _manifest_path(release).read_bytes()
-        return msgspec.json.decode(content, type=dict[str, Version])  # noqa: TID251 - ood's own record
-    except (OSError, msgspec.DecodeError):
+        plain = json.loads(_manifest_path(release).read_bytes())  # noqa: TID251 - ood's own record
+        return msgspec.convert(plain, dict[str, Version])
+    except (OSError, ValueError, msgspec.ValidationError):
         return None
 
 
@@ -217,7 +230,7 @@ def _write_manifest(release: Path, directory: str, tree: Tree, account: SystemUs
         with Tree(release, account) as whole:
             beside = {"": (0, 0), **files_beside(whole, directory)}
         files = {**tree.files(), **{f"{UP}{name}": version for name, version in beside.items()}}
-        path.write_bytes(msgspec.json.encode(files))
+        path.write_bytes(json.dumps(files).encode())  # msgspec refuses names that aren't UTF-8
 
 
 def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
