@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import os
+from contextlib import suppress
 from pathlib import Path
 
 PRIVATE_MODE = 0o600
@@ -42,8 +43,13 @@ def replace_file(
         may leave the old file, or an empty one.
     """
     fresh = path.with_name(f".{path.name}.new")
-    write_file(fresh, content, mode=mode, durable=durable)
-    fresh.replace(path)
+    try:
+        write_file(fresh, content, mode=mode, durable=durable)
+        fresh.replace(path)
+    except OSError:
+        with suppress(OSError):
+            fresh.unlink()
+        raise
     if durable:
         sync_directory(path.parent)
 

@@ -10,6 +10,7 @@ import json
 from collections.abc import Iterable
 from pathlib import Path
 
+from ood.common.atomic import replace_file
 from ood.model.written import Written
 from ood.procmon.appdata.tree import Tree
 from ood.procmon.core.written import Files, written
@@ -56,7 +57,7 @@ class KeptPaths:
         recorded = self._read()
         kept = tuple(dict.fromkeys((*recorded, *paths)))
         if kept != recorded:
-            self._file.write_bytes(json.dumps(kept).encode())
+            replace_file(self._file, json.dumps(kept).encode())
         return kept
 
     def _read(self) -> tuple[str, ...]:

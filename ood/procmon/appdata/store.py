@@ -24,6 +24,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
+from ood.common.atomic import replace_file
 from ood.common.background import InThread, Pending
 from ood.errors import ReleaseError, WorkerError
 from ood.interfaces import IAppData
@@ -230,7 +231,7 @@ def _write_manifest(release: Path, directory: str, tree: Tree, account: SystemUs
         with Tree(release, account) as whole:
             beside = {"": (0, 0), **files_beside(whole, directory)}
         files = {**tree.files(), **{f"{UP}{name}": version for name, version in beside.items()}}
-        path.write_bytes(json.dumps(files).encode())  # msgspec refuses names that aren't UTF-8
+        replace_file(path, json.dumps(files).encode())  # msgspec refuses names that aren't UTF-8
 
 
 def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from ood.common.atomic import remedy
+from ood.common.atomic import remedy, replace_file
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import ReleaseError
 from ood.model.release import Release, data_directory, release_directory
@@ -86,11 +86,7 @@ class ReleaseFiles:
         """
         path = self._record(name, record.name)
         try:
-            with path.open("xb") as file:
-                os.fchmod(file.fileno(), 0o600)  # it contains the site's secrets
-                file.write(msgspec.json.encode(record) + b"\n")
-                file.flush()
-                os.fsync(file.fileno())
+            replace_file(path, msgspec.json.encode(record) + b"\n")
         except OSError as error:
             reason = f"can't write {path}: {error.strerror}"
             raise ReleaseError(reason, "is the disk full?") from None

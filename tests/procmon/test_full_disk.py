@@ -1,0 +1,51 @@
+"""Records of releases and data survive a write that fails halfway."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.errors import ReleaseError
+from ood.model.release import Release
+from ood.procmon.appdata.beside import KeptPaths
+from ood.procmon.releases.files import ReleaseFiles
+
+
+@contextmanager
+def full_disk() -> Iterator[None]:
+    """Fail writes after the first bytes of each file."""
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (4, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+
+
+class RecordTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.directory = Path(self.mktemp())
+        self.directory.mkdir()
+
+    def test_kept_paths(self) -> None:
+        """The paths that were recorded earlier stay."""
+        kept = KeptPaths(self.directory / "beside.json")
+        kept.with_new(["var/pads.db"])
+        with self.assertRaises(OSError), full_disk():
+            kept.with_new(["uploads"])
+        self.assertEqual(kept.with_new(()), ("var/pads.db",))
+
+    def test_release(self) -> None:
+        """Nothing is left, and the next attempt to copy a release can record it."""
+        files = ReleaseFiles(self.directory)
+        files.make_passages("shop")
+        record = Release(name="20260102-030405-0001", time="", source="/site")
+        with self.assertRaises(ReleaseError), full_disk():
+            files.write("shop", record)
+        self.assertEqual(files.entries("shop"), [])
+        files.write("shop", record)
+        self.assertEqual(files.read("shop", record.name), record)
