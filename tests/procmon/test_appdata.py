@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import pwd
 import shutil
@@ -10,7 +11,7 @@ import sqlite3
 import subprocess
 import tempfile
 from pathlib import Path
-from unittest import skipUnless
+from unittest import mock, skipUnless
 
 import msgspec
 from twisted.internet import reactor
@@ -24,6 +25,7 @@ from ood.errors import ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.document import App
 from ood.procmon.appdata.store import AppData
+from ood.procmon.appdata.tree import change_owner
 from ood.procmon.core.written import SIBLINGS_MAX
 from tests.procmon.test_releases import run
 
@@ -312,6 +314,31 @@ class UserTests(AppDataCase):
         await self.keeper.settle("shop", app)
         self.assertEqual(owner(), (nobody.pw_uid, nobody.pw_gid))
         self.assertIsNone(await self.keeper.lend("shop", app))
+
+    def test_changing_while_given(self) -> None:
+        """A change of owner tolerates vanishing files, and an interrupted one is resumed."""
+        release = self.release(self.app, "a/1.tmp", "a/2.tmp", "b/db.json", "c/db.json")
+        chown = os.chown
+
+        def over_quota(path: str, uid: int, gid: int) -> None:
+            real = Path(path).resolve()
+            if real.name == "db.json":
+                raise OSError(errno.EDQUOT, "over quota")
+            chown(path, uid, gid)
+
+        def vanishing(path: str, uid: int, gid: int) -> None:
+            if Path(path).resolve().suffix == ".tmp":
+                for temporary in release.glob("a/*.tmp"):
+                    temporary.unlink()
+            chown(path, uid, gid)
+
+        with mock.patch.object(os, "chown", over_quota), self.assertRaises(OSError):
+            change_owner(release, 12345)
+        for temporary in release.glob("a/*.tmp"):
+            chown(temporary, 0, 0)
+        with mock.patch.object(os, "chown", vanishing):
+            change_owner(release, 12345)
+        self.assertEqual({path.stat().st_uid for path in (release, *release.rglob("*"))}, {12345})
 
     @run
     async def test_refused(self) -> None:

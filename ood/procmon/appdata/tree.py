@@ -33,9 +33,11 @@ def give_all(top: Path, before: Owner, after: Owner) -> None:
     """Change the owner and group of everything in ``top``, except other users' files."""
     handle = os.open(top, userfiles.DIRECTORY_FLAGS)
     try:
-        for _, inner, names, directory in os.fwalk(".", dir_fd=handle):
+        # The top comes last, because its owner tells whether anything is left to do.
+        for _, inner, names, directory in os.fwalk(".", topdown=False, dir_fd=handle):
             for name in (*inner, *names, "."):
-                _give(name, directory, before, after)
+                with suppress(FileNotFoundError):  # the app is running
+                    _give(name, directory, before, after)
     finally:
         os.close(handle)
 
