@@ -226,6 +226,18 @@ class TreeTests(ArchiveCase):
         self.assertEqual((root / "m/.bin/run").read_text(), "page")
         self.assertEqual((root / "same").read_text(), "page")
 
+    def test_odd_links(self) -> None:
+        """A file may be listed twice, and links may name another link or a decomposed name."""
+        root = self.unpack(
+            tar(
+                page("u\u0308.html"),
+                ("u\u0308.html", tarfile.LNKTYPE, "./u\u0308.html"),
+                ("index.html", tarfile.SYMTYPE, "u\u0308.html"),
+                ("home.html", tarfile.LNKTYPE, "index.html"),
+            )
+        )
+        self.assertEqual(sorted(found(root)), ["home.html", "index.html", "\u00fc.html"])
+
     def test_absolute(self) -> None:
         """Absolute names are taken as relative to the release, as tar does."""
         self.assertEqual(found(self.unpack(tar(page("/srv/site/index.html")))), PAGE)

@@ -59,8 +59,11 @@ class Tree:
             return
         self._directory(parts[:-1])
         path = "/".join(parts)
-        if entry.link:
-            self._links[path] = entry.link
+        original = "/".join(_parts(entry.same_as))
+        if original == path:
+            return  # tar was given the file twice
+        if link := entry.link or self._links.get(original):
+            self._links[path] = unicodedata.normalize("NFC", link)
             return
         whole = f"{self._root}/{path}"
         if os.path.isdir(whole):
@@ -68,7 +71,7 @@ class Tree:
         if os.path.lexists(whole):
             os.unlink(whole)  # as in tar, a later entry with the same name wins
         if entry.same_as:
-            self._link(path, "/".join(_parts(entry.same_as)))
+            self._link(path, original)
         elif entry.content is not None:
             self._write(path, entry, entry.content)
 
