@@ -150,6 +150,29 @@ class SampleTests(ArchiveCase):
             with self.subTest(name):
                 self.refused(data[: len(data) // 2], "the archive is damaged")
 
+    def test_cut_off_between_files(self) -> None:
+        """A tar file that ends in or before a header is incomplete."""
+        data = tar(page(), page("a/b"))
+        for size in (1024, 1100):
+            self.refused(data[:size], "the archive is damaged")
+
+    def test_damaged_content(self) -> None:
+        """A changed byte in a file is noticed, and so is an end within a large file."""
+        data = gzip.compress(tar(page(), ("a/b", tarfile.REGTYPE, "x" * 300_000)), 0)
+        self.refused(data.replace(b"page", b"rage"), "the archive is damaged")
+        self.refused(data[:200_000], "the archive is damaged")
+        zipped = io.BytesIO()
+        with zipfile.ZipFile(zipped, "w") as file:
+            file.writestr("index.html", "page")
+        self.refused(zipped.getvalue().replace(b"page", b"rage"), "the archive is damaged")
+
+    @skipUnless(shutil.which("zstd"), "needs zstd")
+    def test_program_fails(self) -> None:
+        """The verdict of a program that decompresses counts."""
+        command = ("zstd", "--check")
+        data = subprocess.run(command, input=tar(page()), capture_output=True, check=True).stdout
+        self.refused(data[:-4] + bytes(4), "the archive is damaged")
+
 
 class NameTests(ArchiveCase):
     """File name encodings."""

@@ -6,6 +6,7 @@ File names are ignored: browsers add ``.download`` or ``(1)``, and people rename
 from __future__ import annotations
 
 import bz2
+import errno
 import gzip
 import io
 import lzma
@@ -19,6 +20,7 @@ import time
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import IO, Any
 
 from ood.procmon.archives.entry import ArchiveError, Entry, NoArchiveError
@@ -73,11 +75,18 @@ def entries(file: IO[bytes]) -> Iterator[Entry]:
     :raises NoArchiveError: it isn't an archive; the message says what it is.
     :raises ArchiveError: it is damaged, or needs a program that isn't installed.
     """
-    try:
+    with reporting_damage():
         yield from _entries(file)
-    except ArchiveError:
-        raise
+
+
+@contextmanager
+def reporting_damage() -> Iterator[None]:
+    """Translate errors of decompression, which reading an entry's content can raise, too."""
+    try:
+        yield
     except _DAMAGED as error:
+        if isinstance(error, OSError) and error.errno not in {None, errno.EINVAL}:
+            raise  # the disk's fault; a damaged zip file causes invalid seeks
         hint = "check that it was copied or downloaded completely"
         raise ArchiveError(f"the archive is damaged: {error}", hint) from None
 
@@ -106,7 +115,7 @@ def _entries(file: IO[bytes]) -> Iterator[Entry]:
         content, head = buffered, buffered.peek(HEAD_BYTES)[:HEAD_BYTES]
     if not _is_tar(head):
         raise _not_an_archive(head, compressed=content is not file)
-    return _tar_entries(content)
+    return _tar_entries(content, compressed=content is not file)
 
 
 def _decompressed(file: IO[bytes], head: bytes, *, direct: bool) -> Any:
@@ -123,10 +132,24 @@ def _decompressed(file: IO[bytes], head: bytes, *, direct: bool) -> Any:
             f"it is compressed with {program}", f"install it (apt install {program})"
         )
     os.lseek(file.fileno(), 0, os.SEEK_SET)
-    command = [path, "-dc"]
-    child = subprocess.Popen(command, stdin=file.fileno(), stdout=subprocess.PIPE)  # noqa: S603
-    assert child.stdout is not None, "it was asked for"
-    return child.stdout
+    return _Output([path, "-dc"], file)
+
+
+class _Output(io.RawIOBase):
+    """The output of a program that decompresses ``file``; its end fails if the program did."""
+
+    def __init__(self, command: list[str], file: IO[bytes]) -> None:
+        self._child = subprocess.Popen(command, stdin=file.fileno(), stdout=subprocess.PIPE)  # noqa: S603
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        assert isinstance(self._child.stdout, io.BufferedReader), "it was asked for"
+        size = self._child.stdout.readinto(buffer)
+        if not size and self._child.wait():
+            raise EOFError("it can't be decompressed")
+        return size
 
 
 def _is_tar(head: bytes) -> bool:
@@ -152,7 +175,7 @@ def _not_an_archive(head: bytes, *, compressed: bool) -> NoArchiveError:
     return NoArchiveError(f"it is {kind}", hint)
 
 
-def _tar_entries(content: IO[bytes]) -> Iterator[Entry]:
+def _tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[Entry]:
     with tarfile.open(
         fileobj=content, mode="r|", encoding="utf-8", errors="surrogateescape"
     ) as file:
@@ -169,6 +192,15 @@ def _tar_entries(content: IO[bytes]) -> Iterator[Entry]:
                 yield Entry(name, file.extractfile(member), **metadata)  # type: ignore[arg-type]
             else:
                 raise ArchiveError(f"{name} is a device or a pipe", "leave it out")
+        end = file.offset
+    # tarfile takes a damaged or missing header for the end of the archive.
+    if compressed:
+        while content.read(BUFFER_BYTES):  # the checksum comes last
+            pass
+    else:
+        content.seek(end)
+        if content.read(HEAD_BYTES) != _TAR_END:
+            raise EOFError("its end is missing")
 
 
 def _tar_name(name: str) -> str:

@@ -16,7 +16,7 @@ from typing import IO
 from ood.common.bootstrap import become
 from ood.procmon.archives.download import download
 from ood.procmon.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError
-from ood.procmon.archives.formats import entries, is_archive
+from ood.procmon.archives.formats import entries, is_archive, reporting_damage
 from ood.procmon.archives.tree import Tree
 
 MEMORY_BYTES_MAX = 1 << 30
@@ -77,7 +77,7 @@ def unpack(archive: IO[bytes], root: str, keep: str) -> None:
 def fill(archive: IO[bytes], root: str, keep: str = "") -> None:
     """Write an archive's content into the directory ``root``."""
     tree = Tree(root)
-    with archive:
+    with archive, reporting_damage():
         for entry in entries(archive):
             tree.add(entry)
     tree.finish(keep)
