@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import gzip
 import io
 import os
+import select
 import shutil
+import socket
 import ssl
 import stat
 import subprocess
@@ -296,6 +299,7 @@ class Forge(BaseHTTPRequestHandler):
         where = {"/same.tgz": "/site.tgz", "/inside.tgz": f"https://127.0.0.1:{self.port}/site.tgz",
                  "/plain.tgz": f"http://localhost:{self.port}/site.tgz"}.get(self.path)  # fmt: skip
         archives = {"/site.tgz": "github.tar.gz", "/download?id=5": "flat.zip"}
+        archives["/my%20b%C3%BCcher.zip"] = "flat.zip"
         data = b"<html>"
         if where:
             self.send_response(302)
@@ -317,6 +321,19 @@ class Forge(BaseHTTPRequestHandler):
         """Keep the test's output clean."""
 
 
+class Proxy(Forge):
+    """Tunnels connections to a port on loopback."""
+
+    def do_CONNECT(self) -> None:
+        with socket.create_connection(("127.0.0.1", int(self.path.rpartition(":")[2]))) as server:
+            self.send_response(200)
+            self.end_headers()
+            other = {server: self.connection, self.connection: server}
+            with contextlib.suppress(ConnectionError):
+                while data := (ready := select.select(list(other), [], [])[0][0]).recv(65536):
+                    other[ready].sendall(data)
+
+
 class DownloadTests(ReleasesCase):
     """Archives from a URL, which the unpack program downloads as the app's user."""
 
@@ -331,18 +348,37 @@ class DownloadTests(ReleasesCase):
         context.load_cert_chain(pair)
         server = ThreadingHTTPServer(("127.0.0.1", 0), Forge)
         server.socket = context.wrap_socket(server.socket, server_side=True)
-        thread = threading.Thread(target=server.serve_forever, args=(0.05,))
-        thread.start()
-        for end in (server.server_close, thread.join, server.shutdown):
-            self.addCleanup(end)
+        self.serve(server)
         self.url = f"https://localhost:{server.server_address[1]}"
         env = dict.fromkeys(("SSL_CERT_FILE", "GIT_SSL_CAINFO"), str(self.directory / "ca.pem"))
         self.app = App(cwd=self.app.cwd, port=3001, script="server.js", env=env)
 
+    def serve(self, server: ThreadingHTTPServer) -> None:
+        thread = threading.Thread(target=server.serve_forever, args=(0.05,))
+        thread.start()
+        for end in (server.server_close, thread.join, server.shutdown):
+            self.addCleanup(end)
+
+    @run
+    async def test_proxy(self) -> None:
+        """A proxy may be in a private network; the target of a redirect still may not."""
+        proxy = ThreadingHTTPServer(("127.0.0.1", 0), Proxy)
+        self.serve(proxy)
+        env = {**self.app.env, "https_proxy": f"http://127.0.0.1:{proxy.server_address[1]}"}
+        self.app = App(cwd=self.app.cwd, port=3001, script="server.js", env={**env, "no_proxy": ""})
+        error = await self.refused(ReleaseError, source=f"{self.url}/inside.tgz")
+        self.assertIn("it redirects to 127.0.0.1", error.message)
+        await self.made(source=f"{self.url}/same.tgz")
+
+    @run
+    async def test_capitals(self) -> None:
+        """The host that the administrator named is trusted in any spelling."""
+        await self.made(source=f"{self.url.replace('localhost', 'LocalHost')}/site.tgz")
+
     @run
     async def test_fetched(self) -> None:
         """The archive is unpacked whatever its URL looks like."""
-        for path in ("site.tgz", "same.tgz", "download?id=5"):
+        for path in ("site.tgz", "same.tgz", "download?id=5", "my bücher.zip"):
             release = await self.made(source=f"{self.url}/{path}")
             self.assertLessEqual(SITE.items(), found(release).items())
 

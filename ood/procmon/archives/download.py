@@ -9,12 +9,14 @@ from __future__ import annotations
 import base64
 import http.client
 import socket
+import string
 import tempfile
 import urllib.error
 import urllib.request
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import IO, Any
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from ood.procmon.archives.entry import ArchiveError, NoArchiveError
 
@@ -33,7 +35,8 @@ def download(url: str, directory: str, accept: str = "*/*") -> IO[bytes]:
     :raises ArchiveError: the download is incomplete or not permitted.
     """
     parts = urlsplit(url)
-    plain = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+    path, query = (quote(text, safe=string.punctuation) for text in (parts.path, parts.query))
+    plain = parts._replace(netloc=parts.netloc.rpartition("@")[2], path=path, query=query).geturl()
     request = urllib.request.Request(plain, headers={"User-Agent": "ood", "Accept": accept})  # noqa: S310
     if parts.username is not None:
         secret = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
@@ -96,20 +99,40 @@ class _Https(urllib.request.HTTPSHandler):
         self._trusted_host = trusted_host
 
     def https_open(self, request: urllib.request.Request) -> Any:
-        return self.do_open(self._connection, request)
+        target = urlsplit(request.full_url)
+        if target.hostname == self._trusted_host:
+            return self.do_open(http.client.HTTPSConnection, request)
+        if request.host == unquote(target.netloc):
+            return self.do_open(_outside_connection, request)
+        _check_for_proxy(target.hostname or "")
+        return self.do_open(http.client.HTTPSConnection, request)
 
-    def _connection(self, host: str, **options: Any) -> http.client.HTTPSConnection:
-        connection = http.client.HTTPSConnection(host, **options)
-        if connection.host != self._trusted_host:
-            connection._create_connection = _connect_outside  # type: ignore[attr-defined]
-        return connection
+
+def _outside_connection(host: str, **options: Any) -> http.client.HTTPSConnection:
+    connection = http.client.HTTPSConnection(host, **options)
+    connection._create_connection = _connect_outside  # type: ignore[attr-defined]
+    return connection
 
 
 def _connect_outside(address: tuple[str, int], *arguments: Any) -> socket.socket:
     sock = socket.create_connection(address, *arguments)
-    peer = sock.getpeername()[0].partition("%")[0]
-    if ip_address(peer).is_global:
-        return sock
-    sock.close()
-    problem = f"it redirects to {address[0]}, whose address {peer} is in a private network"
-    raise ArchiveError(problem, "if this is intended, use that URL directly")
+    try:
+        _check_address(address[0], sock.getpeername()[0])
+    except ArchiveError:
+        sock.close()
+        raise
+    return sock
+
+
+def _check_for_proxy(host: str) -> None:
+    """Check a host that a proxy will connect to; the proxy itself is usually private."""
+    with suppress(socket.gaierror):  # some networks leave outside names to the proxy
+        for *_, address in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM):
+            _check_address(host, str(address[0]))
+
+
+def _check_address(host: str, address: str) -> None:
+    peer = address.partition("%")[0]
+    if not ip_address(peer).is_global:
+        problem = f"it redirects to {host}, whose address {peer} is in a private network"
+        raise ArchiveError(problem, "if this is intended, use that URL directly")
