@@ -207,6 +207,26 @@ class MakingTests(ReleasesCase):
             self.assertEqual((release / "large.bin").read_text(), "large")
 
     @run
+    async def test_large_files_further_down(self) -> None:
+        """LFS files are fetched if only a subdirectory or a submodule declares them."""
+        if shutil.which("git-lfs") is None:
+            raise SkipTest("needs git-lfs")
+        for top, inner in (("lib", "lib"), ("site", "site/public")):
+            self.write(f"{inner}/large.bin", "large")
+            self.git("init", "-q", "-b", "main", at=top)
+            self.git("lfs", "install", "--local", at=top)
+            self.git("lfs", "track", "*.bin", at=inner)
+            self.git("add", ".", at=top)
+            self.git("commit", "-qm", "1", at=top)
+        module = f"file://{self.directory}/lib"
+        self.git("-c", "protocol.file.allow=always", "submodule", "--quiet", "add", module, "lib")
+        self.git("commit", "-qm", "2")
+        self.app = structs.replace(self.app, env={"GIT_CONFIG_NOSYSTEM": "1", "HOME": "/none"})
+        release = await self.made(source=f"file://{self.site}")
+        for name in ("public/large.bin", "lib/large.bin"):
+            self.assertEqual((release / name).read_text(), "large")
+
+    @run
     async def test_archives(self) -> None:
         """Archives are unpacked, and a single top-level directory is stripped."""
         for end, mode, wrapper in (

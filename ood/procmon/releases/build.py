@@ -11,7 +11,6 @@ import msgspec
 
 from ood.common import userfiles
 from ood.common.paths import UPLOADS_DIRECTORY
-from ood.detect.directory import Directory
 from ood.errors import Fault, InvalidError, ReleaseError, without_logins
 from ood.model.release import Commit
 from ood.procmon.archives.unpack import Archive, unpack
@@ -30,6 +29,7 @@ COMMIT_SECONDS_MAX = 30.0
 """Timeout for git's report of the checked out commit."""
 _BETWEEN = " | "
 """Separates parts of a message, which also appears in the build's output."""
+_LARGE = "it uses Git LFS"
 
 
 def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
@@ -107,6 +107,12 @@ def _locked_repository(account: SystemUser, url: str) -> Path | None:
         return None
     own = path / ".git"
     return own if userfiles.is_directory(own) else path
+
+
+def _where_large_files_are(line: str) -> tuple[str, ...]:
+    """Return a command that runs a shell line in each repository or submodule that uses LFS."""
+    script = f"""if [ -n "$(git ls-files ':(attr:filter=lfs)')" ]; then {line}; fi"""
+    return ("sh", "-c", f'{script} && git submodule -q foreach --recursive "$1"', "sh", script)
 
 
 class SourceFetch:
@@ -199,14 +205,18 @@ class SourceFetch:
             env["HOME"] = home
         for command in core.fetch_commands(source, self._target):
             await self._steps.run(command, FETCH_SECONDS_MAX, env=env)
-        attributes = Directory(Path(self._target), confined=True).text(".gitattributes")
-        if "filter=lfs" in (attributes or ""):
-            self._steps.begin("fetching large files (Git LFS)")
-            self._steps.found("git-lfs")
-            lfs = ("git", "-C", self._target, "lfs")
-            # Without its filters, git-lfs fetches the files but leaves pointers in their place.
-            for arguments in (("install", "--local", "--skip-repo"), ("pull",)):
-                await self._steps.run((*lfs, *arguments), FETCH_SECONDS_MAX, env=env)
+        await self._fetch_large_files(env)
+
+    async def _fetch_large_files(self, env: dict[str, str]) -> None:
+        """Replace the pointers of Git LFS in the repository and its submodules."""
+        ask = _where_large_files_are(f"echo {_LARGE}")
+        if _LARGE not in await self._steps.run(ask, FETCH_SECONDS_MAX, env=env):
+            return
+        self._steps.begin("fetching large files (Git LFS)")
+        self._steps.found("git-lfs")
+        # Without its filters, git-lfs fetches the files but leaves pointers in their place.
+        pull = _where_large_files_are("git lfs install --local --skip-repo && git lfs pull")
+        await self._steps.run(pull, FETCH_SECONDS_MAX, env=env)
 
     async def commit(self) -> Commit | None:
         """Return the commit that was checked out; None without a repository."""
