@@ -490,6 +490,26 @@ class MakingTests(ReleasesCase):
         self.assertIn(f"can't read {self.directory}/hidden", error.message)
 
     @run
+    async def test_locked_repository_after_a_crash(self) -> None:
+        """The copy that an interrupted deployment has left doesn't bring back its commit."""
+        if os.geteuid() != 0:
+            raise SkipTest("only root can become another user")
+        self.app = App(cwd=str(self.site), port=1, user=OTHER_USER)
+        self.git("init", "-q", "-b", "main")
+        self.git("add", ".")
+        self.git("commit", "-qm", "1")
+        left = self.apps / f"app/cache-{find(OTHER_USER, None).uid}/repository"
+        shutil.copytree(self.site / ".git", left)
+        for path in (left, *left.rglob("*")):
+            shutil.chown(path, OTHER_USER)
+        self.write("site/server.js", "// newer")
+        self.git("commit", "-qam", "2")
+        self.git("pack-refs", "--all")
+        self.site.chmod(0o700)
+        release = await self.made(source=f"file://{self.site}")
+        self.assertEqual((release / "server.js").read_text(), "// newer")
+
+    @run
     async def test_worker(self) -> None:
         """A program that opens no port is a worker, unless it has domains or a healthPath."""
         self.write("site/server.js", "setInterval(() => console.log('job'), 1000)")

@@ -190,6 +190,8 @@ class SourceFetch:
         """Clone a repository that only its owner can read, such as one in root's home."""
         reader = _reader(self._steps.context.account, path)
         copy = os.path.join(self._steps.context.cache, "repository")
+        # The branches of a copy that a crash has left would hide newer, packed ones.
+        await self._steps.run(("rm", "-rf", copy), FETCH_SECONDS_MAX)
         await self._steps.run(("mkdir", "-p", copy), FETCH_SECONDS_MAX)
         try:
             await self._hand_over(str(path), reader, copy)
