@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from twisted.internet import reactor
+from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 from twisted.trial import unittest
 
@@ -73,6 +74,16 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual((place / "node").stat().st_mode & 0o777, 0o755)
         with self.assertRaisesRegex(UnavailableError, "pip says"):
             await installer.fetch((99, 1, 0), lambda _: None)
+        self.assertEqual(installer.installed(), [(99, 2, 0)])
+
+    @run
+    async def test_pruned_while_fetched(self) -> None:
+        """A cleanup that had to wait for a download doesn't remove its result."""
+        self.mirror.publish("99.2.0")
+        installer = self.installer(NVM_NODEJS_ORG_MIRROR=self.url)
+        fetched = Deferred.fromCoroutine(installer.fetch((99, 2, 0), lambda _: None))
+        await installer.prune(())
+        await fetched
         self.assertEqual(installer.installed(), [(99, 2, 0)])
 
     @run

@@ -190,10 +190,11 @@ class NodeInstaller:
 
     async def prune(self, used: Collection[str]) -> None:
         """Remove versions that are neither in ``used`` nor running."""
+        names = self._names()  # ``used`` can't know a version that is still being fetched
         await self._lock.acquire()
         try:
             running = _programs()
-            for name in self._names():
+            for name in names:
                 path = self._directory / name
                 if name not in used and not any(
                     program.startswith(f"{path}/") for program in running
