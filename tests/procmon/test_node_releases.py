@@ -87,6 +87,17 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual(installer.installed(), [(99, 2, 0)])
 
     @run
+    async def test_half_removed(self) -> None:
+        """A version stops being installed before its first file is removed."""
+        (self.home / "nodes/99.2.0/bin").mkdir(parents=True)
+        installer = self.installer()
+        pruned = Deferred.fromCoroutine(installer.prune(()))
+        meanwhile = installer.installed()
+        await pruned
+        self.assertEqual(meanwhile, [])
+        self.assertEqual(os.listdir(self.home / "nodes"), [])
+
+    @run
     async def test_registry(self) -> None:
         """Node's npm packages lack npm, so a contemporary npm major is installed separately."""
         kept = {}

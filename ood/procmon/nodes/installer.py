@@ -199,7 +199,7 @@ class NodeInstaller:
                 if name not in used and not any(
                     program.startswith(f"{path}/") for program in running
                 ):
-                    await self._remove(path)
+                    await self._remove(_withdrawn(path))
         finally:
             self._lock.release()
 
@@ -210,6 +210,14 @@ class NodeInstaller:
     async def _run(self, *argv: str) -> None:
         command = ResolvedCommand(argv, "/", find(None, None))
         _ = await self._runner.run(command, SYSTEM_ENVIRONMENT, seconds=SYNC_SECONDS_MAX)
+
+
+def _withdrawn(path: Path) -> Path:
+    """Rename a version, so that an interrupted removal doesn't leave half of it installed."""
+    try:
+        return path.rename(path.with_name(path.name + PARTIAL))
+    except OSError:
+        return path
 
 
 def take_over(tree: Path) -> None:
