@@ -108,6 +108,21 @@ class CopiesTests(TestCase):
         self.assertEqual((await self.here.pack("shop", NAME)).platform, platform())
 
     @run
+    async def test_private_from_the_start(self) -> None:
+        """There is no moment at which another site could open the archive."""
+        self.fill()
+        self.addCleanup(os.umask, os.umask(0o022))
+        modes, fchmod = [], os.fchmod
+
+        def recording(descriptor: int, mode: int) -> None:
+            modes.append(os.fstat(descriptor).st_mode & 0o777)
+            fchmod(descriptor, mode)
+
+        self.patch(os, "fchmod", recording)
+        await self.here.pack("shop", NAME)
+        self.assertLessEqual({*modes}, {0o600})
+
+    @run
     async def test_damaged(self) -> None:
         """A truncated archive leaves no release behind."""
         self.fill()

@@ -143,6 +143,7 @@ async def pack(
     """
     part = path.with_name(path.name + PARTIAL)
     try:
+        part.touch(0o600)  # whoever opened it before a chmod could go on reading
         with part.open("w+b") as file:
             _lend(file.fileno(), account)
             arguments = (f"--file={part}", f"--directory={directory}", ".")
