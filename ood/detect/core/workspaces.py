@@ -13,7 +13,9 @@ from ood.detect.interfaces import IDetector
 MEMBERS_MAX = 500
 """Maximum number of packages to examine: each costs a file read."""
 
-_PNPM_PACKAGES = re.compile(r"^packages:[ \t]*\n((?:[ \t]*(?:#.*|-.*)?\n?)+)", re.M)
+_PNPM_PACKAGES = re.compile(r"^packages:[ \t]*(?:#.*)?\n((?:[ \t]*(?:#.*|-.*)?\n?)+)", re.M)
+_PNPM_INLINE = re.compile(r"^packages:\s*\[([^\]]*)\]", re.M)
+_INLINE_ITEM = re.compile(r"""#.*|([^\s,"']+)""")
 _ITEM = re.compile(r"""^[ \t]*-[ \t]*["']?([^"'#\n]+?)["']?[ \t]*(?:#.*)?$""", re.M)
 _USUAL = ("apps/*", "packages/*", "*")
 """Patterns for packages if none are specified."""
@@ -45,7 +47,10 @@ def patterns(root: Project) -> tuple[str, ...]:
     if isinstance(declared, dict):
         declared = declared.get("packages")
     found = [one for one in declared if isinstance(one, str)] if isinstance(declared, list) else []
-    if block := _PNPM_PACKAGES.search(root.text("pnpm-workspace.yaml")):
+    pnpm = root.text("pnpm-workspace.yaml").replace("\r\n", "\n")
+    if inline := _PNPM_INLINE.search(pnpm):
+        found += filter(None, _INLINE_ITEM.findall(inline[1]))
+    elif block := _PNPM_PACKAGES.search(pnpm):
         found += _ITEM.findall(block[1])
     return tuple(one.removeprefix("./").rstrip("/") for one in found)
 
