@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core import workspaces
+from ood.detect.core import variables, workspaces
 from ood.detect.core.project import Project
 from tests.detect.support import Tree
 
@@ -20,3 +20,8 @@ class SpellingTests(SynchronousTestCase):
         ):
             project = Project(Tree({"pnpm-workspace.yaml": text}))
             self.assertEqual(workspaces.patterns(project), ("apps/*", "lib"), text)
+
+    def test_blank_lines(self) -> None:
+        """Any number of blank lines is skipped without holding up the service."""
+        project = Project(Tree({".env": " A=1" + "\n" * 500_000}))
+        self.assertEqual(variables.own_variables(project), {"A": "1"})

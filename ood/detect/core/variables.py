@@ -21,7 +21,7 @@ _USUAL = re.compile(
     r"|TMPDIR|TEMP|LOG_LEVEL|NO_COLOR|FORCE_COLOR|APPDATA"
 )
 """Variables that are always set, or optional."""
-_DEFINED = re.compile(r"^\s*(?:export\s+)?(\w+)\s*=[ \t]*(.*)", re.M)
+_DEFINED = re.compile(r"^[^\S\n]*(?:export\s+)?(\w+)\s*=[ \t]*(.*)", re.M)
 _SECRET = re.compile(
     r"(?:(?:ACCESS|ADMIN|APP|AUTH|COOKIE|CSRF|JWT|NEXTAUTH|REFRESH|SERVER|SESSION|TOKEN)_)*"
     r"(?:SECRET(?:_KEY(?:_BASE)?)?|APP_KEYS?)|(?:API|TRANSFER)_TOKEN_SALT"
