@@ -18,18 +18,21 @@ from tests.data.test_sitedata import SiteDataCase
 
 
 class OverlapTests(SiteDataCase):
-    def restore(self, command: Callable[[], object], *, fails: bool = False) -> None:
-        """Restore the site, and run ``command`` while its database is being loaded."""
+    def restore(
+        self, command: Callable[[], object], *, fails: bool = False, during: str = "load"
+    ) -> None:
+        """Restore the site, and run ``command`` when its database's engine is first used."""
         self.save()
         self.ruin()
         engine: Any = self.machine.databases.engine("lines")
-        engine.broken, load = fails, engine.load
+        engine.broken, step, commands = fails, getattr(engine, during), [command]
 
         async def slow(login: Login, directory: Path) -> None:
-            command()
-            await load(login, directory)
+            if commands:
+                commands.pop()()
+            await step(login, directory)
 
-        self.patch(engine, "load", slow)
+        self.patch(engine, during, slow)
         loading = Deferred.fromCoroutine(self.machine.sites.load("shop", self.saved))
         if fails:
             self.failureResultOf(loading, UnavailableError)
@@ -56,6 +59,22 @@ class OverlapTests(SiteDataCase):
         self.restore(lambda: self.change(running=True))
         self.assertEqual(running, {False})
         self.assertEqual(self.machine.state()["running"], (True, None))
+
+    def test_stopped(self) -> None:
+        """A site that was stopped while its files were being prepared stays stopped."""
+        self.restore(lambda: self.change(running=False), during="dump")
+        state = self.machine.state()
+        self.assertEqual((state["release"], state["running"]), (OLD, (False, None)))
+
+    def test_stopped_and_undone(self) -> None:
+        """It also stays stopped if the restore fails before it has paused the site."""
+
+        def stop() -> None:
+            self.change(running=False)
+            raise UnavailableError("the server is down")
+
+        self.restore(stop, fails=True, during="dump")
+        self.assertEqual(self.machine.state()["running"], (False, None))
 
     def test_configured(self) -> None:
         """A setting that was changed meanwhile stays."""

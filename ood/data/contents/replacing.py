@@ -25,6 +25,7 @@ from ood.data.contents.saved import Owners, SavedDirectory, SavedSite
 from ood.errors import InvalidError, OodError, WorkerError
 from ood.interfaces import IApps, IStore
 from ood.interfaces.data import IDatabases
+from ood.model.apptypes import PROXY
 from ood.model.document import App, Document, to_plain
 from ood.model.logins import Login
 from ood.model.rules import HOLD_MS_MAX, Maintenance
@@ -152,11 +153,15 @@ class Replacer:
             records=plan.records,
         )
         replaced: list[str] = []
+        paused = False
         try:
             self.journals.write(name, work)
             await self.in_thread(self._prepare, saved, site, plan, spent)
             if before is not None and keep is not None:
                 await keep(before)  # visitors then wait only for an incremental copy
+                work = self._with_present_state(name, work)
+                self.journals.write(name, work)
+                paused = True
                 await self._pause(name)
             copy = None if keep is None else await keep(before)
             work = msgspec.structs.replace(work, copy=str(copy or ""), state=REPLACING)
@@ -165,11 +170,25 @@ class Replacer:
             work = msgspec.structs.replace(work, state=COMMITTED)
             self.journals.write(name, work)
         except BaseException:
+            if not paused:
+                work = self._with_present_state(name, work)
             if not replaced:  # then the databases needn't respond
                 work = msgspec.structs.replace(work, state=PREPARING)
             await to_the_end(self.undo(name, work))
             raise
         await self.finish(name, work)
+
+    def _with_present_state(self, name: str, work: Replacement) -> Replacement:
+        """Record whether commands have started or stopped a site, which pausing it would hide."""
+        present = self.store.document.apps.get(name)
+        if work.before is None or present is None:
+            return work
+        state: dict[str, Any] = {"running": present.running, "maintenance": present.maintenance}
+        before, after = _settings(name, work.before), _settings(name, work.after)
+        if before.type != PROXY or after.type == PROXY:  # else it only stood in for the site
+            after = msgspec.structs.replace(after, **state)
+        before = msgspec.structs.replace(before, **state)
+        return msgspec.structs.replace(work, before=to_plain(before), after=to_plain(after))
 
     def _prepare(self, saved: SavedDirectory, site: SavedSite, plan: Planned, spent: bool) -> None:
         account = find(plan.app.user, plan.app.group)
