@@ -45,14 +45,37 @@ async def make(context: BackupContext, progress: Progress) -> None:
             restic = await _open(context)
             if interrupted:
                 await restic.tidy()
-            sizes = await _Backup(context, restic, now).save(progress)
-            progress("removing old backups")
-            await _forget(restic, context.machine, context.store.document.settings)
+            sizes = await _save_and_prune(context, restic, now, progress)
     except OodError as error:
         failures = record.record.failures + 1
         record.change(begun=False, failures=failures, error=error.message, hint=error.hint)
         raise
     record.change(begun=False, good=now, failures=0, error="", hint="", sizes=sizes)
+
+
+async def _save_and_prune(
+    context: BackupContext, restic: Restic, now: datetime, progress: Progress
+) -> dict[str, int]:
+    """Old backups are removed after a failure, too: it may recur each night.
+
+    A site that isn't saved loses none, because restic counts only days that have a snapshot of it.
+    """
+    forget = partial(_forget, restic, context.machine, context.store.document.settings)
+    try:
+        sizes = await _Backup(context, restic, now).save(progress)
+    except NoRoomError:
+        with suppress(OodError):
+            await forget()  # without repacking, which needs space
+        with suppress(OodError):
+            await restic.tidy()
+        raise
+    except OodError:
+        with suppress(OodError):  # the first error is the relevant one
+            await forget("--prune")
+        raise
+    progress("removing old backups")
+    await forget("--prune")
+    return sizes
 
 
 @contextmanager
@@ -100,8 +123,6 @@ class _Backup:
             try:
                 sizes[name] = await self._save_site(name, partial(progress, step))
             except NoRoomError:
-                with suppress(OodError):
-                    await self._restic.tidy()
                 raise
             except OodError as error:
                 if name in store.document.apps:  # else it was deleted meanwhile
@@ -159,7 +180,7 @@ def _size_of(directory: Path) -> int:
     )
 
 
-async def _forget(restic: Restic, machine: str, settings: Settings) -> None:
+async def _forget(restic: Restic, machine: str, settings: Settings, *options: str) -> None:
     """Remove snapshots according to the retention rules, but not those of other machines."""
     kept = {
         "daily": settings.backup_daily,
@@ -170,7 +191,7 @@ async def _forget(restic: Restic, machine: str, settings: Settings) -> None:
         word for kind, count in kept.items() if count for word in (f"--keep-{kind}", str(count))
     ]
     policy += ["--keep-within", ALL_WITHIN]
-    await restic.forget("--host", machine, "--tag", TAG, *policy, "--prune")
+    await restic.forget("--host", machine, "--tag", TAG, *policy, *options)
 
 
 async def check(context: BackupContext, progress: Progress) -> None:

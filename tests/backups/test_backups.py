@@ -107,6 +107,19 @@ class BackupTests(BackupCase):
         with self.assertRaises(NotFoundError):
             await here.restore("blog")
 
+    async def test_pruned_after_failures(self) -> None:
+        """A site that always fails keeps its last backup, and the others' old ones are removed."""
+        here = self.machine()
+        await here.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
+        await here.sites.add("shop", SHOP)
+        await here.sites.add("blog", SHOP)
+        await here.make()
+        here.sites.broken.add("blog")
+        with self.assertRaises(BackupError):
+            await here.make(days=2)
+        found = [[site.name for site in one.sites] for one in await here.backups.saved("", "")]
+        self.assertEqual(found, [["shop"], ["blog"]])
+
     async def test_stale_mount(self) -> None:
         """An error of the disk is a failure like any other: it is recorded, and so retried."""
 
