@@ -279,6 +279,20 @@ class LoadTests(SiteDataCase):
         self.patch(cloning, "room_bytes", lambda _: 100_000)
         self.failureResultOf(Deferred.fromCoroutine(self.machine.sites.keep("shop")), NoRoomError)
 
+    def test_no_room_for_dump(self) -> None:
+        """A dump is cancelled when it reaches the space that is reserved for sites."""
+        statvfs, full = os.statvfs, os.statvfs_result((4096, 4096, 1000, 1, 1, 0, 0, 0, 0, 255))
+
+        def endless(_: object, directory: Path) -> Deferred[None]:
+            self.patch(os, "statvfs", lambda path: full if path == directory else statvfs(path))
+            return Deferred()
+
+        self.patch(self.machine.databases.engine("lines"), "dump", endless)
+        keeping = Deferred.fromCoroutine(self.machine.sites.keep("shop"))
+        self.machine.clock.pump([1, 1])
+        self.failureResultOf(keeping, NoRoomError)
+        self.assertEqual(os.listdir(self.top / "home/copies/shop"), [])
+
     def test_check(self) -> None:
         """The check detects a damaged copy."""
         self.save()

@@ -28,15 +28,18 @@ from typing import Any, TypeVar
 from urllib.parse import unquote_to_bytes
 
 import msgspec
+from twisted.internet.interfaces import IReactorTime
 
 from ood.common import userfiles
-from ood.common.atomic import replace_file
-from ood.common.clock import stamp, wall_time
+from ood.common.atomic import replace_file, room_bytes
+from ood.common.clock import Periodic, stamp, wall_time
 from ood.common.userfiles import remove_tree
 from ood.data.contents import sqlite
-from ood.data.contents.copying import Copied, EarlierCopy, Owner, Reader, TreeCopy
+from ood.data.contents.copying import Copied, EarlierCopy, NoRoomError, Owner, Reader, TreeCopy
 from ood.data.contents.directories import CWD, DATA, RELEASE, STAGING, opened, site_directories
+from ood.data.contents.interruption import Interruption
 from ood.errors import ConflictError, NotFoundError, OodError
+from ood.interfaces.data import IDatabaseEngine
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.model.schema.checks import parse_document
@@ -50,6 +53,8 @@ FORMAT = 1
 RECORDS = "records"
 CERTIFICATES = "certificates"
 DATABASES = "databases"
+SPACE_CHECK_SECONDS = 0.25
+"""Interval between checks of free space during a dump, which writes a few hundred MB/s."""
 
 T = TypeVar("T")
 
@@ -286,6 +291,35 @@ class SiteCopy:
             outside=tuple(sorted({path for copy in copies for path in copy.outside})),
         )
         target.write(site, self._app)
+
+
+async def write_dump(
+    engine: IDatabaseEngine, login: Login, directory: Path, clock: IReactorTime
+) -> None:
+    """Dump a database, but leave enough space on the disk for sites.
+
+    :raises NoRoomError: the dump doesn't fit.
+    """
+    full = Interruption()
+
+    def check() -> None:
+        if room_bytes(os.statvfs(directory)) < 0:
+            full.set()
+
+    checks = Periodic(clock, SPACE_CHECK_SECONDS, check)
+    try:
+        checks.now()
+        await full.run(engine.dump, login, directory)
+    except OodError:
+        check()  # the disk may have filled up between two checks
+        if not full.is_set():
+            raise
+    finally:
+        checks.stop()
+    check()
+    if full.is_set():
+        reason = f"there isn't enough disk space for a dump of the database {login.database}"
+        raise NoRoomError(reason, "free some space, then try again", 0)
 
 
 def _size(directory: Path) -> int:

@@ -33,6 +33,7 @@ from ood.data.contents.saved import (
     SiteCopy,
     check_files,
     check_rows,
+    write_dump,
 )
 from ood.errors import NotFoundError, OodError, UnavailableError
 from ood.interfaces import IAppData, IApps, ICertificateCopies, INodeVersions, IReleases, IStore
@@ -437,7 +438,7 @@ class SiteData(TaskService):
             directory = target.dump(number)
             directory.mkdir(parents=True, mode=0o700)
             before = await interrupt.run(engine.counts, login) if counted else {}
-            await interrupt.run(engine.dump, login, directory)
+            await interrupt.run(write_dump, engine, login, directory, self._clock)
             after = await interrupt.run(engine.counts, login) if counted else {}
             rows = {table: (count, after.get(table, 0)) for table, count in before.items()}
             external = login if login.external else None
