@@ -91,6 +91,17 @@ class LoadTests(SiteDataCase):
         self.assertNotEqual(other.store.document.apps["shop"].port, 3001)
         self.assertEqual(other.certificates.kept, self.machine.certificates.kept)
 
+    def test_spent(self) -> None:
+        """Saved files that aren't needed afterwards are moved; live ones are never shared."""
+        package = f"releases/{OLD}/node_modules/left/index.js"
+        self.save()
+        self.assertEqual((self.machine.apps / "shop" / package).stat().st_nlink, 1)
+        inode = (self.saved / "data/notes.txt").stat().st_ino
+        other = Machine(self.top / "other")
+        self.done(other.sites.load("shop", self.saved, spent=True))
+        self.assertEqual((other.apps / "shop/data/notes.txt").stat().st_ino, inode)
+        self.assertEqual(other.state(), self.machine.state())
+
     def test_without_port(self) -> None:
         """A portless program stays portless, even next to other portless programs."""
         self.machine.make(release=NEW, port=0, type=WORKER)

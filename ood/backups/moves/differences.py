@@ -21,20 +21,15 @@ def write_lists(first: Path, last: Path, directory: Path) -> None:
 
     :param directory: directory for the lists.
     """
-    since = (first / "site.json").stat().st_mtime
     lists: dict[bool, list[bytes]] = {True: [], False: []}
-    for path, same in _compared(os.fsencode(first), os.fsencode(last), since):
+    for path, same in _compared(os.fsencode(first), os.fsencode(last)):
         lists[same].append(path + b"\0")
     (directory / CHANGED).write_bytes(b"".join(lists[False]))
     (directory / UNCHANGED).write_bytes(b"".join(lists[True]))
 
 
-def _compared(first: bytes, last: bytes, since: float) -> Iterator[tuple[bytes, bool]]:
-    """Yield all paths below ``last``, and whether each is an unchanged file of ``first``.
-
-    :param since: time of the first copy: files that it shares with the site may have changed since
-        then.
-    """
+def _compared(first: bytes, last: bytes) -> Iterator[tuple[bytes, bool]]:
+    """Yield all paths below ``last``, and whether each is an unchanged file of ``first``."""
     for parent, directories, names in os.walk(last):
         inner = parent[len(last) + 1 :]
         if inner:
@@ -43,7 +38,7 @@ def _compared(first: bytes, last: bytes, since: float) -> Iterator[tuple[bytes, 
         for name in (*links, *names):
             path = os.path.join(inner, name)
             status = os.lstat(os.path.join(last, path))
-            same = stat.S_ISREG(status.st_mode) and status.st_mtime < since
+            same = stat.S_ISREG(status.st_mode)
             yield path, same and _inode(os.path.join(first, path)) == status.st_ino
 
 

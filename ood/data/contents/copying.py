@@ -40,9 +40,7 @@ Owner = tuple[int, int]
 
 
 PACKAGES = "/node_modules/"
-"""Directory in which only package managers write. They replace files instead of changing them, so a
-copy can share files with the site.
-"""
+"""Directory in which only package managers write; their links aren't reported."""
 _RESUME = 'read -r _; kill -CONT "$@"'
 """Shell script that resumes the processes: ``read`` returns when ood exits, even on SIGKILL."""
 
@@ -145,7 +143,7 @@ class TreeCopy:
         self._reader = reader
         self._earlier = earlier
         self._owner = owner
-        self._spent = spent
+        self._spent = spent and reader is None  # a site could swap a file before it is linked
         self._left_out = left_out
         self._everywhere = everywhere
         self._root = os.geteuid() == 0
@@ -256,8 +254,6 @@ class TreeCopy:
         self.copied.size += status.st_size
         if self._spent and self._move(entry, target):
             return ()
-        if PACKAGES in f"/{entry.path}" and self._share(entry, target):
-            return ()
         beside = [entry.name + end for end in sqlite.BESIDE]
         if entry.present.isdisjoint(beside) and self._reuse(entry, target):
             return ()
@@ -293,20 +289,9 @@ class TreeCopy:
     def _move(self, entry: _Entry, target: str) -> bool:
         """Move the original into the copy; return whether that was possible."""
         with suppress(OSError):  # it is on another disk
-            os.link(f"/proc/self/fd/{entry.fd}", target, follow_symlinks=True)
+            os.link(entry.name, target, src_dir_fd=entry.directory, follow_symlinks=False)
             self._copy_metadata(target, entry.status)
             self._links[entry.status.st_dev, entry.status.st_ino] = target
-            return True
-        return False
-
-    def _share(self, entry: _Entry, target: str) -> bool:
-        """Hard-link the original; return whether that was possible."""
-        owner = entry.status.st_uid, entry.status.st_gid
-        if not self._is_readable(entry) or (self._root and self._owner(*owner) != owner):
-            return False
-        with suppress(OSError):  # it is on another disk, or has too many links
-            os.link(f"/proc/self/fd/{entry.fd}", target, follow_symlinks=True)
-            self._record_owner(entry.status)
             return True
         return False
 
