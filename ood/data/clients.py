@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from pwd import getpwnam, struct_passwd
 from typing import Any, BinaryIO
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
 
+from ood.common.clock import Periodic
 from ood.common.descriptors import file_with
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
@@ -25,6 +27,16 @@ ERROR_BYTES_MAX = 4096
 """Bytes of stderr to keep: the first error is the one that matters."""
 EDGE_BYTES = 200
 """Bytes at the start and end of a dump in which to look for its first and last comments."""
+QUERY_SECONDS = 300.0
+"""Timeout for a query, including its connection: dropping a database waits for a checkpoint."""
+COUNT_SECONDS = 3600.0
+"""Timeout for counting rows, which reads all tables."""
+STALLED_SECONDS = 600.0
+"""Time without output after which a dump is given up: Redis first writes all data to its disk."""
+CONNECT_SECONDS = 30
+"""Timeout for connecting, for clients that have one: a serverless database has to wake up."""
+LOCK_SECONDS = 60
+"""Timeout for a table's lock; the site's own queries may queue behind the attempt."""
 UNPRIVILEGED = "nobody"
 """User for clients that access a server on a site's behalf: dumps may contain anything."""
 
@@ -46,8 +58,11 @@ async def undoing(undo: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
 
 
 class Clients:
-    def __init__(self, reactor: Any) -> None:
+    """:param clock: for timeouts; None means the reactor."""
+
+    def __init__(self, reactor: Any, clock: IReactorTime | None = None) -> None:
         self._reactor = reactor
+        self._clock = clock or reactor
 
     async def run(
         self,
@@ -89,10 +104,15 @@ class Clients:
         return output.decode("utf-8", "replace")
 
     async def query(
-        self, program: ClientProgram, text: str, user: struct_passwd | None
+        self,
+        program: ClientProgram,
+        text: str,
+        user: struct_passwd | None,
+        seconds: float = QUERY_SECONDS,
     ) -> list[str]:
         """Run a program with ``text`` as its input; return the lines of its output."""
-        return (await self.run(program, user=user, text=text)).splitlines()
+        work = self.run(program, user=user, text=text)
+        return (await self._unless_stalled(program, work, seconds)).splitlines()
 
     async def dump_to(
         self, program: ClientProgram, path: Path, *, user: struct_passwd | None = None
@@ -103,9 +123,48 @@ class Clients:
         """
         output = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
-            await self.run(program, user=user or unprivileged(), stdout=output)
+            work = self.run(program, user=user or unprivileged(), stdout=output)
+            await self._unless_stalled(
+                program, work, STALLED_SECONDS, lambda: os.fstat(output).st_size
+            )
         finally:
             os.close(output)
+
+    async def _unless_stalled(
+        self,
+        program: ClientProgram,
+        work: Coroutine[Any, Any, str],
+        seconds: float,
+        progress: Callable[[], int] = lambda: 0,
+    ) -> str:
+        """Wait for ``work``, but cancel it after an interval in which ``progress`` hasn't changed.
+
+        :raises DatabaseError: it was cancelled.
+        """
+        last, stalled = progress(), False
+        running = Deferred.fromCoroutine(work)
+
+        def check() -> None:
+            nonlocal last, stalled
+            before, last = last, progress()
+            if last == before:
+                stalled = True
+                running.cancel()
+
+        checks = Periodic(self._clock, seconds, check)
+        checks.start()
+        try:
+            return await running
+        except CancelledError:
+            if not stalled:
+                raise
+            name = os.path.basename(program.arguments[0])
+            raise DatabaseError(
+                f"{name} got no answer for {seconds / 60:.0f} minutes",
+                "check that the server responds, and that no transaction keeps a table locked",
+            ) from None
+        finally:
+            checks.stop()
 
     async def pipe(self, reader: ClientProgram, writer: ClientProgram, *, stdin: BinaryIO) -> None:
         """Run ``reader | writer``.

@@ -33,6 +33,7 @@ REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 
 EMPTY = """\
 BEGIN;
+SET LOCAL lock_timeout = '{seconds}s';
 SET client_min_messages = error;
 DO $$
 DECLARE one record;
@@ -61,6 +62,7 @@ WITHOUT_OWNERS = (
 
 COUNTS = """\
 BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
+SET LOCAL lock_timeout = '{seconds}s';
 SELECT format('SELECT json_build_array(%L, count(*)) FROM ONLY %I.%I',
     CASE nspname WHEN 'public' THEN relname ELSE nspname || '.' || relname END, nspname, relname)
 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
@@ -99,6 +101,14 @@ def new_database(login: Login, encoding: str) -> str:
 
 def grant_schema(login: Login) -> str:
     return GRANT_SCHEMA.replace("{name}", identifier(login.user))
+
+
+def emptying(lock_seconds: int) -> str:
+    return EMPTY.replace("{seconds}", str(lock_seconds))
+
+
+def counts(lock_seconds: int) -> str:
+    return COUNTS.replace("{seconds}", str(lock_seconds))
 
 
 def removal(login: Login) -> str:

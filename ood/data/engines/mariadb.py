@@ -21,7 +21,18 @@ from zope.interface import implementer
 from ood.common.atomic import sync_directory
 from ood.common.background import Background, to_the_end
 from ood.common.system import SYSTEM_PATH
-from ood.data.clients import Clients, TakenError, check_complete, open_dump, undoing, unprivileged
+from ood.data.clients import (
+    CONNECT_SECONDS,
+    COUNT_SECONDS,
+    LOCK_SECONDS,
+    QUERY_SECONDS,
+    Clients,
+    TakenError,
+    check_complete,
+    open_dump,
+    undoing,
+    unprivileged,
+)
 from ood.data.core import mariadb as sql
 from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
 from ood.data.logins import LOOPBACK, database_name, new_login
@@ -38,6 +49,8 @@ PACKAGES = ("mariadb-server",)
 TITLE = "MariaDB"
 USUAL_PORT = 3306
 QUERY = ("--batch", "--raw", "--skip-column-names", "--default-character-set=utf8mb4")
+CONNECTING = f"--connect-timeout={CONNECT_SECONDS}"
+LOCKING = f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}"
 DUMPING = (
     *("--single-transaction", "--quick", "--routines", "--triggers", "--events", "--hex-blob"),
     *("--no-tablespaces", "--skip-dump-date", "--default-character-set=utf8mb4"),
@@ -175,7 +188,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         self._rollback_file(login).unlink(missing_ok=True)
 
     def shell(self, login: Login) -> ClientProgram:
-        return _as_site(login, "mariadb")
+        return _as_site(login, "mariadb", CONNECTING)
 
     def dumping(self, login: Login) -> ClientProgram:
         return _as_site(login, "mariadb-dump", *DUMPING)
@@ -259,22 +272,27 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         emptying = sql.WITHOUT_KEYS + "".join(f"{one}\n" for one in statements)
         script = ("/bin/sh", "-c", REPLACING, "sh", emptying, *sql.WITHOUT_OWNERS)
         reader = ClientProgram(arguments=script)
-        await self._clients.pipe(reader, _as_site(login, "mariadb", *QUERY), stdin=dump)
+        await self._clients.pipe(reader, _batch(login), stdin=dump)
 
     async def counts(self, login: Login) -> Mapping[str, int]:
         tables = [str(parse_json(one.encode())) for one in await self._query(login, sql.TABLES)]
-        lines = await self._query(login, sql.counts(tables))
+        lines = await self._query(login, sql.counts(tables), COUNT_SECONDS)
         return dict(parse_json(line.encode()) for line in lines)
 
-    async def _query(self, login: Login, text: str) -> Sequence[str]:
-        client = _as_site(login, "mariadb", *QUERY)
-        return await self._clients.query(client, text, unprivileged())
+    async def _query(
+        self, login: Login, text: str, seconds: float = QUERY_SECONDS
+    ) -> Sequence[str]:
+        return await self._clients.query(_batch(login), text, unprivileged(), seconds)
 
     async def _administer(self, text: str) -> Sequence[str]:
         server = self._server
         connection = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
         client = ClientProgram(arguments=(program("mariadb"), *connection, *QUERY))
         return await self._clients.query(client, text, server.user)
+
+
+def _batch(login: Login) -> ClientProgram:
+    return _as_site(login, "mariadb", *QUERY, CONNECTING, LOCKING)
 
 
 def _as_site(login: Login, name: str, *options: str) -> ClientProgram:

@@ -12,7 +12,17 @@ from pathlib import Path
 
 from zope.interface import implementer
 
-from ood.data.clients import TakenError, check_complete, open_dump, undoing, unprivileged
+from ood.data.clients import (
+    CONNECT_SECONDS,
+    COUNT_SECONDS,
+    LOCK_SECONDS,
+    QUERY_SECONDS,
+    TakenError,
+    check_complete,
+    open_dump,
+    undoing,
+    unprivileged,
+)
 from ood.data.core import postgres as sql
 from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
 from ood.data.logins import LOOPBACK, database_name, new_login
@@ -160,7 +170,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
         The dump isn't compressed, so that backups can deduplicate it.
         """
-        return _as_site(login, "pg_dump", "--format=custom", "--compress=0")
+        waiting = f"--lock-wait-timeout={LOCK_SECONDS}s"
+        return _as_site(login, "pg_dump", "--format=custom", "--compress=0", waiting)
 
     async def check(self, login: Login) -> None:
         await self._query(login, "SELECT 1;")
@@ -178,7 +189,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             if not is_custom:
                 check_complete(dump, FIRST_LINE, LAST_LINE)
             reader = (program("pg_restore"), *RESTORE) if is_custom else sql.WITHOUT_OWNERS
-            script = ("/bin/sh", "-c", REPLACING, "sh", sql.EMPTY, *reader)
+            script = ("/bin/sh", "-c", REPLACING, "sh", sql.emptying(LOCK_SECONDS), *reader)
             await self._clients.pipe(
                 ClientProgram(arguments=script),
                 _as_site(login, "psql", *QUERY, "--output=/dev/null"),
@@ -186,15 +197,17 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             )
 
     async def counts(self, login: Login) -> Mapping[str, int]:
-        rows = (parse_json(line.encode()) for line in await self._query(login, sql.COUNTS))
-        return dict(rows)
+        lines = await self._query(login, sql.counts(LOCK_SECONDS), COUNT_SECONDS)
+        return dict(parse_json(line.encode()) for line in lines)
 
-    async def _query(self, login: Login, text: str) -> Sequence[str]:
+    async def _query(
+        self, login: Login, text: str, seconds: float = QUERY_SECONDS
+    ) -> Sequence[str]:
         """Run a query and return its lines. It runs as the site's role, because a database may
         contain malicious functions.
         """
         client = _as_site(login, "psql", *QUERY)
-        return await self._clients.query(client, text, unprivileged())
+        return await self._clients.query(client, text, unprivileged(), seconds)
 
     async def _administer(
         self, port: int, text: str, database: str = ADMINISTRATION
@@ -210,6 +223,6 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 def _as_site(login: Login, name: str, *options: str) -> ClientProgram:
     return ClientProgram(
         arguments=(program(name), *options, "--no-password", f"--dbname={sql.connection(login)}"),
-        env={"PGPASSFILE": SECRET_FILE},
+        env={"PGPASSFILE": SECRET_FILE, "PGCONNECT_TIMEOUT": str(CONNECT_SECONDS)},
         secret=sql.password_file(login),
     )

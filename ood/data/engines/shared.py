@@ -93,7 +93,7 @@ class ManagedServer(Server, ABC):
 
     async def _responds(self) -> bool:
         try:
-            await self._clients.run(ClientProgram(arguments=self.ping_command()), user=self.user)
+            await self._clients.query(ClientProgram(arguments=self.ping_command()), "", self.user)
         except DatabaseError:
             return False
         return True
