@@ -22,6 +22,16 @@ CREATE VIEW other.titles AS SELECT title FROM pages;
 CREATE TABLE other."A table" (id int REFERENCES pages);
 SELECT lo_from_bytea(0, 'large');
 """
+OTHER_OBJECTS = """
+CREATE TYPE mood AS ENUM ('good');
+CREATE TYPE pair AS (one int, two mood);
+CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+CREATE FUNCTION same(mood) RETURNS mood LANGUAGE sql AS 'SELECT $1';
+CREATE TABLE places (id int GENERATED ALWAYS AS IDENTITY, at earth) PARTITION BY RANGE (id);
+CREATE TABLE near PARTITION OF places DEFAULT;
+CREATE STATISTICS both_columns ON id, title FROM pages;
+CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM pages;
+"""
 
 
 class PostgresTests(TestCase):
@@ -40,6 +50,7 @@ class PostgresTests(TestCase):
         await self.check_dumps()
         await self.check_foreign_dump()
         await self.check_truncated_sql()
+        await self.check_extensions()
         debian = as_debian(self.server)
         self.assertEqual((await debian.login("wiki.example")).port, self.wiki.port)
         await debian.drop(self.wiki)
@@ -129,3 +140,26 @@ GRANT ALL ON TABLE pages TO somebody;
         self.assertEqual(await engine.counts(wiki), {"pages": 1})
         (directory / engine.file).write_bytes(dump)
         await engine.load(wiki, directory)
+
+    async def check_extensions(self):
+        """A load keeps the extensions that only an administrator may create."""
+        engine, server, directory = self.engine, self.server, Path(self.mktemp())
+        maps = await engine.login("maps")
+        await engine.create(maps)
+        await psql(maps, "CREATE EXTENSION cube")
+        administrator = (f"--host={server.sockets}", f"--port={maps.port}", "--dbname=maps")
+        await Clients(reactor).run(
+            ClientProgram(arguments=(program("psql"), *administrator)),
+            user=server.user,
+            text="CREATE EXTENSION earthdistance; "
+            "CREATE SCHEMA tools; CREATE EXTENSION pgstattuple SCHEMA tools; "
+            "GRANT USAGE ON SCHEMA tools TO maps;",
+        )
+        await psql(maps, TABLES + OTHER_OBJECTS)
+        counts = await engine.counts(maps)
+        directory.mkdir()
+        await engine.dump(maps, directory)
+        await psql(maps, "DELETE FROM pages; CREATE TABLE late ()")
+        await engine.load(maps, directory)
+        self.assertEqual(await engine.counts(maps), counts)
+        self.assertEqual(await psql(maps, "SELECT count(*) FROM pg_extension"), "5\n")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from urllib.parse import parse_qsl
 
 from ood.model.logins import Login
@@ -31,22 +31,64 @@ REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 """
 """Gives the site's role its schema, which the administrator owns before PostgreSQL 15."""
 
-EMPTY = """\
+_KEPT = """\
+WITH RECURSIVE extensions(id) AS (
+    SELECT oid FROM pg_extension WHERE extname <> 'plpgsql' AND NOT pg_has_role(extowner, 'USAGE')
+    UNION SELECT refobjid FROM pg_depend JOIN extensions ON objid = id
+        WHERE classid = 'pg_extension'::regclass AND refclassid = classid
+), schemas(id) AS (
+    SELECT extnamespace FROM pg_extension JOIN extensions ON oid = id
+    UNION SELECT objid FROM pg_depend JOIN extensions ON refobjid = id
+        WHERE classid = 'pg_namespace'::regclass AND refclassid = 'pg_extension'::regclass
+)
+"""
+"""Extensions that an administrator has created, those that they need, and their schemas. A load
+keeps them, because the site's role may be unable to create them again.
+"""
+
+KEPT_ENTRIES = f"""{_KEPT}\
+SELECT 'COMMENT - EXTENSION ' || extname FROM pg_extension JOIN extensions ON oid = id
+UNION ALL SELECT kind || nspname FROM pg_namespace JOIN schemas ON oid = id,
+    unnest(ARRAY['SCHEMA - ', 'COMMENT - SCHEMA ']) AS kind
+UNION ALL SELECT 'TABLE DATA ' || nspname || ' ' || relname
+    FROM pg_extension JOIN extensions ON pg_extension.oid = id
+    JOIN pg_class ON pg_class.oid = ANY(extconfig)
+    JOIN pg_namespace ON pg_namespace.oid = relnamespace;
+"""  # noqa: S608 - constants
+"""Prints the entries of a dump that belong to those extensions, as pg_restore lists them."""
+
+EMPTY = f"""\
 BEGIN;
-SET LOCAL lock_timeout = '{seconds}s';
+SET LOCAL lock_timeout = '{{seconds}}s';
 SET client_min_messages = error;
 DO $$
-DECLARE one record;
+DECLARE one record; kept_extensions oid[]; kept_schemas oid[];
 BEGIN
-    FOR one IN SELECT nspname FROM pg_namespace
-        WHERE nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
+    {_KEPT} SELECT ARRAY(TABLE extensions), ARRAY(TABLE schemas) INTO kept_extensions, kept_schemas;
+    FOR one IN SELECT nspname FROM pg_namespace WHERE oid <> ALL(kept_schemas)
+        AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
     LOOP
-        EXECUTE format('DROP SCHEMA %I CASCADE', one.nspname);
+        EXECUTE format('DROP SCHEMA IF EXISTS %I CASCADE', one.nspname);
+    END LOOP;
+    FOR one IN SELECT classid, objid FROM pg_depend AS member
+        WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY(kept_schemas)
+        AND deptype = 'n'
+        AND NOT (classid = 'pg_extension'::regclass AND objid = ANY(kept_extensions))
+        AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = member.classid
+            AND objid = member.objid AND deptype IN ('e', 'i')
+            AND (refclassid, refobjid) <> (classid, objid))
+    LOOP
+        CONTINUE WHEN NOT EXISTS (SELECT FROM pg_depend
+            WHERE classid = one.classid AND objid = one.objid);
+        EXECUTE (SELECT format('DROP %s %s CASCADE', replace(type, ' object', ''), identity)
+            FROM pg_identify_object(one.classid, one.objid, 0));
     END LOOP;
     PERFORM lo_unlink(oid) FROM pg_largeobject_metadata;
+    IF to_regnamespace('public') IS NULL THEN
+        CREATE SCHEMA public;
+    END IF;
 END $$;
-CREATE SCHEMA public;
-"""
+"""  # noqa: S608 - constants
 """Starts a transaction that replaces all content."""
 
 WITHOUT_OWNERS = (
@@ -55,6 +97,7 @@ WITHOUT_OWNERS = (
 /^COPY .* FROM stdin;$/ { data = 1 }
 /^\\\.$/ { data = 0 }
 !data && /^(ALTER .* OWNER TO |GRANT |REVOKE |ALTER DEFAULT PRIVILEGES |BEGIN;|COMMIT;)/ { next }
+!data && /^COMMENT ON EXTENSION .*';$/ { next }
 { print }
 """,
 )
@@ -105,6 +148,13 @@ def grant_schema(login: Login) -> str:
 
 def emptying(lock_seconds: int) -> str:
     return EMPTY.replace("{seconds}", str(lock_seconds))
+
+
+def without_entries(listing: str, entries: Collection[str]) -> str:
+    """Remove entries from a dump's table of contents, in which they follow three numbers."""
+    starts = tuple(f"{entry} " for entry in entries)
+    lines = (f"{line} \n" for line in listing.splitlines())
+    return "".join(line for line in lines if not line.split(" ", 3)[-1].startswith(starts))
 
 
 def counts(lock_seconds: int) -> str:

@@ -9,6 +9,7 @@ import secrets
 import signal
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from zope.interface import implementer
 
@@ -186,15 +187,32 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """
         with open_dump(directory / self.file) as dump:
             is_custom = os.pread(dump.fileno(), len(CUSTOM_FORMAT), 0) == CUSTOM_FORMAT
-            if not is_custom:
+            if is_custom:
+                reader = await self._restoring(login, dump)
+            else:
                 check_complete(dump, FIRST_LINE, LAST_LINE)
-            reader = (program("pg_restore"), *RESTORE) if is_custom else sql.WITHOUT_OWNERS
-            script = ("/bin/sh", "-c", REPLACING, "sh", sql.emptying(LOCK_SECONDS), *reader)
+                reader = ClientProgram(arguments=sql.WITHOUT_OWNERS)
+            script = ("/bin/sh", "-c", REPLACING, "sh", sql.emptying(LOCK_SECONDS))
             await self._clients.pipe(
-                ClientProgram(arguments=script),
+                ClientProgram(arguments=(*script, *reader.arguments), secret=reader.secret),
                 _as_site(login, "psql", *QUERY, "--output=/dev/null"),
                 stdin=dump,
             )
+
+    async def _restoring(self, login: Login, dump: BinaryIO) -> ClientProgram:
+        """Return a command that prints a dump as SQL, without the extensions that stay."""
+        restore = program("pg_restore")
+        kept = await self._query(login, sql.KEPT_ENTRIES)
+        if not kept:
+            return ClientProgram(arguments=(restore, *RESTORE))
+        listing = await self._clients.run(
+            ClientProgram(arguments=(restore, "--list")), user=unprivileged(), stdin=dump.fileno()
+        )
+        os.lseek(dump.fileno(), 0, os.SEEK_SET)
+        return ClientProgram(
+            arguments=(restore, *RESTORE, f"--use-list={SECRET_FILE}"),
+            secret=sql.without_entries(listing, kept),
+        )
 
     async def counts(self, login: Login) -> Mapping[str, int]:
         lines = await self._query(login, sql.counts(LOCK_SECONDS), COUNT_SECONDS)
