@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -26,6 +26,9 @@ from ood.model.release import OnStep, Step
 
 Configure = Callable[[str | None, Mapping[str, Any]], Awaitable[object]]
 """Applies changes to the settings or to an app's configuration."""
+
+SiteLock = Callable[[str], AbstractAsyncContextManager[object]]
+"""Excludes deployments of a site; raises ConflictError if one is in progress."""
 
 SETTINGS_FILE = "config.json"
 """The document without its apps, in the snapshot of the settings."""
@@ -69,6 +72,7 @@ class BackupContext:
     users_changed: Callable[[], None]
     runs_here: Callable[[App], bool]
     wall: Callable[[], datetime]
+    locked: SiteLock
 
     @property
     def place(self) -> str:

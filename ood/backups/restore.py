@@ -50,7 +50,7 @@ async def restore(order: RestoreOrder, context: BackupContext, progress: Progres
         for one in waiting:
             progress(f"restoring {one.site}, {len(done) + 1} of {len(found.sites)}")
             try:
-                async with context.temporary("restore") as directory:
+                async with context.locked(one.site), context.temporary("restore") as directory:
                     await context.fetch(restic, one, directory)
                     existed = one.site in context.store.document.apps
                     await context.data.load(one.site, directory, spent=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -15,7 +16,7 @@ from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
 from ood.backups import backup, restore
-from ood.backups.context import BackupContext, Configure, Progress
+from ood.backups.context import BackupContext, Configure, Progress, SiteLock
 from ood.backups.core import plan
 from ood.backups.repositories import Repositories
 from ood.backups.restic import INSTALL, is_installed
@@ -59,6 +60,7 @@ class Backups(TaskService):
         users_changed: Callable[[], None] = lambda: None,
         runs_here: Callable[[App], bool] = lambda _: True,
         wall: Callable[[], datetime] = wall_time,
+        locked: SiteLock = nullcontext,
     ) -> None:
         super().__init__()
         repositories = Repositories(reactor, clock, home)
@@ -75,6 +77,7 @@ class Backups(TaskService):
             users_changed=users_changed,
             runs_here=runs_here,
             wall=wall,
+            locked=locked,
         )
         self._clock = clock
         self._schedule = Schedule(

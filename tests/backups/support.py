@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
 from ood.backups.service import Backups
 from ood.common.clock import MonotonicClock
-from ood.errors import Fault, InvalidError, OodError
+from ood.errors import ConflictError, Fault, InvalidError, OodError
 from ood.events import EventBus
 from ood.interfaces.data import ISiteData
 from ood.model.backups import RestoreOrder
@@ -75,6 +76,23 @@ class Sites:
             raise OodError("index.html is missing")
 
 
+class Deployments:
+    """:ivar busy: the sites that are locked."""
+
+    def __init__(self) -> None:
+        self.busy: set[str] = set()
+
+    @asynccontextmanager
+    async def locked(self, name: str) -> AsyncIterator[None]:
+        if name in self.busy:
+            raise ConflictError(f"{name} is already being deployed")
+        self.busy.add(name)
+        try:
+            yield
+        finally:
+            self.busy.remove(name)
+
+
 class Machine:
     """A machine with sites and their backups.
 
@@ -90,6 +108,7 @@ class Machine:
         self.store = FileStore(self.home, deferToThread)
         self.sites = Sites(directory / "sites", self.store)
         self.now = NIGHT
+        self.deployments = Deployments()
         self.events = EventBus()
         self.steps: list[Step] = []
         self.repositories = Repositories(reactor, MonotonicClock(reactor), self.home)
@@ -104,6 +123,7 @@ class Machine:
             seed=b"\0\0\0\0",
             in_thread=deferToThread,
             wall=lambda: self.now,
+            locked=self.deployments.locked,
         )
         self.backups.startService()
 

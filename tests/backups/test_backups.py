@@ -14,7 +14,7 @@ from twisted.internet.task import deferLater
 
 from ood.backups.errors import BackupError, KeyNeededError, NoRoomError, WrongKeyError
 from ood.backups.repositories import Repositories
-from ood.errors import NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.backups import FAILED, GOOD
 from tests.backups.quick import KEY, make_repository
 from tests.backups.support import BackupCase
@@ -79,6 +79,15 @@ class BackupTests(BackupCase):
         self.assertEqual(settings.backup_to, place)
         self.assertEqual((new.home / "users.json").stat().st_mode & 0o777, 0o600)
         await new.make(hours=1)
+
+    async def test_during_deployment(self) -> None:
+        """A site isn't restored under a deployment, whose migration may have run."""
+        here = self.machine()
+        await here.sites.add("shop", SHOP)
+        await here.make()
+        async with here.deployments.locked("shop"):
+            with self.assertRaises(ConflictError):
+                await here.restore("shop")
 
     async def test_routes(self) -> None:
         """Sites are restored in the dependency order of their routes."""

@@ -24,6 +24,7 @@ from ood.interfaces.backups import IMoves
 from ood.model import moves
 from ood.model.moves import MoveOrder, MoveState, MoveStep
 from ood.model.rules import Route
+from tests.backups.support import Deployments
 from tests.data.support import NEW, OLD, Machine
 from tests.data.test_killed import changes, done, moments
 
@@ -37,6 +38,7 @@ class Mover(Machine):
 
     def __init__(self, home: Path) -> None:
         super().__init__(home)
+        self.deployments = Deployments()
         tools = MoveContext(
             clock=self.clock,
             directory=home / "moves",
@@ -48,6 +50,7 @@ class Mover(Machine):
             start=lambda name: self.monitor.find(name).settled(),
             delete=self.delete,
             in_thread=maybeDeferred,
+            locked=self.deployments.locked,
         )
         self.moves = Moves(tools, lambda: False)
         self.moves.startService()
@@ -149,6 +152,12 @@ class MoveTests(SynchronousTestCase):
         left = self.old.store.document.apps["shop"]
         self.assertEqual((left.type, left.upstreams[0].address), ("proxy", "192.0.2.1:80"))
         self.assertEqual(self.new.left(), ["apps", "databases"])
+
+    def test_locked(self) -> None:
+        """A site can't be deployed while it leaves."""
+        busy = self.old.deployments.busy
+        self.moved(self.old, self.new, between=lambda: self.assertEqual(busy, {"shop"}))
+        self.assertEqual(busy, set())
 
     def test_back(self) -> None:
         """A moved site can move back, and the copy from before the move can be restored."""

@@ -45,6 +45,10 @@ class Departure(MoveSide):
     def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]:
         return {COPY: self._copy, HOLD: self._hold, LEAVE: self._leave}
 
+    async def run(self) -> MoveState:
+        async with self.context.locked(self.name):
+            return await super().run()
+
     async def begin(self) -> None:
         app = self.context.store.document.app(self.name)
         if app.type == PROXY:

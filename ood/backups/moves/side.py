@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ import msgspec
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
-from ood.backups.context import Progress
+from ood.backups.context import Progress, SiteLock
 from ood.common.background import InThread, to_the_end
 from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, Fault, InvalidError
@@ -56,6 +57,7 @@ class MoveContext:
     start: Callable[[str], Awaitable[object]]
     delete: Callable[[str], Awaitable[None]]
     in_thread: InThread
+    locked: SiteLock = nullcontext
 
     def record(self, name: str) -> RecordFile[MoveRecord]:
         return RecordFile(self.directory / f"{name}.json", MoveRecord)
