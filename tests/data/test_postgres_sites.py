@@ -64,7 +64,7 @@ class PostgresSitesTests(TestCase):
         (kept,) = first.sites.copies("shop")
         await first.sites.take_back("shop", kept.name)
         self.assertEqual(await engine.counts(login), {"more": 0, "notes": 2})
-        (top / "saved/databases/0" / engine.file).write_bytes(b"")
+        (top / "saved/databases/0" / engine.file).write_bytes(b"SELECT 1;")
         await self.assertFailure(
             Deferred.fromCoroutine(second.sites.check(top / "saved")), DamagedError
         )
