@@ -60,11 +60,10 @@ class Renewal:
     async def renew(self) -> None:
         """Check the installed version and schedule the replacement; return just before it.
 
-        :raises UnavailableError: the new version doesn't start, or this one can't be replaced now.
+        :raises UnavailableError: the new version doesn't start, or this one can't be replaced.
         """
         check_foreground()
         await deferToThread(check_next, str(self._home.path))
-        self._workers.saved()
         if self._begun:
             return  # it was already requested
         self._begun = True
@@ -91,7 +90,7 @@ class Renewal:
             return  # the next version wouldn't know that it has to stop
         store = self._store.fileno()
         left = Inheritance(
-            self._workers.saved_or_ended(),
+            self._workers.saved(),
             self._edges.listening(),
             (self._store.pid,),
             self._edges.kept,

@@ -18,7 +18,7 @@ from twisted.internet.task import deferLater
 
 from ood.common.atomic import remedy, replace_file
 from ood.common.clock import Condition, Periodic
-from ood.errors import ConflictError, OodError, StartupError
+from ood.errors import OodError, StartupError
 from ood.interfaces import IEdge, ReservedRequests
 from ood.model.apptypes import JOB
 from ood.model.document import App, Document
@@ -137,34 +137,8 @@ class ProcessMonitor(Service):
         app.converge(document, hosts.of(saved.name))
 
     def saved(self) -> tuple[SavedWorker, ...]:
-        """Return what the next version of ood needs to take over all workers.
-
-        :raises ConflictError: one of them is in a state that can't be handed over.
-        """
-        records = []
-        for name, app in self.apps.items():
-            for worker in app.workers:
-                saved = worker.saved()
-                if saved is None:
-                    raise ConflictError(
-                        f"worker {worker.instance} of {name} can't be handed over now"
-                    )
-                records.append(saved)
-        return tuple(records)
-
-    def saved_or_ended(self) -> tuple[SavedWorker, ...]:
-        """Like :meth:`saved`, but omit workers that can't be handed over.
-
-        They exit by themselves once their channel closes.
-        """
-        records = []
-        for worker in [worker for app in self.apps.values() for worker in app.workers]:
-            saved = worker.saved()
-            if saved is None:
-                self._context.store.forget(worker.token)
-            else:
-                records.append(saved)
-        return tuple(records)
+        """Return what the next version of ood needs to take over or end each worker."""
+        return tuple(worker.saved() for app in self.apps.values() for worker in app.workers)
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]

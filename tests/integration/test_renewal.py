@@ -6,6 +6,8 @@ import os
 import signal
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -24,6 +26,14 @@ server.on('upgrade', (request, socket) => {
   socket.pipe(socket);
 });
 server.listen(process.env.PORT);
+"""
+STUBBORN = """
+const fs = require('fs');
+if (fs.existsSync(`${__dirname}/slow`)) setInterval(() => {}, 1000);
+else require('http').createServer((q, r) => {
+  console.log('asked');
+  setInterval(() => fs.existsSync(`${__dirname}/answer`) && r.end('done'), 20);
+}).listen(process.env.PORT);
 """
 KEEP_ALIVE, SHORT, HTTP2 = 16, 4, 2
 
@@ -97,6 +107,34 @@ class RenewalTests(SynchronousTestCase):
         wait_until(lambda: self.online("site") == 3, "there is another spare worker")
         self.assertEqual(self.pids()[:2], site[:2])
         self.assertNotIn(site[2], self.pids())
+
+    def test_unsettled(self) -> None:
+        """A worker that drains still responds, and one that starts is ended; other apps run on."""
+        service = self.service
+        service.add_script("busy", STUBBORN, "--instances", "1")
+        service.ood("start", "busy")
+        site, (old,) = self.pids(), self.pids("busy")
+        directory = Path(f"/proc/{old}/cwd").resolve()
+
+        def states() -> list[str]:
+            return sorted(one["state"] for one in service.json("status", "busy")["workers"])
+
+        with ThreadPoolExecutor() as pool:
+            try:
+                response = pool.submit(get, service.http_port, "busy.localhost", "/")
+                wait_until(lambda: "asked" in service.ood("log", "busy"), "it has the request")
+                pool.submit(service.ood, "stop", "busy")
+                wait_until(lambda: states() == ["draining"], "it drains")
+                (directory / "slow").touch()
+                pool.submit(service.ood, "start", "busy")
+                wait_until(lambda: states() == ["draining", "launching"], "another one starts")
+                before = self.pids("busy")
+                self.renew()
+            finally:
+                (directory / "answer").touch()
+            self.assertEqual(response.result().body, b"done")
+        wait_until(lambda: not any(Path(f"/proc/{one}").exists() for one in before), "both end")
+        self.assertEqual(self.pids(), site)
 
     def online(self, app: str) -> int:
         """Return the number of workers if all are online, else 0."""

@@ -172,17 +172,13 @@ class Worker:
         elif saved.state != "launching":
             self.state = "online"
 
-    def saved(self) -> SavedWorker | None:
-        """Return the record with which another version of ood can take this worker over.
+    def saved(self) -> SavedWorker:
+        """Return the record with which another version of ood takes this worker over, or ends it.
 
-        None if its state can't be handed over.
+        A process with messages in flight is asked for its connection count, as after a crash.
         """
-        if self.state != "online" or self.evidence.hung:
-            return None
-        endpoints = [endpoint.saved() for endpoint in self.joined()]
-        if None in endpoints or (self._ipc and self._ipc.blocked):
-            return None
-        return self._snapshot(endpoint for endpoint in endpoints if endpoint is not None)
+        saved = self._snapshot(one.saved() or one.saved_for_crash() for one in self.joined())
+        return msgspec.structs.replace(saved, state="stopping") if self.evidence.hung else saved
 
     def _persist(self) -> None:
         """Save the worker in the descriptor store, so that it survives if ood is killed."""
