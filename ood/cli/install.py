@@ -18,11 +18,10 @@ import click
 
 import ood
 from ood.cli.access import ApiError
-from ood.cli.client import NEW_VERSION
 from ood.cli.doctor.gather import document_of, listeners, service_ports
 from ood.cli.root import command
 from ood.cli.session import Invocation
-from ood.cli.switchover import bring_up
+from ood.cli.switchover import REFUSALS, bring_up
 from ood.cli.systemd import (
     AT_NEXT_START,
     UNIT_NAME,
@@ -252,7 +251,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
             changed and _needs_no_restart(before, text),
         )
     except ApiError as error:
-        if error.code == NEW_VERSION:  # the old service continues, with its unit
+        if error.code in REFUSALS:  # the old service continues, with its unit
             _enable(machine, before)
         raise
     invocation.output.result(

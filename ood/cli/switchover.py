@@ -13,7 +13,7 @@ from ood.cli.progress import Progress
 from ood.cli.session import Invocation, run_coroutine
 from ood.common.clock import MonotonicClock
 from ood.common.paths import ADDRESS_FILE
-from ood.errors import OodError
+from ood.errors import ConflictError, OodError
 
 START_SECONDS_MAX = 30.0
 """Timeout for the service to start, which is normally quick."""
@@ -21,6 +21,16 @@ START_SECONDS_MAX = 30.0
 
 APPS_SECONDS_MAX = 90.0
 """Timeout for apps to be online again: some have to download their Node first."""
+
+
+BUSY_SECONDS_MAX = 90.0
+"""Timeout for an older service to accept the update, which it refuses while a worker starts or
+drains. By default, a worker takes at most 60 s to drain and stop.
+"""
+
+
+REFUSALS = (NEW_VERSION, ConflictError.code)
+"""Codes of errors after which the old service keeps running."""
 
 
 RETRY_SECONDS = 0.2
@@ -36,8 +46,8 @@ def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: boo
 
     :param restart: restarts the service.
     :param renewable: whether a running service may be upgraded in place, keeping its apps running.
-    :raises OodError: the service doesn't respond within :data:`START_SECONDS_MAX`, or the new
-        version fails to start, in which case the old one keeps running.
+    :raises OodError: the service doesn't respond within :data:`START_SECONDS_MAX`, or it refuses
+        the update (:data:`REFUSALS`), in which case the old version keeps running.
     """
 
     lost: list[str] = []
@@ -80,18 +90,34 @@ class _Service:
     async def renew(self) -> bool:
         """Switch to the installed ood while apps continue; return False if it has to be restarted.
 
-        :raises ApiError: the new version fails to start; the old one keeps running.
+        :raises ApiError: the old version refuses, and keeps running.
         """
-        deadline, before = self._clock.seconds() + START_SECONDS_MAX, self._announced()
+        before = self._announced()
         try:
-            await self._ask("POST", "/renew")
+            await self._request_renewal()
         except OodError as error:
-            if isinstance(error, ApiError) and error.code == NEW_VERSION:
+            if isinstance(error, ApiError) and error.code in REFUSALS:
                 raise
             return False
+        deadline = self._clock.seconds() + START_SECONDS_MAX
         while self._announced() == before and self._clock.seconds() < deadline:
             await deferLater(self._reactor, RETRY_SECONDS)
         return True
+
+    async def _request_renewal(self) -> None:
+        deadline = self._clock.seconds() + BUSY_SECONDS_MAX
+        with Progress(self._err, self._clock, "waiting for ood to accept the update"):
+            while True:
+                try:
+                    await self._ask("POST", "/renew")
+                    return
+                except ApiError as error:
+                    if error.code != ConflictError.code:
+                        raise
+                    if self._clock.seconds() > deadline:
+                        hint = "the old version keeps running; stop that app, or try again later"
+                        raise ApiError({**error.error, "hint": hint}) from None
+                await deferLater(self._reactor, RETRY_SECONDS)
 
     def _announced(self) -> int:
         """Return a value that changes when a service announces itself."""
