@@ -20,6 +20,7 @@ from ood.net.systemd import SystemdNotifier
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.system.inheritance import Inheritance
+from ood.procmon.system.process import RootProcess
 from ood.succession import check_foreground, check_next, exec_next
 
 ANSWER_SECONDS = 0.2
@@ -29,6 +30,7 @@ ANSWER_SECONDS = 0.2
 class Renewal:
     """:param others: the parts that the next version restarts.
     :param last: called when they have stopped.
+    :param retired: helpers of earlier versions, which run until their last edge has exited.
     """
 
     log = Logger(namespace="ood")
@@ -44,6 +46,7 @@ class Renewal:
         store: FdStore,
         others: Iterable[IService],
         last: Iterable[Callable[[], Awaitable[None]]],
+        retired: Iterable[RootProcess] = (),
     ) -> None:
         self._clock = clock
         self._home = home
@@ -53,6 +56,7 @@ class Renewal:
         self._store = store
         self._others = others
         self._last = last
+        self._retired = retired
         self._background = Background()
         self._begun = False
 
@@ -89,10 +93,11 @@ class Renewal:
         if self._store.is_stopping:
             return  # the next version wouldn't know that it has to stop
         store = self._store.fileno()
+        retired = [one.pid for one in self._retired if one.pid is not None and not one.exited]
         left = Inheritance(
             self._workers.saved(),
             self._edges.listening(),
-            (self._store.pid,),
+            (*retired, self._store.pid),
             self._edges.kept,
             store=store if store >= 0 else None,
         )

@@ -24,7 +24,7 @@ from ood.errors import OodError, StoreError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings
 from ood.net.systemd import SystemdNotifier
-from ood.procmon.system.process import kill_rest, wait_for
+from ood.procmon.system.process import RootProcess, kill_rest, wait_for
 from ood.renewal import Renewal
 from ood.store.file import WorkingDocument
 
@@ -122,7 +122,8 @@ def make_service(parts: Parts) -> OodService:
     base, store = parts.base, parts.store
     parts.monitor.set_edge(parts.edges)
     first: list[Callable[[], Awaitable[None]]] = [parts.fdstore.stopping, parts.edges.settle]
-    last = _last(parts)
+    retired = [wait_for(parts.reactor, pid) for pid in parts.left.children]
+    last = _last(parts, retired)
     service = OodService(
         base.home,
         base.settings,
@@ -147,6 +148,7 @@ def make_service(parts: Parts) -> OodService:
         store=parts.fdstore,
         others=[part for part in service if part not in {parts.monitor, parts.edges}],
         last=last[:2],
+        retired=retired,
     )
 
     async def replace_helper() -> bool:
@@ -213,9 +215,8 @@ def _services(parts: Parts) -> Iterable[IService]:
     )
 
 
-def _last(parts: Parts) -> list[Callable[[], Awaitable[None]]]:
+def _last(parts: Parts, retired: Sequence[RootProcess]) -> list[Callable[[], Awaitable[None]]]:
     """Return functions to call in order once the parts have stopped."""
-    retired = [wait_for(parts.reactor, pid) for pid in parts.left.children]
     return [
         parts.notifier.stopService,
         parts.access.close,

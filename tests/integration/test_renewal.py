@@ -142,7 +142,7 @@ class RenewalTests(SynchronousTestCase):
         return len(workers) if {one["state"] for one in workers} == {"online"} else 0
 
     def test_stopped_soon(self) -> None:
-        """An old edge that still has a client exits when the service stops."""
+        """An old edge that still has a client exits when the service stops, two updates later."""
         self.service.add_script("talk", UPGRADES)
         context = unverified()
         with (
@@ -153,6 +153,7 @@ class RenewalTests(SynchronousTestCase):
             client.sendall(b"GET / HTTP/1.1\r\nHost: talk.localhost\r\n" + upgrade)
             self.assertIn(b" 101 ", client.recv(1000))
             edges = self.service.edges()
+            self.renew()
             self.renew()
             client.sendall(b"hello")
             self.assertEqual(client.recv(5), b"hello")
