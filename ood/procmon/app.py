@@ -370,6 +370,8 @@ class NodeApp(BaseApp):
     # -- after a change
 
     def changed(self) -> None:
+        for slot in list(self.slots.values()):
+            slot.fill_if_unblocked()
         if self.gone:
             self._close()
         else:

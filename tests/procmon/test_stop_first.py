@@ -125,6 +125,18 @@ class InTurnTests(RollTestCase):
         self.assertNotIn("R", self.listen().env)
         self.failureResultOf(done, WorkerError)
 
+    def test_hung(self) -> None:
+        """The successor of a hung worker starts as soon as that has exited."""
+        self.converge(overlap=False)
+        (old,) = self.start()
+        self.clock.advance(60)
+        self.node_app.workers[0].hangs("hangs")
+        self.clock.pump([0.1] * 10)
+        self.assertEqual((len(self.machine.nodes), self.states()), (1, ["launching"]))
+        self.leave(old)
+        self.listen()
+        self.assertEqual((len(self.machine.nodes), self.states()), (2, ["online"]))
+
     def test_still_leaving(self) -> None:
         """A restart waits for a worker that was stopped before it."""
         self.converge(overlap=False)

@@ -128,6 +128,7 @@ class Slot(WorkerOwner):
         self._spare = spare
         self._timer: IDelayedCall | None = None
         self._dependency_deadline: float | None = None
+        self._awaits_predecessor = False
         self._closed = False
 
     @property
@@ -161,8 +162,23 @@ class Slot(WorkerOwner):
         existing = self._launcher.adopt_inherited(self.instance, self) or self._spare.take()
         if existing is not None:
             self.put(existing)
-        elif not self._waits_for_dependencies():
+        elif self._waits_for_dependencies():
+            return
+        elif self._is_blocked():
+            self.state, self._awaits_predecessor = "launching", True
+        else:
             self._launch()
+
+    def fill_if_unblocked(self) -> None:
+        """Start the worker that had to wait for its predecessor, if that has ended."""
+        if self._awaits_predecessor and not self._is_blocked():
+            self.fill()
+
+    def _is_blocked(self) -> bool:
+        """Whether an earlier worker of this slot is left, beside which the next can't run."""
+        return not self._app.overlaps(self.settings()) and any(
+            worker.instance == self.instance for worker in self._launcher.leaving
+        )
 
     def put(self, worker: Worker) -> None:
         """Put a worker that is online into this slot."""
@@ -215,6 +231,7 @@ class Slot(WorkerOwner):
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = self.failure = None
+        self._awaits_predecessor = False
 
     # -- the worker's events
 
