@@ -47,6 +47,25 @@ class SpareTests(ContainerTestCase):
         second.exit(1)
         self.assertEqual(self.states(), ["online"])
 
+    def numbers(self) -> list[str]:
+        """Return the NODE_APP_INSTANCE of each worker that isn't being stopped."""
+        pids = {worker.pid for worker in self.container.workers if worker.owner is not None}
+        return [node.env["NODE_APP_INSTANCE"] for node in self.machine.nodes if node.pid in pids]
+
+    def test_scaled_after_takeover(self) -> None:
+        """A new worker doesn't get the number that a former spare still has."""
+        first, _ = self.begin()
+        first.exit(None, 9)
+        self.converge(instances=3)
+        self.assertEqual(self.numbers(), ["1", "3", "2"])
+
+    def test_scaled_while_starting(self) -> None:
+        """A spare that is still starting gives up its number to a new worker."""
+        self.start()
+        self.converge(spare=1)
+        self.converge(instances=2)
+        self.assertEqual(self.numbers(), ["0", "1"])
+
     def test_dies_itself(self) -> None:
         """A spare's death doesn't affect the workers, and it is restarted after a delay."""
         _, spare = self.begin()

@@ -7,6 +7,7 @@ import secrets
 import socket
 from collections.abc import Iterable
 from contextlib import ExitStack
+from itertools import chain, count
 from pathlib import Path
 from shlex import quote
 from signal import Signals
@@ -106,7 +107,7 @@ class Launcher:
             app=settings,
             mode=mode(settings, self.app.guard_unsupported(settings)),
             instance=instance,
-            number=instance,
+            number=self._number_for(instance),
             serial=self.serial,
             token=secrets.token_urlsafe(16),
             pid=0,
@@ -126,6 +127,13 @@ class Launcher:
             raise
         worker.begin()
         return worker
+
+    def _number_for(self, instance: int) -> int:
+        """Return a slot's own number, or one that no slot needs if a former spare has that."""
+        others = (one for one in self.workers if one.owner is not None and one.instance != instance)
+        taken = {worker.number for worker in others}
+        numbers = chain([instance], count(self.app.wanted))
+        return next(number for number in numbers if number not in taken)
 
     def _spawn(self, record: SavedWorker, owner: WorkerOwner) -> Worker:
         context, settings = self.app.context, record.app
@@ -170,13 +178,13 @@ class Launcher:
         self, record: SavedWorker, resolved: ResolvedCommand, listener: JoinListener
     ) -> dict[str, str]:
         context, settings, port = self.app.context, record.app, record.own_port
-        placeholders = {**context.logins(record.name), INSTANCE: str(record.instance)}
+        placeholders = {**context.logins(record.name), INSTANCE: str(record.number)}
         app_env = with_databases(settings.env, placeholders)
         if port is not None and app_env.pop("PORT", None) is not None:
             self.log(f"env.PORT is ignored: each worker has a port of its own, now {port}")
         user, home = resolved.account.name, resolved.account.home
         env = environment.defaults(
-            context.inherited, user, home, instance=record.instance, port=port or settings.port
+            context.inherited, user, home, instance=record.number, port=port or settings.port
         )
         npm_variables = _npm_variables(resolved.cwd)
         env |= npm_variables | app_env

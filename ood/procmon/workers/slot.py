@@ -75,6 +75,11 @@ class Spare(WorkerOwner):
         self._timer = self._app.context.clock.callLater(SPARE_REFILL_SECONDS, self._retry)
         return worker
 
+    def release_number(self, number: int) -> None:
+        """Stop the spare if it has this number, which a new slot needs."""
+        if self.worker is not None and self.worker.instance == number:
+            self.drop()
+
     def drop(self) -> None:
         """Stop the spare, because it is outdated or no longer wanted."""
         if self._timer is not None:
@@ -196,6 +201,7 @@ class Slot(WorkerOwner):
 
     def _launch(self) -> None:
         self.state = "launching"
+        self._spare.release_number(self.instance)
         try:
             self.worker = self._launcher.launch(self.instance, self.settings(), self)
         except OodError as error:
