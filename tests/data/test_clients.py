@@ -11,8 +11,6 @@ from twisted.trial.unittest import TestCase
 from ood.data.clients import QUERY_SECONDS, STALLED_SECONDS, Clients, DatabaseError
 from ood.model.logins import ClientProgram
 
-SILENT = ClientProgram(arguments=("/bin/sleep", "60"))
-
 
 class TimeoutTests(TestCase):
     timeout = 20
@@ -27,16 +25,25 @@ class TimeoutTests(TestCase):
         while {*reapProcessHandlers} - self.others:
             await deferLater(reactor, 0.01)
 
-    def test_query(self):
-        asking = Deferred.fromCoroutine(self.clients.query(SILENT, "", None))
+    async def started(self, path):
+        """Wait for the client's first output: a signal before its exec would be lost."""
+        while not (path.exists() and path.read_text()):
+            await deferLater(reactor, 0.01)
+
+    async def test_query(self):
+        path = Path(self.mktemp()).absolute()
+        client = ClientProgram(arguments=("/bin/sh", "-c", 'echo >"$0"; exec sleep 60', str(path)))
+        asking = Deferred.fromCoroutine(self.clients.query(client, "", None))
+        await self.started(path)
         self.clock.advance(QUERY_SECONDS)
         self.assertIn("no answer", self.failureResultOf(asking, DatabaseError).value.message)
 
-    def test_dump(self):
+    async def test_dump(self):
         """A dump may take any time, as long as it grows."""
         path = Path(self.mktemp())
-        dumping = Deferred.fromCoroutine(self.clients.dump_to(SILENT, path))
-        path.write_text("a table")
+        client = ClientProgram(arguments=("/bin/sh", "-c", "echo a table; exec sleep 60"))
+        dumping = Deferred.fromCoroutine(self.clients.dump_to(client, path))
+        await self.started(path)
         self.clock.advance(STALLED_SECONDS)
         self.assertNoResult(dumping)
         self.clock.advance(STALLED_SECONDS)
