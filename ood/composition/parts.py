@@ -328,6 +328,7 @@ class Parts:
             seed=base.secret("backups"),
             in_thread=deferToThread,
             runs_here=self.controller.machines.runs_here,
+            locked=self.controller.locked,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )
         tools = MoveContext(
@@ -340,6 +341,7 @@ class Parts:
             ports=lambda: base.ports,
             start=self.controller.start,
             delete=partial(self.controller.delete, purge=True),
+            locked=self.controller.locked,
             in_thread=deferToThread,
         )
         self.moves = Moves(tools, lambda: self.cluster is not None)

@@ -46,6 +46,7 @@ class Controller:
     """Executes commands from the CLI and the web page; see :class:`IController`.
 
     :ivar machines: the machines that run apps.
+    :ivar locked: excludes deployments of an app during a block.
     """
 
     log = Logger()
@@ -56,6 +57,7 @@ class Controller:
         self.machines = Machines(parts)
         self._copies = DataCopies(parts.store, parts.sites)
         self._deployments = Deployments(parts, self.machines, self._copies)
+        self.locked = self._deployments.locked
         self._nodes = NodejsVersions(parts, self.machines, self._deployments)
         self._statuses = AppStatuses(parts, self.machines)
         self._configuration = Configuration(parts, self.machines, self._deployments)

@@ -221,7 +221,7 @@ class Deployments:
         """
         if name in self._busy:
             hint = "wait until it has finished, or cancel it with Ctrl-C where it was started"
-            raise ConflictError(f"{name} is already being deployed", hint)
+            raise ConflictError(f"{name} is already being deployed, restored or moved", hint)
         self._busy.add(name)
         try:
             async with self._machines.alone(name):
