@@ -119,7 +119,7 @@ class AddressTests(ClusterCase):
         self.without_keepalived(next(one for one in self.machines.values() if one is not holder))
         for command in ("status", "cluster", "doctor"):
             told = partial(holder.run, command)
-            wait_until(lambda told=told: "keepalived ends" in told().stdout, f"{command} tells it")
+            wait_until(lambda told=told: "keepalived exits" in told().stdout, f"{command} tells it")
 
         backup = str(holder.directory / "backup")
         holder.ood("cluster", "backup", backup)
