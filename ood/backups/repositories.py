@@ -12,13 +12,12 @@ from pathlib import Path
 from shlex import quote
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
 from ood.backups.errors import KeyNeededError, NoRepositoryError, NoRoomError, WrongKeyError
 from ood.backups.restic import Restic
 from ood.common.atomic import remedy, replace_file, room_bytes
-from ood.common.clock import Periodic
+from ood.common.clock import watched
 from ood.common.paths import BACKUPS_DIRECTORY, recovery_key
 from ood.errors import OodError
 from ood.model.backups import is_elsewhere
@@ -74,27 +73,7 @@ class DiskSpace:
 
         :raises NoRoomError: it was cancelled.
         """
-        errors: list[NoRoomError] = []
-        running = Deferred.fromCoroutine(work)
-
-        def check() -> None:
-            try:
-                self.check()
-            except NoRoomError as error:
-                if not errors:
-                    errors.append(error)
-                    running.cancel()
-
-        checks = Periodic(self._clock, CHECK_SECONDS, check)
-        checks.start()
-        try:
-            return await running
-        except Exception:
-            if errors:
-                raise errors[0] from None
-            raise
-        finally:
-            checks.stop()
+        return await watched(self._clock, CHECK_SECONDS, self.check, work)
 
 
 def _readable(size: float) -> str:

@@ -9,13 +9,18 @@ root, or a :class:`twisted.internet.task.Clock` from a test.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from zope.interface import implementer
+
+from ood.errors import OodError
+
+T = TypeVar("T")
 
 REAL_TIMES_BEGIN = 946_684_800
 """The year 2000. Reproducible builds, such as ``npm pack`` or Nix, give files older timestamps,
@@ -120,6 +125,36 @@ class Periodic:
     def stop(self) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
+
+
+async def watched(
+    clock: IReactorTime, seconds: float, check: Callable[[], None], work: Coroutine[Any, Any, T]
+) -> T:
+    """Run ``work``, and call ``check`` every ``seconds`` meanwhile.
+
+    :raises OodError: the first error of ``check``, which cancels ``work``.
+    """
+    errors: list[OodError] = []
+    running = Deferred.fromCoroutine(work)
+
+    def cancel_on_error() -> None:
+        try:
+            check()
+        except OodError as error:
+            errors.append(error)
+            checks.stop()
+            running.cancel()
+
+    checks = Periodic(clock, seconds, cancel_on_error)
+    checks.start()
+    try:
+        return await running
+    except Exception:
+        if errors:
+            raise errors[0] from None
+        raise
+    finally:
+        checks.stop()
 
 
 class Condition:

@@ -10,10 +10,10 @@ from pathlib import Path
 from pwd import getpwnam, struct_passwd
 from typing import Any, BinaryIO
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import Periodic
+from ood.common.clock import watched
 from ood.common.descriptors import file_with
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
@@ -141,30 +141,19 @@ class Clients:
 
         :raises DatabaseError: it was cancelled.
         """
-        last, stalled = progress(), False
-        running = Deferred.fromCoroutine(work)
+        last = progress()
 
         def check() -> None:
-            nonlocal last, stalled
+            nonlocal last
             before, last = last, progress()
             if last == before:
-                stalled = True
-                running.cancel()
+                name = os.path.basename(program.arguments[0])
+                raise DatabaseError(
+                    f"{name} got no answer for {seconds / 60:.0f} minutes",
+                    "check that the server responds, and that no transaction keeps a table locked",
+                )
 
-        checks = Periodic(self._clock, seconds, check)
-        checks.start()
-        try:
-            return await running
-        except CancelledError:
-            if not stalled:
-                raise
-            name = os.path.basename(program.arguments[0])
-            raise DatabaseError(
-                f"{name} got no answer for {seconds / 60:.0f} minutes",
-                "check that the server responds, and that no transaction keeps a table locked",
-            ) from None
-        finally:
-            checks.stop()
+        return await watched(self._clock, seconds, check, work)
 
     async def pipe(self, reader: ClientProgram, writer: ClientProgram, *, stdin: BinaryIO) -> None:
         """Run ``reader | writer``.
