@@ -22,7 +22,7 @@ SHORT_HELP_CHARACTERS = 100
 
 
 PAGES: Mapping[str, str] = {
-    "backup": "data",
+    "backup": "backups",
     "cert": "https",
     "cluster": "clusters",
     "deploy": "deploying",
@@ -30,11 +30,11 @@ PAGES: Mapping[str, str] = {
     "init": "projects",
     "install": "service",
     "lb": "balancer",
-    "move": "data",
+    "move": "backups",
     "notify": "notifications",
     "password": "sites",
     "releases": "deploying",
-    "restore": "data",
+    "restore": "backups",
     "rollback": "deploying",
     "update": "deploying",
     "user": "page",

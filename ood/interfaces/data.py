@@ -71,6 +71,44 @@ class IDatabaseEngine(Interface):
         """Return the number of rows by table, or of keys."""
 
 
+class IStagingEngine(IDatabaseEngine):
+    """An engine that loads a dump beside the live database, and switches once it is complete.
+
+    The state is kept in the server or on disk and found by the login alone, so that the next run of
+    ood can finish or discard a load.
+    """
+
+    def can_stage(login: Login) -> bool:
+        """Whether ood may create a database beside this one; otherwise only ``load`` works."""
+
+    def stage(login: Login, directory: Path) -> Awaitable[Sequence[str]]:
+        """Load a dump beside the database and check it; return remarks for the user.
+
+        The database itself is neither changed nor locked, and may be damaged. An earlier staged
+        load is discarded, and so is this one if it fails.
+
+        :raises OodError: the dump can't be loaded exactly; the message names the cause.
+        """
+
+    def switch(login: Login, *, keep_old: bool) -> Awaitable[str]:
+        """Put the staged content in the database's place, ending its connections.
+
+        It can be repeated after any failure or interruption, and does nothing once it is complete.
+
+        :param keep_old: whether the previous content stays in the server, because no dump has it.
+        :return: the name under which it stays; empty if it doesn't.
+        """
+
+    def unstage(login: Login) -> Awaitable[None]:
+        """Discard a staged load whose switch hasn't begun, if there is one."""
+
+    def compare(login: Login, directory: Path) -> Awaitable[None]:
+        """Check that a database has exactly the content of a dump that :meth:`dump` wrote.
+
+        :raises OodError: they differ; the message names the table or object.
+        """
+
+
 class IDatabaseEngineMaker(Interface):
     """Creates an engine; each plugin provides one."""
 
