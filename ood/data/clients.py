@@ -17,8 +17,8 @@ from ood.common.clock import watched
 from ood.common.descriptors import file_with
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
-from ood.errors import ConflictError, NotFoundError, OodError
-from ood.model.logins import ClientProgram
+from ood.errors import ConflictError, NotFoundError, OodError, WorkerError
+from ood.model.logins import ClientProgram, Login
 from ood.procmon.system import accounts
 from ood.procmon.system.command import ResolvedCommand
 from ood.procmon.system.process import RootProcess, spawn
@@ -44,6 +44,16 @@ UNPRIVILEGED = "nobody"
 def unprivileged() -> struct_passwd | None:
     """Return the user for unprivileged programs; None if this process isn't privileged."""
     return getpwnam(UNPRIVILEGED) if os.geteuid() == 0 else None
+
+
+def client_user(login: Login) -> struct_passwd | None:
+    """Return the user that runs a database's client programs; None if ood isn't root."""
+    if os.geteuid() == 0 and login.system_user:
+        with suppress(WorkerError):  # the user has been removed
+            account = accounts.find(login.system_user, None)
+            if account.uid != 0:
+                return getpwnam(account.name)
+    return unprivileged()
 
 
 @asynccontextmanager

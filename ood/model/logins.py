@@ -15,6 +15,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     :ivar password: secret; only ever put in root-only files, pipes and the site's environment.
     :ivar external: whether the database is managed outside ood, which never creates or drops it.
     :ivar options: URL parameters, such as ``sslmode=require``.
+    :ivar system_user: the site's user on this machine, which runs the client programs. It is looked
+        up whenever a login is handed out, and is never stored.
     """
 
     engine: str
@@ -25,6 +27,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     password: str
     external: bool = False
     options: str = ""
+    system_user: str | msgspec.UnsetType = msgspec.UNSET
 
     def __repr__(self) -> str:
         return f"<{self.engine} database {self.database}>"
