@@ -59,7 +59,7 @@ class AppData(Service):
     ) -> None:
         self._apps = apps
         self._in_thread = in_thread
-        self._users = SystemUsers(Runner(reactor, clock), clock)
+        self._users = SystemUsers(Runner(reactor, clock), clock, in_thread)
         self._pending = Pending()
 
     def stopService(self) -> Deferred[None]:

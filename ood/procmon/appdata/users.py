@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import grp
 import os
 import pwd
 import shutil
 import signal
+from contextlib import suppress
 from shlex import quote
 
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.background import InThread
 from ood.common.clock import Condition
 from ood.common.system import OUTSIDE, SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import WorkerError
+from ood.procmon.appdata import userids
 from ood.procmon.core import usernames
 from ood.procmon.system import processes
 from ood.procmon.system.accounts import find
@@ -37,9 +41,10 @@ def home_of(name: str) -> str | None:
 class SystemUsers:
     """Creates and removes the users of apps."""
 
-    def __init__(self, runner: Runner, clock: IReactorTime) -> None:
+    def __init__(self, runner: Runner, clock: IReactorTime, in_thread: InThread) -> None:
         self._runner = runner
         self._clock = clock
+        self._in_thread = in_thread
         self._lock = DeferredLock()
 
     async def make(self, app: str, home: str, wanted: str | None = None) -> str:
@@ -55,38 +60,59 @@ class SystemUsers:
             else:
                 name, exists = wanted, home_of(wanted) is not None
             if not exists:
-                shell = next((shell for shell in SHELLS if os.path.exists(shell)), SHELLS[-1])
-                comment, busybox = f"{app} (ood)", _is_busybox()
-                for command in usernames.create_commands(
-                    name, home, shell, comment, busybox=busybox
-                ):
-                    await self._do(command, f"can't create the user {name}", app)
+                await self._create(name, home, app)
             return name
+
+    async def _create(self, name: str, home: str, app: str) -> None:
+        fault, busybox = f"can't create the user {name}", _is_busybox()
+        try:
+            number = await self._in_thread(userids.reserve, userids.usable_ids(busybox=busybox))
+        except OSError as error:
+            raise WorkerError(f"{fault}: {userids.RECORD}: {error.strerror}", _hint(app)) from None
+        if number is None:
+            raise WorkerError(f"{fault}: there is no unused user ID", _hint(app))
+        shell = next((shell for shell in SHELLS if os.path.exists(shell)), SHELLS[-1])
+        await self._remove_group(name)  # left by an interrupted attempt
+        try:
+            for command in usernames.create_commands(
+                name, number, home, shell, f"{app} (ood)", busybox=busybox
+            ):
+                await self._do(command, fault, _hint(app))
+        except WorkerError:
+            with suppress(WorkerError):
+                await self._remove_group(name)
+            raise
 
     async def remove(self, name: str, home: str) -> None:
         """Remove the app's user, unless its home shows that it wasn't created for the app."""
         if os.geteuid() != 0 or not name.startswith(usernames.PREFIX) or home_of(name) != home:
             return
-        uid = str(find(name, None).uid)
+        uid = find(name, None).uid
 
         def ended() -> bool:
-            remaining = [
-                process
-                for process in processes.table().values()
-                if not process.zombie and processes.status_field(process.pid, "Uid") == uid
-            ]
+            remaining = userids.own_processes(uid)
             processes.send_signal(remaining, signal.SIGKILL)
             return not remaining
 
-        # A user with processes can't be removed; these can only be the app's.
         deadline = self._clock.seconds() + KILLED_SECONDS
         await Condition(self._clock).until(ended, deadline, POLL_SECONDS)
-        command = usernames.remove_command(name, busybox=_is_busybox())
-        await self._do(command, f"can't remove the user {name}", "")
+        async with self._lock:
+            command = usernames.remove_command(name, busybox=_is_busybox())
+            await self._do(command, f"can't remove the user {name}")
+            await self._remove_group(name)
 
-    async def _do(self, command: tuple[str, ...], fault: str, app: str) -> None:
+    async def _remove_group(self, name: str) -> None:
+        """Remove the group ``name``, if it exists and ood created it."""
+        try:
+            gid = grp.getgrnam(name).gr_gid
+        except KeyError:
+            return
+        if gid in userids.recorded():
+            command = usernames.remove_group_command(name, busybox=_is_busybox())
+            await self._do(command, f"can't remove the group {name}")
+
+    async def _do(self, command: tuple[str, ...], fault: str, hint: str = "") -> None:
         argv = command if os.access("/etc", os.W_OK) else (*OUTSIDE, *command)
-        hint = f"use an existing one: ood init {quote(app)} SOURCE --user USER" if app else ""
         program = shutil.which(argv[0], path=SYSTEM_PATH)
         if program is None:
             raise WorkerError(f"{fault}: there is no program {argv[0]}", hint)
@@ -94,6 +120,10 @@ class SystemUsers:
         outcome = await self._runner.run(resolved, SYSTEM_ENVIRONMENT, seconds=COMMAND_SECONDS_MAX)
         if outcome.fault:
             raise WorkerError(f"{fault}: {command[0]} {outcome.fault}", hint, outcome.lines)
+
+
+def _hint(app: str) -> str:
+    return f"use an existing one: ood init {quote(app)} SOURCE --user USER"
 
 
 def _is_busybox() -> bool:

@@ -48,16 +48,26 @@ def choose(app: str, home: str, home_of: Callable[[str], str | None]) -> tuple[s
 
 
 def create_commands(
-    name: str, home: str, shell: str, comment: str, *, busybox: bool
+    name: str, number: int, home: str, shell: str, comment: str, *, busybox: bool
 ) -> tuple[tuple[str, ...], ...]:
-    """Return the commands that create a user and its group, but not its home."""
+    """Return the commands that create a group and a user with the ID ``number``, but no home."""
+    given = str(number)
     if busybox:
-        options = ("-S", "-D", "-H", "-h", home, "-s", shell, "-g", comment)
-        return ("addgroup", "-S", name), ("adduser", *options, "-G", name, name)
+        options = ("-S", "-D", "-H", "-u", given, "-h", home, "-s", shell, "-g", comment)
+        return ("addgroup", "-S", "-g", given, name), ("adduser", *options, "-G", name, name)
+    ids = ("--uid", given, "--gid", given, "--key", f"SYS_UID_MAX={given}")
     account = ("--no-create-home", "--home-dir", home, "--shell", shell, "--comment", comment)
-    return (("useradd", "--system", "--user-group", *account, name),)
+    return (
+        ("groupadd", "--system", "--gid", given, name),
+        # The log-in records are indexed by ID: an entry would make them huge sparse files.
+        ("useradd", "--system", "--no-log-init", *ids, *account, name),
+    )
 
 
 def remove_command(name: str, *, busybox: bool) -> tuple[str, ...]:
-    """Return the command that removes a user and its group."""
-    return ("deluser" if busybox else "userdel", name)
+    """Return the command that removes a user, even if a container's processes have its ID."""
+    return ("deluser", name) if busybox else ("userdel", "--force", name)
+
+
+def remove_group_command(name: str, *, busybox: bool) -> tuple[str, ...]:
+    return ("delgroup" if busybox else "groupdel", name)
