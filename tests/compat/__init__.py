@@ -3,5 +3,6 @@
 Its files only grow with each release. They hold command lines, the API's operations and fields,
 settings with their accepted values, Python names with their arguments, metrics, and stored data:
 ``data.tar.xz`` (a home and a Raft log from the first release), ``data-2.tar.xz`` (a home from the
-second) and ``member.tar.xz`` (a cluster member from the second).
+second), ``member.tar.xz`` (a cluster member from the second) and ``data-3.tar.xz`` (a home from the
+third, with databases, a copy and its backups).
 """

@@ -29,7 +29,7 @@ def restore(machine: Machine, archive: str) -> None:
 
 
 class RestoredCase(SynchronousTestCase):
-    """A machine with a home from the second release.
+    """A machine with a home from an earlier release.
 
     :cvar archive: the name of the archive with that home.
     """

@@ -1,0 +1,88 @@
+"""A home of the third release opens, and its copies and backups restore whole."""
+
+from __future__ import annotations
+
+import shutil
+
+from tests.compat.test_backup import PLACE, RestoredCase
+from tests.support.http import Client
+from tests.support.ood import wait_until
+
+EXAMPLE = f"{PLACE}/example"
+SITES = {"docs3.example", "notes3.example", "shop3.example"}
+POSTGRES = "/usr/lib/postgresql/15/bin/postgres"
+"""The home has the data directory of this version."""
+ORDERS = "1 tea, 2 Käse"
+HOST_NAME = "vm"
+"""Name of the machine that made the backups."""
+
+
+class ThirdReleaseCase(RestoredCase):
+    archive = "data-3.tar.xz"
+    programs = ("node", "restic", "redis-server", POSTGRES)
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.page = (self.machine.directory / "example/docs/index.html").read_text()
+
+    def client(self, engine: str, text: str) -> str:
+        """Run ``text`` in the client of one of the shop's databases."""
+        script = 'printf "%s\\n" "$1" | ood database shell shop3.example "$2"'
+        return self.machine.shell("sh", "-c", script, "sh", text, engine)
+
+    def orders(self) -> str:
+        columns = "trim(both '()' from replace(orders::text, ',', ' '))"
+        query = f"SELECT '<' || string_agg({columns}, ', ' ORDER BY orders) || '>' FROM orders"
+        return self.client("postgres", query).partition("<")[2].partition(">")[0]
+
+    def note(self) -> str:
+        return self.answer("notes3.example").strip()
+
+    def write_note(self, text: str) -> None:
+        with self.machine.network(), Client(80, "notes3.example") as client:
+            self.assertEqual(client.ask(method="POST", body=text.encode()).body, b"saved")
+
+    def assert_whole(self) -> None:
+        """Assert that every site has the data and settings that it had in the third release."""
+        wait_until(lambda: self.note() == "second note", "notes3 has its upload")
+        wait_until(lambda: self.answer("shop3.example") == "empty", "shop3 answers")
+        self.assertEqual(self.answer("docs3.example"), self.page)
+        self.assertEqual(self.orders(), ORDERS)
+        self.assertIn("PONG", self.client("redis", "PING"))
+        self.assertEqual({app["name"] for app in self.machine.json("status")["apps"]}, SITES)
+        shop = self.machine.json("config", "-a", "shop3.example", "-g")
+        self.assertEqual((shop["instances"], shop["cache"]), ("0-2", 10000))
+        self.assertEqual(shop["rules"]["/admin"]["allow"], ["10.0.0.0/8"])
+
+
+class HomeTests(ThirdReleaseCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.machine.shell("hostname", HOST_NAME)
+        self.machine.start()
+        self.assert_whole()
+
+    def test_copy_restores_and_is_undone(self) -> None:
+        said = self.machine.ood("rollback", "notes3.example", "--data", "--yes")
+        self.assertEqual(self.note(), "first note")
+        undo = said.partition("To undo that: ood ")[2].splitlines()[0]
+        self.machine.ood(*undo.split(), "--yes")
+        self.assertEqual(self.note(), "second note")
+
+    def test_backup_passes_its_test_and_replaces_newer_data(self) -> None:
+        self.machine.ood("backup", "check")
+        self.check_metrics("metrics-3.txt")
+        self.write_note("third note")
+        self.client("postgres", "DELETE FROM orders")
+        self.machine.ood("restore", "notes3.example", "shop3.example", "--yes")
+        self.assert_whole()
+
+
+class NewMachineTests(ThirdReleaseCase):
+    def test_backup_alone_brings_every_site_back(self) -> None:
+        for name in ("home", "docs", "src"):
+            shutil.rmtree(self.machine.directory / "example" / name)
+        self.machine.start()
+        source = ("--from", f"{EXAMPLE}/backups", "--key-file", f"{EXAMPLE}/recovery-key.txt")
+        self.machine.ood("restore", *source, "--yes")
+        self.assert_whole()
