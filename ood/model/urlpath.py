@@ -1,93 +1,78 @@
-"""Normalizes paths of URLs for comparison with rules.
+"""Reads the paths of requests and of rules.
 
-A rule for ``/admin`` must apply to every path that an app may interpret as ``/admin``, and a path
-below ``/api`` must not leave it by ``..``. So a path is read in several ways:
+A request's path has three forms:
 
-- *exactly*, as in RFC 3986: escapes of plain characters are resolved, slashes merged, ``.`` and
-  ``..`` removed. Routes, redirects and rewrites use this reading.
-- *widely*: every escape is resolved, ``\\`` is a slash as in browsers, case is ignored as in
-  Express, and a ``;`` ends the name of a segment as in Java's servers. Some targets have two more
-  such readings: ``new URL()`` takes the part after two slashes for a host, and for some servers a
-  ``#`` doesn't end the path. Rules that protect something apply if any of them matches.
-
-A path is refused if a wide reading contains a ``..`` that the exact one doesn't.
+- *exact*, as in RFC 3986: escapes of plain characters are resolved, slashes merged, ``.`` and
+  ``..`` removed. Routes, redirects, rewrites and headers use it.
+- *sent*, as the app gets it. A rule that opens access applies only if this form spells its path.
+- its :mod:`~ood.model.readings`. A rule that restricts access applies if any of them matches.
 """
 
 from __future__ import annotations
 
 import re
-from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-_END = re.compile(rb"[?#]")
+from ood.model.readings import Readings, readings_of
+
+_PLAIN = re.compile(rb"(?:/[A-Za-z0-9._~@:+,=-]+(?<!\.))*/?")
+"""A path that all servers read alike, but for its case."""
+_TWO_SLASHES = re.compile(rb"/[/\\]+(?:[A-Za-z0-9._~-]|%[89A-Fa-f][0-9A-Fa-f])*")
+"""The beginning of a path that URL parsers take for a host, as far as it is a plain name."""
 _ESCAPE = re.compile(rb"%([0-9A-Fa-f]{2})")
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
-_ODD = re.compile(rb"%|//|/\.|\\|;")
 _USUAL = re.compile(r"(?:/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)+/?")
-"""A path that is its own exact reading."""
-_PARAMETERS = re.compile(rb";[^/]*")
+"""A path that is its own exact form."""
 _UNRESERVED = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
+ROOT = Readings(())
 
 
 class UrlPath(msgspec.Struct, frozen=True):
     """The path of a request's target.
 
-    :ivar exact: its exact reading.
-    :ivar wide: its wide readings.
+    :ivar exact: its exact form.
+    :ivar readings: what a server may take it for.
     :ivar sent: as forwarded if no rule changes it.
-    :ivar rest: what follows it in the target: the query, with its ``?``.
+    :ivar rest: what follows it in the target, from the ``?`` or ``#``.
     """
 
     exact: bytes
-    wide: tuple[bytes, ...]
+    readings: Readings
     sent: bytes
     rest: bytes
 
+    @property
+    def spelled(self) -> bytes:
+        """The sent form up to the query, with escapes in upper case as in rules."""
+        path = self.sent + self.rest.partition(b"?")[0]
+        if b"%" in path:
+            return _ESCAPE.sub(lambda match: match[0].upper(), path)
+        return b"/" if path == b"*" else path
+
 
 def read_target(target: bytes) -> UrlPath:
-    """Return the path of a request's target in both readings.
+    """Return the path of a request's target.
 
-    :raises ValueError: the path is ambiguous, and one interpretation leads elsewhere; the message
-        says why.
+    :raises ValueError: there is no telling where it leads; the message says why.
     """
-    match = _END.search(target)
-    end = len(target) if match is None else match.start()
-    path, rest = target[:end], target[end:]
+    path, question, query = target.partition(b"?")
+    rest = question + query
+    if path and _PLAIN.fullmatch(path):
+        names = path.decode("ascii").lower().removesuffix("/").split("/")
+        return UrlPath(path, Readings(tuple(names[1:])), path, rest)
     if path[:1] != b"/":  # "*": the whole server
-        return UrlPath(b"/", (b"/",), path, rest)
-    if _ODD.search(path) is None:
-        return UrlPath(path, (path.lower(), *_beyond_hash(path, rest)), path, rest)
-    exact = _decoded(path)
-    climbs = _count_dots(exact)
-    if _count_dots(_wide(path)) > climbs:
-        raise ValueError("its path contains an escaped ..")
-    merged = _resolved(exact)
-    # Dot segments are resolved for the app; everything else is forwarded unchanged.
-    sent = merged if climbs or b"/./" in exact or exact.endswith(b"/.") else path
-    return UrlPath(merged, (*_wide_readings(sent), *_beyond_hash(sent, rest)), sent, rest)
-
-
-def _wide_readings(path: bytes) -> tuple[bytes, ...]:
-    wide = _wide(path).lower()
-    if not wide.startswith(b"//"):
-        return (_resolved(wide),)
-    _, _, below_host = wide.lstrip(b"/").partition(b"/")
-    return _resolved(wide), _resolved(b"/" + below_host)
-
-
-def _beyond_hash(path: bytes, rest: bytes) -> tuple[bytes, ...]:
-    """Return the additional wide readings of servers that don't end the path at a ``#``."""
-    if rest[:1] != b"#":
-        return ()
-    beyond = rest.partition(b"?")[0]
-    if _count_dots(_wide(beyond)):
-        raise ValueError("its path contains a .. after a #")
-    return _wide_readings(path + beyond)
-
-
-def _wide(path: bytes) -> bytes:
-    return _PARAMETERS.sub(b"", unquote_to_bytes(path).replace(b"\\", b"/"))
+        return UrlPath(b"/", ROOT, path, rest)
+    path, mark, fragment = path.partition(b"#")  # for some servers, the path goes on
+    decoded = _decoded(path)
+    exact = _resolved(decoded)
+    if not {b".", b".."}.isdisjoint(decoded.split(b"/")):
+        path = exact
+    whole = path + mark + fragment
+    host = _TWO_SLASHES.match(whole)
+    if host is not None and whole[host.end() : host.end() + 1] not in (b"", b"/"):
+        raise ValueError("its path begins like a URL with a user or a port")
+    return UrlPath(exact, readings_of(whole), path, mark + fragment + rest)
 
 
 def _decoded(path: bytes) -> bytes:
@@ -100,10 +85,6 @@ def _decoded(path: bytes) -> bytes:
 def _plain(match: re.Match[bytes]) -> bytes:
     code = int(match[1], 16)
     return bytes((code,)) if code in _UNRESERVED else match[0].upper()
-
-
-def _count_dots(path: bytes) -> int:
-    return path.split(b"/").count(b"..")
 
 
 def _resolved(path: bytes) -> bytes:
@@ -158,11 +139,6 @@ def _quoted(character: str) -> str:
     if "!" <= character <= "~":
         return character
     return "".join(f"%{byte:02X}" for byte in character.encode())
-
-
-def wide_prefix(prefix: str) -> bytes:
-    """Return a rule's path in its wide reading, without a slash at its end."""
-    return _resolved(_wide(prefix.encode("ascii"))).lower().rstrip(b"/")
 
 
 def is_below(path: bytes, prefix: bytes) -> bool:

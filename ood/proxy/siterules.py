@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 import msgspec
 
 from ood.model.document import App
 from ood.model.rules import GONE, rate_of
-from ood.model.urlpath import UrlPath, is_below, read_target
+from ood.model.urlpath import ROOT, UrlPath, is_below, read_target
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import NO_ADDRESS, UNCERTIFIED, Peer
 from ood.proxy.core.heads import Request
@@ -44,6 +46,9 @@ RETRY_SECONDS = 120
 
 LASTING_STATUSES = frozenset((301, 308))
 """Redirects that browsers may cache, because the administrator chose the status explicitly."""
+
+_PLAIN_HOST = re.compile(rb"(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]*)?")
+"""A Host that ends where the path begins if an app joins the two to a URL."""
 
 
 class Hold(msgspec.Struct, frozen=True):
@@ -131,6 +136,8 @@ class SiteRules:
             or app.basic_auth_paths
             or app.rules
         )
+        hosts = (host for host in app.hosts(name) if not host.startswith("*"))
+        self._own_host = next(hosts, name).encode()
         self.uniform = not (
             self._paths
             or self._by_address
@@ -165,12 +172,9 @@ class SiteRules:
         for rules in (self, *self.below.values()):
             rules.error_pages, rules.listed = error_pages, listed
 
-    def at(self, *paths: UrlPath) -> tuple[SiteRules, ...]:
-        """Return the rules for a path, then those for its other readings, used only to deny access.
-
-        :param paths: the path, and what it was rewritten to.
-        """
-        return self._by_path.find(paths) if self.below else (self,)
+    def at(self, path: UrlPath) -> list[SiteRules]:
+        """Return the rules for a path, then those that may concern it, which only restrict."""
+        return self._by_path.find(path) if self.below else [self]
 
     # Access control, which also applies to requests that another app's routes forward here.
 
@@ -200,13 +204,13 @@ class SiteRules:
         return page
 
     def authenticate(
-        self, request: Request, readings: tuple[bytes, ...], context: RuleContext
+        self, request: Request, paths: Sequence[UrlPath], context: RuleContext
     ) -> tuple[str, LocalReply | Pending | None]:
         """Return the authenticated user, and the refusal or pending password check, if any.
 
-        :param readings: the wide readings of every path by which the request reaches the site.
+        :param paths: every path by which the request reaches the site.
         """
-        if self._basic_auth is None or not self._basic_auth.guards(readings):
+        if self._basic_auth is None or not self._basic_auth.guards(paths):
             return "", None
         if is_preflight(request):
             return "", None
@@ -231,11 +235,10 @@ class SiteRules:
     def path(self, request: Request) -> UrlPath | LocalReply:
         """Return the request's path, or an error page if the path is ambiguous."""
         if not self._paths:
-            return UrlPath(b"/", (b"/",), request.target, b"")
-        try:
-            return read_target(request.target)
-        except ValueError as error:
-            return self.customize_page(localreply.malformed(400, str(error)))
+            return UrlPath(b"/", ROOT, request.target, b"")
+        if request.host and not _PLAIN_HOST.fullmatch(request.host):
+            return self.customize_page(localreply.malformed(400, "its Host is not a host name"))
+        return self._read(request.target)
 
     def redirect(self, request: Request, peer: Peer, path: UrlPath) -> LocalReply | None:
         """Return the redirect for a request, if there is one."""
@@ -251,10 +254,16 @@ class SiteRules:
             localreply.redirect(*found, cacheable=found[0] in LASTING_STATUSES)
         )
 
-    def rewritten(self, path: UrlPath) -> UrlPath:
+    def rewritten(self, path: UrlPath) -> UrlPath | LocalReply:
         """Return the rewritten path, or ``path`` itself if no rule matches."""
         target = None if self._rewrites is None else self._rewrites.apply(path)
-        return path if target is None else read_target(target)
+        return path if target is None else self._read(target)
+
+    def _read(self, target: bytes) -> UrlPath | LocalReply:
+        try:
+            return read_target(target)
+        except ValueError as error:
+            return self.customize_page(localreply.malformed(400, str(error)))
 
     def route_of(self, path: UrlPath) -> RouteMatch:
         """Return the app and target that ``path`` is routed to."""
@@ -263,6 +272,9 @@ class SiteRules:
 
     def sent(self, request: Request, target: bytes, peer: Peer, context: RuleContext) -> Request:
         """Return the request as the app sees it."""
+        if self._paths and not request.host:
+            # In http:///x/admin, x is the host.
+            request = replace(request, host=self._own_host)
         fields = request.fields
         if self.app.request_id:
             fields = with_request_id(fields, trusted=peer.from_proxy, fresh=context.fresh)
@@ -318,14 +330,20 @@ def decide(
     if isinstance(path, LocalReply):
         return path
     rewritten = site.rewritten(path)
-    paths = (path,) if rewritten is path else (path, rewritten)
-    parts = site.at(*paths)
-    here = parts[0]
+    if isinstance(rewritten, LocalReply):
+        return rewritten
+    paths, parts = [path], site.at(path)
+    here, limiting = parts[0], parts
+    if rewritten is not path:
+        paths.append(rewritten)
+        behind = [rules for rules in site.at(rewritten) if rules not in parts]
+        # A limit that a rule has raised for a path stays raised if that path is rewritten.
+        limiting = parts + [rules for rules in behind if rules is not site]
+        parts = parts + behind
     stop = _access_refusal(parts, peer, context) or here.redirect(request, peer, path)
     if stop is not None:
         return stop
-    readings = tuple(reading for variant in paths for reading in variant.wide)
-    user, refused = _authenticate(parts, request, readings, context)
+    user, refused = _authenticate(parts, request, paths, context)
     if refused is not None:
         return refused
     route = site.route_of(rewritten)
@@ -333,29 +351,29 @@ def decide(
         # Links in the page are relative to its directory, as the browser sees it.
         return here.customize_page(localreply.redirect(302, route.below + b"/" + path.rest))
     app = route.app
-    longest, latest = here.app.body_limit, here.response_seconds
-    buffered = here.app.request_buffering
     if app != name and app in sites:
-        target_rules, target_user, refusal = _check_routed(
+        target_parts, target_user, refusal = _check_routed(
             sites[app], request, route.target, peer, context
         )
         if refusal is not None:
             return refusal
         user = user or target_user
-        longest = min(
-            (size for size in (longest, target_rules.app.body_limit) if size is not None),
-            default=None,
-        )
-        latest = min(latest, target_rules.response_seconds)
-        buffered |= target_rules.app.request_buffering
+        parts, limiting = parts + target_parts, limiting + target_parts
+    longest: int | None = None
+    latest, buffered = math.inf, False
+    for rules in limiting:
+        too_long = rules.body_limit(request)
+        if too_long is not None:
+            return too_long
+        size = rules.app.body_limit
+        longest = size if longest is None or (size is not None and size < longest) else longest
+        latest = min(latest, rules.response_seconds)
+        buffered |= rules.app.request_buffering
     if user:
         request = request.changed(fields=without_credentials(request.fields))
-    protected = any(rules.app.basic_auth for rules in parts) or (
-        app in sites and sites[app].app.basic_auth
-    )
     preflight: tuple[ResponseChange, ...] = ()
     if is_preflight(request):
-        preflight = (PreflightAnswer(),) if protected else ()
+        preflight = (PreflightAnswer(),) if any(rules.app.basic_auth for rules in parts) else ()
         preflight += (GrantedPreflight(),) if grants_preflights(here.app.headers) else ()
     restored = (PathRestore(route.below, request.host or b""),) if route.restore else ()
     return RoutedRequest(
@@ -377,7 +395,7 @@ def _wants_page(request: Request) -> bool:
 
 
 def _access_refusal(
-    parts: tuple[SiteRules, ...], peer: Peer, context: RuleContext
+    parts: list[SiteRules], peer: Peer, context: RuleContext
 ) -> LocalReply | Hold | None:
     """Return the response that refuses a client, if it has no access."""
     for index, rules in enumerate(parts):
@@ -389,24 +407,24 @@ def _access_refusal(
 
 
 def _authenticate(
-    parts: tuple[SiteRules, ...],
+    parts: list[SiteRules],
     request: Request,
-    readings: tuple[bytes, ...],
+    paths: Sequence[UrlPath],
     context: RuleContext,
 ) -> tuple[str, LocalReply | Pending | None]:
     """Return the user that ood authenticated, and the refusal, if any."""
     user = ""
     for rules in parts:
-        found, refusal = rules.authenticate(request, readings, context)
+        found, refusal = rules.authenticate(request, paths, context)
         if refusal is not None:
             return "", refusal
         user = user or found
-    return user, parts[0].body_limit(request)
+    return user, None
 
 
 def _check_routed(
     site: SiteRules, request: Request, target: bytes, peer: Peer, context: RuleContext
-) -> tuple[SiteRules, str, LocalReply | Hold | Pending | None]:
+) -> tuple[list[SiteRules], str, LocalReply | Hold | Pending | None]:
     """Apply the access control of an app reached through another app's route.
 
     Return its rules for the path, and the result of :func:`_authenticate`.
@@ -414,9 +432,9 @@ def _check_routed(
     moved = request.changed(target=target)
     path = site.path(moved)
     if isinstance(path, LocalReply):
-        return site, "", path
+        return [site], "", path
     parts = site.at(path)
     stop = _access_refusal(parts, peer, context)
     if stop is not None:
-        return parts[0], "", stop
-    return parts[0], *_authenticate(parts, moved, path.wide, context)
+        return parts, "", stop
+    return parts, *_authenticate(parts, moved, [path], context)

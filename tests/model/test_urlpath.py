@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.urlpath import is_below, parse_path, read_target, wide_prefix
+from ood.model.readings import Scope, readings_of
+from ood.model.urlpath import parse_path, read_target
 
 targets = st.lists(
     st.sampled_from(
@@ -57,6 +58,8 @@ class ReadTargetTests(SynchronousTestCase):
             (b"/a/../b", b"/b"),
             (b"/a/./b", b"/a/b"),
             (b"/.env", b"/.env"),
+            (b"/@scope%2fname/a;b=1", b"/@scope%2fname/a;b=1"),
+            (b"//caf%C3%A9//b", b"//caf%C3%A9//b"),
         ):
             self.assertEqual(sent, read_target(target).sent)
 
@@ -65,28 +68,53 @@ class ReadTargetTests(SynchronousTestCase):
         for target in (
             b"/a/..%2fb", b"/a/%2e.%2F", b"/a%5c..%5cb", b"/a/..\\b", b"/x/%", b"/x/%4",
             b"/a/..;/b", b"/a/..%3bx/b", b"/a#/../b", b"/a/b%2fc#/..%2Fb",
+            b"/a/%252e%252e/b", b"/a/.%09./b", b"/a/..%00/b", b"/a/%EF%BC%8E%EF%BC%8E/b",
         ):  # fmt: skip
             self.assertRaises(ValueError, read_target, target)
 
-    def test_wide(self) -> None:
-        """Every path that an app might treat as /admin matches it in the wide interpretation."""
-        prefix = wide_prefix("/admin")
+    def test_path_that_begins_with_more_than_a_plain_host_is_refused(self) -> None:
+        for target in (b"//a%2f@x/admin/users#", b"//a%5c@x/a", b"/\\/x:1/a", b"//x%61dmin#"):
+            self.assertRaises(ValueError, read_target, target)
 
-        def is_admin(target: bytes) -> bool:
-            return any(is_below(path, prefix) for path in read_target(target).wide)
+    def test_decoding_is_bounded(self) -> None:
+        self.assertRaises(ValueError, read_target, b"/%" + b"25" * 5000)
 
+    def covers(self, rule: str, target: bytes) -> bool:
+        return Scope(parse_path(rule)).may_cover(read_target(target).readings)
+
+    def test_rule_covers_whatever_a_server_may_take_for_its_path(self) -> None:
         for target in (
             b"/admin", b"/admin/", b"/ADMIN/x", b"//admin", b"/%61dmin", b"/./admin",
-            b"/x/../admin", b"/admin%2fx", b"/admin\\x", b"/admin?x", b"/admin#x",
+            b"/x/../admin", b"/admin%2fx", b"/admin%5cx", b"/admin?x", b"/admin%3fx", b"/admin%23",
             b"/x/%2e%2e/admin", b"/%2fadmin", b"/admin;x", b"/admin%3Bx/y", b"/;/admin",
-            b"//x/admin", b"/\\x/admin", b"/\\/x@y:1/ADMIN?b", b"//admin/x", b"/admin#/x",
+            b"//x/admin", b"//admin/x", b"/\\x//y/admin", b"/admin\\x", b"/admin#/x",
+            b"/%2561dmin", b"/ad%09min", b"/admin%00.png", b"/admin.", b"/admin%20", b"/.;/admin",
+            b"/adm%C4%B1n", b"/%EF%BD%81dmin", b"/admin%A0",
         ):  # fmt: skip
-            self.assertTrue(is_admin(target), target)
+            self.assertTrue(self.covers("/admin", target), target)
+        for target in (b"/shop//a@x%61dmin#", b"/shop;a%2fb/admin", b"/SHOP%2FAdmin"):
+            self.assertTrue(self.covers("/shop/admin", target), target)
+        self.assertTrue(self.covers("/café", b"/CAFE%CC%81"))
+
+    def test_rule_leaves_ordinary_urls_alone(self) -> None:
         for target in (
-            b"/administration", b"/x/admin", b"/", b"/admin/../x", b"/%2561dmin", b"/x//y/admin",
-            b"//x/y/admin", b"/x?#/../admin", b"/x#/admin",
+            b"/administration", b"/x/admin", b"/", b"/admin/../x", b"/x//y/admin", b"/@admin",
+            b"/x?#/../admin", b"/group%2Fadmin", b"/admin%20guide.pdf", b"/admin.css", b"//x",
+            b"/img/https://x/admin", b"/a;b/admin", b"/caf%E9", b"/x#/admin",
         ):  # fmt: skip
-            self.assertFalse(is_admin(target), target)
+            self.assertFalse(self.covers("/admin", target), target)
+
+    def test_rule_for_a_page_covers_its_shorter_urls(self) -> None:
+        for target, covered in (
+            (b"/a/", True), (b"/a/index", True), (b"/a;x", True), (b"/a/b", False),
+            (b"/a/b;x", False),
+        ):  # fmt: skip
+            self.assertEqual(covered, self.covers("/a/index.html", target), target)
+
+    @given(st.text("aZ0._~@:+,=-/", max_size=8))
+    def test_shortcut_for_plain_paths_finds_the_same_readings(self, text: str) -> None:
+        path = read_target(b"/x" + text.encode())
+        self.assertEqual(readings_of(path.sent), path.readings)
 
     @given(targets)
     def test_nothing_climbs(self, target: bytes) -> None:
@@ -95,10 +123,10 @@ class ReadTargetTests(SynchronousTestCase):
             path = read_target(target)
         except ValueError:
             return
-        for reading in (path.exact, *path.wide, unquote_to_bytes(path.sent).replace(b"\\", b"/")):
+        for reading in (path.exact, unquote_to_bytes(path.sent).replace(b"\\", b"/")):
             self.assertNotIn(b"..", reading.split(b"/"))
         again = read_target(path.sent + path.rest)
-        self.assertEqual((path.exact, path.wide, path.sent), (again.exact, again.wide, again.sent))
+        self.assertEqual((path.exact, path.sent), (again.exact, again.sent))
 
 
 class ParsePathTests(SynchronousTestCase):

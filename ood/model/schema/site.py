@@ -129,7 +129,7 @@ CACHE_KEYS: Mapping[str, Key] = {
             unit="ms",
         ),
         "Whether ood keeps responses as their Cache-Control allows; with a time also those without "
-        "one, for visitors without cookies. All requests are then proxied.",
+        "one, for anonymous visitors. All requests are then proxied.",
     )
 }
 

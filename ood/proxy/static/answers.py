@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
+from urllib.parse import quote
 
 import msgspec
 from msgspec import structs
@@ -13,6 +14,7 @@ from msgspec import structs
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
 from ood.model.rules import index_names
+from ood.model.urlpath import read_target
 from ood.proxy.core import localreply
 from ood.proxy.core.compress import compressible, ranked
 from ood.proxy.core.heads import Request, Response
@@ -107,7 +109,9 @@ def _site(app: App, opener: Opener | None) -> StaticSite:
         app.cwd,
         tuple(name.encode() for name in index_names(app.index)),
         fallback,
-        lock is not None and fallback is not None and lock.guards([b"/" + fallback.lower()]),
+        lock is not None
+        and fallback is not None
+        and lock.guards([read_target(b"/" + quote(fallback).encode())]),
         app.precompressed,
         app.cache_control.encode("ascii") if app.cache_control else None,
         app.running,

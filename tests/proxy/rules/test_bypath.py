@@ -37,6 +37,26 @@ class PathRuleTests(SiteTestCase):
         for target in ("/open/deep", "/page", "/page.html", "/new/x"):
             self.assertEqual(403, self.page(target, peer=INSIDE).status, target)
 
+    def test_rule_opens_only_the_path_that_it_spells(self) -> None:
+        self.set("site", {"rules./office": "allow=10.0.0.0/8", "rules./office/health": "allow=all"})
+        for target in ("/office/health", "/office/health/a%2Fb;c", "/office/x/../health"):
+            self.routed(target)
+        for target in ("/OFFICE/health;x", "/office/health;x", "/office/%68ealth", "/OFFICE/health",
+                       "/office//health", "/office/health%2Fx", "/office/health#x"):  # fmt: skip
+            self.assertEqual(403, self.page(target).status, target)
+
+    def test_tightest_limit_of_all_readings_applies(self) -> None:
+        self.set("site", {"bodyLimit": "9K", "rules./form": "bodyLimit=1K responseTimeout=5s",
+                          "rules./up": "bodyLimit=1G", "rewrites./contact": "/form",
+                          "rewrites./up/old": "/store"})  # fmt: skip
+        for target, longest in (
+            ("/FORM", 1 << 10), ("/form;x", 1 << 10), ("/contact", 1 << 10), ("/UP", 9 << 10),
+            ("/up/old", 1 << 30),
+        ):  # fmt: skip
+            self.assertEqual(longest, self.routed(target).body_bytes_max, target)
+        self.assertEqual(413, self.page("/FORM", "Content-Length: 2000\r\n", "POST").status)
+        self.assertEqual(5, self.routed("/FORM").response_seconds)
+
     def is_open(self, target: str) -> bool:
         return not hasattr(self.decide(target), "status")
 

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model import passwords
 from ood.model.passwords import make_hash
+from ood.model.urlpath import read_target
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.proxyheader import ProxyHeader, read_proxy_header
 from ood.proxy.core.rules import basicauth, networks
@@ -185,15 +186,17 @@ class AuthTests(SynchronousTestCase):
 
     def test_paths(self) -> None:
         basic_auth = BasicAuth(self.users, ["/admin"])
-        self.assertTrue(basic_auth.guards([b"/x", b"/admin/x"]))
-        self.assertFalse(basic_auth.guards([b"/administration"]))
+        self.assertTrue(basic_auth.guards([read_target(b"/x"), read_target(b"/admin/x")]))
+        self.assertFalse(basic_auth.guards([read_target(b"/administration")]))
         page = BasicAuth(self.users, ["/Private.html"])
-        self.assertTrue(page.guards([b"/private"]), "static sites find it without extension")
-        self.assertFalse(page.guards([b"/privateer"]))
+        self.assertTrue(
+            page.guards([read_target(b"/private")]), "static sites find it without extension"
+        )
+        self.assertFalse(page.guards([read_target(b"/privateer")]))
         start = BasicAuth(self.users, ["/a/index.html"])
-        self.assertTrue(start.guards([b"/a/"]), "so does a directory's page")
-        self.assertFalse(start.guards([b"/a/b"]))
-        self.assertTrue(BasicAuth(self.users, ["/"]).guards([b"/x"]))
+        self.assertTrue(start.guards([read_target(b"/a/")]), "so does a directory's page")
+        self.assertFalse(start.guards([read_target(b"/a/b")]))
+        self.assertTrue(BasicAuth(self.users, ["/"]).guards([read_target(b"/x")]))
 
 
 class ForwardedTests(SynchronousTestCase):

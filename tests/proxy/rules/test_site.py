@@ -285,10 +285,23 @@ class GateTests(SiteTestCase):
         """Outside the protected paths, Authorization is passed to the app."""
         self.set("site", {"basicAuth.ann": self.hash, "basicAuthPaths": "/admin"})
         self.assertIn(b"Authorization", self.routed("/", self.basic()).request.fields)
-        for target in ("/admin", "/ADMIN/x", "//admin", "/x/../admin", "/%61dmin", "/admin#x"):
+        for target in (
+            "/admin",
+            "/ADMIN/x",
+            "//admin",
+            "/x/../admin",
+            "/%61dmin",
+            "/admin#x",
+        ):
             self.assertEqual(401, self.page(target).status, target)
         self.assertEqual(400, self.page("/x/..%2fadmin").status)
         self.assertEqual(("site", b"/x"), self.target("/admin/../x"))
+
+    def test_host_cannot_move_the_beginning_of_the_path(self) -> None:
+        """Apps join Host and target to a URL, in which an empty host makes ``/x`` the host."""
+        self.set("site", {"basicAuth.ann": self.hash, "basicAuthPaths": "/admin"})
+        self.assertEqual(b"site.localhost", self.routed("/x/admin", host="").request.host)
+        self.assertEqual(400, self.page("/x", host="a%2fadmin").status)
 
     def test_password_behind_a_rewrite(self) -> None:
         """A password is required if either the requested or the rewritten path is protected."""

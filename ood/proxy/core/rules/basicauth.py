@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from ood.model.passwords import verify
-from ood.model.urlpath import is_below, wide_prefix
-from ood.proxy.core.static.paths import PAGE_SUFFIX
+from ood.model.readings import Scope
+from ood.model.urlpath import UrlPath
 
 VERDICTS_MAX = 4096
 """Maximum number of cached results, 100 bytes each: far more than active users."""
@@ -98,12 +98,6 @@ class PasswordCache:
         self._verdicts[key] = verdict
 
 
-def page_names(path: bytes) -> tuple[bytes, bytes]:
-    """Return the pages that file servers send for a path without a suffix."""
-    name = path.rstrip(b"/")
-    return name + PAGE_SUFFIX, name + b"/index" + PAGE_SUFFIX
-
-
 class BasicAuth:
     """:param users: the hash by user.
     :param paths: protected prefixes; empty: everything.
@@ -111,18 +105,16 @@ class BasicAuth:
 
     def __init__(self, users: Mapping[str, str], paths: Sequence[str]) -> None:
         self._users = dict(users)
-        self._prefixes = tuple(wide_prefix(path) for path in paths)
+        self._scopes = tuple(map(Scope, paths))
         # For unknown names, as expensive as the others, so that the duration doesn't reveal which
         # names exist.
         first = next(iter(self._users.values()))
         self._dummy_hash = first.rpartition("$")[0] + "$" + "A" * 43
 
-    def guards(self, readings: Sequence[bytes]) -> bool:
-        """Whether a path, given by its wide readings, needs a password."""
-        return not self._prefixes or any(
-            is_below(path, prefix) or prefix in page_names(path)
-            for path in readings
-            for prefix in self._prefixes
+    def guards(self, paths: Sequence[UrlPath]) -> bool:
+        """Whether any of ``paths`` needs a password."""
+        return not self._scopes or any(
+            scope.may_cover(path.readings) for path in paths for scope in self._scopes
         )
 
     def check(self, given: Credentials, verdicts: PasswordCache) -> bool | PasswordCheck:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Generic, TypeVar
 
+from ood.model.readings import Scope
 from ood.model.rules import PathRule
-from ood.model.urlpath import UrlPath, is_below, wide_prefix
+from ood.model.urlpath import UrlPath, is_below
 from ood.proxy.core.heads import Response
 from ood.proxy.core.routed import BodyFilter
-from ood.proxy.core.rules.basicauth import page_names
 from ood.proxy.core.rules.headers import HeaderChange
 
 V = TypeVar("V")
@@ -26,26 +26,33 @@ class ByPath(Generic[V]):
 
     def __init__(self, entries: Iterable[tuple[str, V]], otherwise: V) -> None:
         deepest = sorted(entries, key=lambda value: len(value[0]), reverse=True)
-        self._exact = [(path.rstrip("/").encode("ascii"), value) for path, value in deepest]
-        self._wide = [(wide_prefix(path), value) for path, value in deepest]
+        self._entries = [
+            (path.rstrip("/").encode("ascii"), Scope(path), value) for path, value in deepest
+        ]
         self._otherwise = otherwise
 
-    def find(self, paths: Iterable[UrlPath]) -> tuple[V, ...]:
-        """Return the settings for a path, and those for other readings of it.
+    def find(self, path: UrlPath) -> list[V]:
+        """Return the settings for a path's exact form, then all others that may concern it.
 
-        :param paths: the path, and what it was rewritten to.
+        Settings replace those of the enclosing paths only if the request spells their path.
         """
+        exact: V | None = None
         found: list[V] = []
-        for path in paths:
-            found.append(self._longest(self._exact, path.exact))
-            for reading in path.wide:
-                found.append(self._longest(self._wide, reading))
-                pages = page_names(reading)
-                found += [value for prefix, value in self._wide if prefix in pages]
-        return tuple(dict.fromkeys(found))
-
-    def _longest(self, entries: list[tuple[bytes, V]], path: bytes) -> V:
-        return next((value for prefix, value in entries if is_below(path, prefix)), self._otherwise)
+        spelled, replaced = path.spelled, False
+        for prefix, scope, value in self._entries:
+            if not scope.may_cover(path.readings):
+                continue
+            if exact is None and is_below(path.exact, prefix):
+                exact = value
+            if not is_below(spelled, prefix):
+                found.append(value)
+            elif not replaced:
+                found.append(value)
+                replaced = True
+        if not replaced:
+            found.append(self._otherwise)
+        first = self._otherwise if exact is None else exact
+        return [first, *(value for value in found if value is not first)]
 
 
 class ByExtension:

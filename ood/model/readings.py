@@ -1,0 +1,121 @@
+"""Bounds the paths for which a server may take a request's path.
+
+Servers differ: they decode escapes once, twice or not at all, ignore case or don't, end a name at
+``;``, merge slashes, or take what follows two slashes for a host. No list of these readings is ever
+complete, so none is kept. All of them decode, split and drop, but none invents a name or changes
+their order. So a path is reduced to its names, decoded as far as they can be. Up to the first
+separator that isn't a single slash, each name has a known position; any later one may be dropped,
+or lose its beginning to a host.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from urllib.parse import unquote_to_bytes
+
+import msgspec
+
+DECODINGS_MAX = 4
+"""Deepest nesting of escapes: a URL in a URL's path has two levels, and each costs a pass."""
+PAGE_SUFFIX = ".html"
+"""Suffix that links may omit, as those of many site generators do."""
+INDEX_PAGE = "index.html"
+"""The page that most servers send for a directory."""
+
+Names = tuple[str, ...]
+
+_SEPARATOR = re.compile("[/\\\\;?#\0\ufffd]")
+"""What ends a name for some server once it is decoded; U+FFFD stands for bytes that aren't text."""
+
+
+class Readings(msgspec.Struct, frozen=True):
+    """All paths that a server may take one path for.
+
+    :ivar names: its names, decoded and in lower case.
+    :ivar fixed: how many of them have a known position; None: all, and the path ends with the last.
+    """
+
+    names: Names
+    fixed: int | None = None
+
+    def may_be_below(self, prefix: Names) -> bool:
+        """Whether some reading is ``prefix`` or below it."""
+        fixed = len(prefix) if self.fixed is None else min(self.fixed, len(prefix))
+        if self.names[:fixed] != prefix[:fixed]:
+            return False
+        later = iter(self.names[fixed:])
+        return all(any(name.endswith(wanted) for name in later) for wanted in prefix[fixed:])
+
+    def may_be(self, path: Names) -> bool:
+        """Whether some reading is ``path`` itself."""
+        if self.fixed is None:
+            return self.names == path
+        return self.fixed <= len(path) and self.may_be_below(path)
+
+
+def readings_of(path: bytes) -> Readings:
+    """Return the readings of a path that begins with a slash and has no dot segments.
+
+    :raises ValueError: some reading has a ``..``, or escapes are nested too deeply.
+    """
+    names: list[str] = []
+    fixed = None
+    for segment in path.removesuffix(b"/").split(b"/")[1:]:
+        for index, piece in enumerate(_SEPARATOR.split(_text(segment))):
+            word = _visible(piece)
+            if word == "..":
+                raise ValueError("its path contains an escaped ..")
+            name = word.rstrip(". ")  # as Windows does
+            if fixed is None and (index or not name):
+                fixed = len(names)
+            if name:
+                names.append(name)
+    return Readings(tuple(names), fixed)
+
+
+def _text(segment: bytes) -> str:
+    """Decode a segment completely, and fold the characters that some server takes for equal."""
+    for _ in range(DECODINGS_MAX + 1):
+        decoded = unquote_to_bytes(segment) if b"%" in segment else segment
+        if decoded == segment:
+            break
+        segment = decoded
+    else:
+        raise ValueError("its path is escaped too many times")
+    text = segment.decode("utf-8", "replace")
+    if text.isascii():
+        return text.lower()
+    # One by one, because sorting a run of combining marks takes quadratic time.
+    return "".join(unicodedata.normalize("NFKD", letter) for letter in text).upper().casefold()
+
+
+def _visible(text: str) -> str:
+    """Remove what parsers skip: control characters, and spaces at both ends."""
+    return (text if text.isprintable() else "".join(filter(str.isprintable, text))).strip()
+
+
+class Scope:
+    """The requests that a rule for a path may concern.
+
+    :param path: the rule's path.
+    """
+
+    def __init__(self, path: str) -> None:
+        try:
+            self.names = readings_of(path.encode("ascii")).names
+        except ValueError:
+            self.names = ("..",)  # requests for such a path are refused
+        *directory, last = self.names or ("",)
+        self._pages: list[Names] = []
+        if last.endswith(PAGE_SUFFIX):
+            self._pages.append((*directory, last.removesuffix(PAGE_SUFFIX)))
+        if last == INDEX_PAGE:
+            self._pages.append(tuple(directory))
+
+    def may_cover(self, readings: Readings) -> bool:
+        """Whether a reading is the path, is below it, or is a shorter URL of that page."""
+        if readings.fixed is None:
+            names = readings.names
+            return names[: len(self.names)] == self.names or names in self._pages
+        return readings.may_be_below(self.names) or any(map(readings.may_be, self._pages))
