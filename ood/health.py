@@ -30,6 +30,12 @@ CHECKS = "|".join(("^ood$", *map(re.escape, MONITORS)))
 """A pattern for these programs' User-Agent, in any case; for JavaScript, too."""
 _CHECKS = re.compile(CHECKS.encode("ascii"), re.IGNORECASE)
 _AGENT = re.compile(rb"\n[Uu](?i:ser-agent):[ \t]*([^\r\n]*)")
+_VISITOR = re.compile(
+    rb"\n(?:user-agent:[ \t]*mozilla/|accept:[^\r]*html"
+    rb"|(?:sec-fetch-dest|referer|origin|cookie|authorization|upgrade):)",
+    re.IGNORECASE,
+)
+"""Signs of a browser, or of a client with an account."""
 _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
 
 
@@ -43,13 +49,21 @@ def health_request(path: str, host: str, *, piped: bool = False) -> bytes:
     return f"GET {path} HTTP/1.1\r\n{fields}\r\n\r\n".encode("latin-1")
 
 
-def is_check(target: bytes, fields: bytes, health_path: str | None) -> bool:
+def is_check(method: bytes, target: bytes, fields: bytes, health_path: str | None) -> bool:
     """Whether a request comes from a monitoring program, not from a visitor.
 
+    ``idle.cjs`` decides the same in a worker.
+
     :param fields: the request's fields, each with its line end.
-    :param health_path: path that only such programs request.
+    :param health_path: the app's ``healthPath``. It may be one of its pages, and ``/`` always is.
     """
-    if health_path is not None and target.partition(b"?")[0] == health_path.encode():
+    if method not in (b"GET", b"HEAD"):
+        return False
+    if (
+        health_path not in (None, "/")
+        and health_path in (target.decode("latin-1"), target.partition(b"?")[0].decode("latin-1"))
+        and _VISITOR.search(b"\n" + fields) is None
+    ):
         return True
     agent = _AGENT.search(b"\n" + fields)
     return agent is not None and _CHECKS.search(agent[1]) is not None

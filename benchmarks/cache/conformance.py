@@ -106,7 +106,7 @@ def run(name: str, suite: Path, only: str) -> dict[str, Any]:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ood-bench-")))
         directory.chmod(0o755)
-        server = ["node", "-r", str(HERE / "onloopback.cjs"), "test-engine/server/server.mjs"]
+        server = ["node", "-r", str(HERE / "origin.cjs"), "test-engine/server/server.mjs"]
         settings = {"protocol": "http", "port": str(origin), "pidfile": str(directory / "pid")}
         server[-1] = str(suite / server[-1])
         variables = {f"npm_config_{key}": value for key, value in settings.items()}

@@ -11,6 +11,19 @@ const wanted = test => !only || test.id === only
 const chosen = suites.map(suite => ({ ...suite, tests: suite.tests.filter(wanted) }))
 if (only) chosen.forEach(suite => suite.tests.forEach(test => { test.dump = true }))
 
+// The suite numbers its requests in fields of its own. ood takes unknown fields for credentials,
+// so they travel in Referer, and origin.cjs restores them.
+const BOOKKEEPING = ['test-name', 'test-id', 'req-num']
+const { fetch } = globalThis
+globalThis.fetch = (url, init = {}) => {
+  const headers = new Headers(init.headers)
+  const moved = [...headers].filter(([name]) => BOOKKEEPING.includes(name))
+  if (moved.length === 0) return fetch(url, init)
+  for (const name of BOOKKEEPING) headers.delete(name)
+  headers.set('referer', `http://suite.invalid/?${new URLSearchParams(moved)}`)
+  return fetch(url, { ...init, headers })
+}
+
 await runTests(chosen, false, base)
 const results = getResults()
 const names = new Map(Object.entries(resultTypes).map(([name, type]) => [type, name]))

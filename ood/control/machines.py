@@ -83,6 +83,7 @@ class Machines:
     def __init__(self, parts: Parts) -> None:
         self._store, self._apps = parts.store, parts.apps
         self._releases, self._data, self._nodes = parts.releases, parts.data, parts.nodes
+        self._caches = parts.caches
         self.cluster: Cluster | None = None
         self.fault = ""
 
@@ -223,6 +224,8 @@ class Machines:
             raise
         if old_user is not None:
             await self._data.settle(name, app)
+        if self._caches is not None and app.cache:  # a sleeping app announces no restart
+            await self._caches.clear(name, "")
 
     async def notify_here(self, name: str, signal: str) -> None:
         """Like :meth:`notify`, for the workers of this machine."""

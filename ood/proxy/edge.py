@@ -88,6 +88,7 @@ class Edge:
             ({"health"}, self._update_health),
             ({"availability", "workers", "loads"}, self._workers.update),
             ({"availability", "sites"}, self._update_asleep),
+            ({"availability", "workers"}, self._update_resting),
             ({"peers"}, self._leave_peers),
         )
 
@@ -214,6 +215,16 @@ class Edge:
             name: app.health_path
             for name, app in sites
             if availability[name].asleep and not app.wake_on_checks
+        }
+
+    def _update_resting(self, _update: Update) -> None:
+        """Record the apps that sleep, until their first worker is up or has failed to start."""
+        sites, apps = self._context.cached_sites, self._context.apps
+        sites.resting = {
+            name
+            for name, state in self._state.availability.items()
+            if state.asleep
+            or (name in sites.resting and not state.obstacle and not apps.backends(name).workers())
         }
 
     def _leave_peers(self, update: Update) -> None:

@@ -126,7 +126,7 @@ def _serve(
         return
     if routed.app in context.asleep:
         request = routed.request
-        if is_check(request.target, request.fields, context.asleep[routed.app]):
+        if is_check(request.method, request.target, original.fields, context.asleep[routed.app]):
             downstream.page(localreply.asleep())
             return
     if site not in context.https_policy.unaffected:

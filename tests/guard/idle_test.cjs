@@ -3,6 +3,7 @@
 const assert = require('assert');
 const net = require('net');
 const test = require('node:test');
+const { Idle } = require('../../ood/procmon/guard/idle.cjs');
 const { FakeOod, HELLO, get } = require('./fake_ood.cjs');
 
 const HOSTS = { own: ['a.test'], foreign: [], default: false, port: 1, idle: true, checks: 'monit/', health: '/up' };
@@ -38,6 +39,23 @@ test('a site that only answers has no work, and health checks are no visits', as
   assert.ok((await work(member, () => true)).idle >= idle);
   await ask('/');
   await work(member, (told) => told.idle < idle);
+});
+
+test('only a GET or HEAD of a monitor is a health check', () => {
+  const isCheck = (health, method, url, headers) => {
+    const idle = new Idle();
+    idle.update({ checks: 'monit/', health });
+    idle.record({ method, url, headers });
+    return idle.checks === 1;
+  };
+  assert.ok(isCheck('/up', 'HEAD', '/up', { 'user-agent': 'curl/8' }));
+  assert.ok(isCheck('/up?deep=1', 'GET', '/up?deep=1', {}));
+  assert.ok(isCheck('/', 'GET', '/', { 'user-agent': 'Monit/5' }));
+  assert.ok(!isCheck('/', 'GET', '/', {}));
+  assert.ok(!isCheck('/up', 'POST', '/up', { 'user-agent': 'Monit/5' }));
+  for (const headers of [{ 'user-agent': 'Mozilla/5.0' }, { accept: 'text/html' }, { cookie: 'a=1' }]) {
+    assert.ok(!isCheck('/up', 'GET', '/up', headers), JSON.stringify(headers));
+  }
 });
 
 test('a WebSocket is a visit as long as it is open', async (t) => {

@@ -329,12 +329,13 @@ class RepeatedTests(CacheTestCase):
         await self.fetched(get(), answer("one", MINUTE, "Vary: Accept-Language"))
         await self.repeated(get())
         hits = self.hits()
-        for field in ("User-Agent: a", "Referer: b", "Cache-Control-X: 1"):
+        for field in ("User-Agent: a", "Referer: b", "DNT: 1"):
             self.assertIn(b"one", await self.shown(get("/", field)))
         self.assertEqual(hits, self.hits(), "not all were repetitions")
         for field in (
             "Cookie: a=1",
             "AUTHORIZATION: Bearer x",
+            "X-API-Key: ann",
             "X-HTTP-Method-Override: DELETE",
             "Accept-Language: de",
         ):

@@ -21,6 +21,9 @@ const POOL_TIMERS = [
   [1000, /_removeIdleTimeoutConnections|idleTimeout/], // MySQL
 ];
 
+/** Headers of a browser, or of a client with an account. */
+const VISITOR_HEADERS = ['sec-fetch-dest', 'referer', 'origin', 'cookie', 'authorization', 'upgrade'];
+
 const { performance, setTimeout, clearTimeout } = globalThis;
 
 class Idle {
@@ -38,14 +41,15 @@ class Idle {
   /** Apply the `hosts` message, which says how to recognize health checks. */
   update({ checks, health }) {
     this.agents = checks ? new RegExp(checks, 'i') : null;
-    this.health = health || '';
+    this.health = health && health !== '/' ? health : '';
   }
 
-  /** Count a request if it is a health check. */
-  record(request) {
-    const { url, headers } = request;
-    const isHealthPath = this.health !== '' && String(url).split('?', 1)[0] === this.health;
-    if (isHealthPath || (this.agents !== null && this.agents.test(headers['user-agent'] || ''))) this.checks++;
+  /** Count a request if it is a health check, as `is_check` in health.py does for a sleeping app. */
+  record({ method, url, headers }) {
+    if (method !== 'GET' && method !== 'HEAD') return;
+    const agent = headers['user-agent'] || '';
+    const isHealthPath = this.health !== '' && (url === this.health || String(url).split('?', 1)[0] === this.health);
+    if ((isHealthPath && !isVisitor(agent, headers)) || (this.agents !== null && this.agents.test(agent))) this.checks++;
   }
 
   /** Reset the idle time if there is a visitor. Called once a second. */
@@ -113,6 +117,10 @@ class Idle {
         return `a ${handle.constructor.name}`;
     }
   }
+}
+
+function isVisitor(agent, headers) {
+  return /^mozilla\//i.test(agent) || /html/i.test(headers.accept || '') || VISITOR_HEADERS.some((name) => name in headers);
 }
 
 function isStdio(socket) {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -14,11 +14,13 @@ from ood.proxy.cache.store import Entry, Flight
 from ood.proxy.cache.unattended import Unattended
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.fields import named
+from ood.proxy.core.caching.sharing import vary_names
 from ood.proxy.core.caching.stored import Stored, selecting
 from ood.proxy.core.caching.storing import Arrival, Freshness, freshness
 from ood.proxy.core.framing import UNTIL_CLOSE
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
+from ood.proxy.core.routed import BodyFilter
 from ood.proxy.downstream import Downstream, Handler, current_date, epoch_seconds
 from ood.proxy.static.handler import VIA as STATIC
 from ood.traffic.traffic import OpenRequest
@@ -32,10 +34,27 @@ UNREACHABLE: Final = frozenset((502, 503, 504))
 """Statuses of ood's own error pages for an app that doesn't respond."""
 ERRORS: Final = frozenset((500, 502, 503, 504))
 """Statuses from an app to which ``stale-if-error`` applies (RFC 5861 4)."""
-WITHDRAWN: Final = frozenset(("no-store", "private"))
-"""Reasons for not storing a response that also invalidate the stored one."""
+INCONCLUSIVE: Final = frozenset((206, 304, 408, 412, 416, 429))
+"""Statuses that, like those from 500 on, don't tell whether the stored response is outdated."""
+REFUSED: Final = frozenset((401, 403))
+"""Statuses for a page that anonymous visitors may no longer see, in any variant."""
+WITHDRAWN: Final = frozenset(("no-store", "private", "framework"))
+"""Reasons for not storing a response that apply to its whole URL."""
 
 Refresh = Callable[[CachedRequest, Entry | None], None]
+
+
+class OwnFields:
+    """Records the fields of the app's response, before a site's rules change them."""
+
+    __slots__ = ("fields",)
+
+    def __init__(self) -> None:
+        self.fields: bytes | None = None
+
+    def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
+        self.fields = response.fields
+        return response, None
 
 
 class Fetch(Handler):
@@ -58,10 +77,12 @@ class Fetch(Handler):
         "_flight",
         "_freshness",
         "_head",
+        "_own",
         "_parts",
         "_refresh",
         "_request",
         "_requested_at",
+        "_selecting",
         "_size",
         "_stale_deadline",
         "handler",
@@ -85,10 +106,16 @@ class Fetch(Handler):
         self._requested_at = now = request.context.clock.seconds()
         self._due = math.inf
         self._stale_deadline = math.inf
-        if entry is not None and reuse.may_serve_stale(entry.stored, now, answered=False):
+        if (
+            entry is not None
+            and reuse.may_serve_stale(entry.stored, now, answered=False)
+            and request.routed.app not in request.context.cached_sites.resting
+        ):
             self._stale_deadline = now + limits.SERVE_STALE_AFTER_SECONDS
         self._head: Response | None = None
         self._freshness: Freshness | None = None
+        self._own = OwnFields()
+        self._selecting: tuple[tuple[bytes, bytes], ...] = ()
         self._created = 0.0
         self._parts: list[bytes] = []
         self._size = 0
@@ -108,6 +135,8 @@ class Fetch(Handler):
                 original = original.changed(
                     fields=reuse.with_conditions(original.fields, conditions)
                 )
+        if routed.changes:
+            routed = msgspec.structs.replace(routed, changes=(self._own, *routed.changes))
         self._downstream.handler = self
         self.handler = handler = request.forwarding(request.context, self, routed, original)
         handler.start()
@@ -167,6 +196,8 @@ class Fetch(Handler):
             self._skip_storing(response, verdict, now)
         else:
             status = b"fwd=%b; stored" % why
+            if entry is not None and response.status != entry.stored.status:
+                self._withdraw()
             self._head, self._freshness, self._created = response, verdict, now - verdict.age
             self._append(data)
             if end:
@@ -181,14 +212,18 @@ class Fetch(Handler):
         fields = context.heads.response_fields(response)
         if not reuse.confirms(stored, named(fields), request.fields):
             return False
-        merged = reuse.updated(stored.fields, fields)
-        renewed = msgspec.structs.replace(stored, fields=merged)
-        verdict = self._freshness_of(stored.status, merged, now)
-        if isinstance(verdict, str):
-            context.cache.remove(request.key, now)
-        else:
-            renewed = msgspec.structs.replace(renewed, freshness=verdict, created=now - verdict.age)
+        merged, own = reuse.updated(stored.fields, fields), stored.own_fields
+        if own is not None:
+            own = reuse.updated(own, self._own.fields or b"")
+        renewed = msgspec.structs.replace(stored, fields=merged, own_fields=own)
+        verdict = self._judge(stored.status, merged, own, now)
+        if not isinstance(verdict, str):
+            renewed = msgspec.structs.replace(
+                renewed, freshness=verdict, created=now - verdict.age, selecting=self._selecting
+            )
             context.cache.add(renewed, self._requested_at)
+        elif verdict in WITHDRAWN or request.is_anonymous():
+            self._withdraw()
         self._end_flight()
         request.answer(self._downstream, renewed, now, b"fwd=stale; fwd-status=304")
         return True
@@ -203,17 +238,41 @@ class Fetch(Handler):
             return "endless"
         if not self._request.context.cache.has_space(response.length):
             return "too-long"
-        return self._freshness_of(response.status, response.fields, now)
+        return self._judge(response.status, response.fields, self._own.fields, now)
 
-    def _freshness_of(self, status: int, fields: bytes, now: float) -> Freshness | str:
+    def _judge(self, status: int, fields: bytes, own: bytes | None, now: float) -> Freshness | str:
+        """Apply the rules for storing; if they allow it, note which requests match the response."""
         request = self._request
-        arrival = Arrival(epoch_seconds(), now - self._requested_at)
-        default_lifetime = request.context.cached_sites.default_lifetimes.get(
-            request.routed.app, 0.0
+        response_fields: Mapping[bytes, bytes] = named(fields)
+        own_fields = response_fields if own is None or own == fields else named(own)
+        verdict = freshness(
+            status,
+            request.fields,
+            response_fields,
+            Arrival(epoch_seconds(), now - self._requested_at),
+            default_lifetime=request.context.cached_sites.default_lifetimes.get(
+                request.routed.app, 0.0
+            ),
+            own_fields=own_fields,
         )
-        return freshness(
-            status, request.fields, named(fields), arrival, default_lifetime=default_lifetime
-        )
+        if not isinstance(verdict, str):
+            vary = vary_names(own_fields, response_fields)
+            self._selecting = selecting(vary, request.fields, implicit=verdict.implicit)
+        return verdict
+
+    def _withdraw(self) -> None:
+        """Remove all variants that were requested before this response."""
+        before = math.nextafter(self._requested_at, -math.inf)
+        self._request.context.cache.remove(self._request.key, before)
+
+    def _outdates(self, status: int, why: str) -> bool:
+        """Whether a response that isn't stored shows that the stored ones are outdated."""
+        request, entry = self._request, self._entry
+        if status >= 500 or status in INCONCLUSIVE:
+            return False
+        if entry is None:
+            return (why in WITHDRAWN or status in REFUSED) and request.is_anonymous()
+        return request.get or status != entry.stored.status
 
     def _skip_storing(self, response: Response, why: str, now: float) -> None:
         """End the flight without a stored response, so that waiters fetch for themselves."""
@@ -224,11 +283,10 @@ class Fetch(Handler):
             if self._entry is None:
                 self._refresh(request, None)  # the client has the page; others may need it
             return
-        if request.get and status != 206:
-            if self._flight is not None:
-                cache.mark_uncacheable(request.key, now)
-            if why in WITHDRAWN and status not in ERRORS and request.simple:
-                cache.remove(request.key, now)
+        if request.get and status != 206 and self._flight is not None:
+            cache.mark_uncacheable(request.key, now)
+        if self._outdates(status, why):
+            self._withdraw()
         self._end_flight()
 
     # Storing the response.
@@ -244,6 +302,8 @@ class Fetch(Handler):
         if not cache.has_space(self._size):
             self._discard_body()
             cache.mark_uncacheable(key, self._request.context.clock.seconds())
+            if self._entry is not None:
+                self._withdraw()
             self._end_flight()
 
     def _discard_body(self) -> None:
@@ -256,22 +316,23 @@ class Fetch(Handler):
             return
         body = b"".join(self._parts)
         self._discard_body()
-        response_fields = named(response.fields)
         fields = request.context.heads.response_fields(response)
-        if b"date" not in response_fields:
+        if b"date" not in named(fields):
             fields += b"Date: %b\r\n" % current_date()
         request.context.cache.add(
             Stored(
                 app=request.routed.app,
                 key=request.key,
-                path=request.original.target.partition(b"?")[0],
-                selecting=selecting(response_fields, request.fields, implicit=found.implicit),
+                path=request.path,
+                selecting=self._selecting,
                 status=response.status,
                 reason=response.reason,
                 fields=reuse.complete(fields, response.status, len(body)),
                 body=body,
                 created=self._created,
                 freshness=found,
+                app_path=request.routed.below + request.routed.request.target.partition(b"?")[0],
+                own_fields=self._own.fields,
             ),
             self._requested_at,
         )

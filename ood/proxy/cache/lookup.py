@@ -31,7 +31,7 @@ READING: Final = frozenset((b"GET", b"HEAD"))
 SAFE: Final = READING | {b"OPTIONS", b"TRACE", b"PROPFIND", b"REPORT", b"SEARCH"}
 """Safe methods, which don't invalidate stored responses."""
 PERSONAL: Final = frozenset((b"cookie", b"authorization", b"range", b"if-none-match"))
-"""Request fields that often lead to a personalised response."""
+"""Request fields that often lead to a response that isn't stored, and so not worth waiting for."""
 
 
 def serve_cached(
@@ -43,7 +43,7 @@ def serve_cached(
 ) -> None:
     """Serve a request for an app that has caching enabled."""
     request = routed.request
-    parsed = context.cache.parse_fields(original.fields)
+    parsed = context.cache.parse_fields(original)
     if (
         request.method not in READING
         or request.length
@@ -88,8 +88,7 @@ def _look_up(request: CachedRequest, client: Downstream) -> None:
             request.hit(client, entry, now)
             return
         if state is State.REVALIDATING or (
-            reuse.may_serve_stale(entry.stored, now, answered=False)
-            and not _is_up(context, request)
+            reuse.may_serve_stale(entry.stored, now, answered=False) and _is_down(context, request)
         ):
             refresh(request, entry)
             request.hit(client, entry, now)
@@ -97,10 +96,14 @@ def _look_up(request: CachedRequest, client: Downstream) -> None:
     _fetch(request, client, entry, now)
 
 
-def _is_up(context: ProxyContext, request: CachedRequest) -> bool:
-    """Whether the app has a worker that could answer now."""
+def _is_down(context: ProxyContext, request: CachedRequest) -> bool:
+    """Whether the app has no worker though it should. Sleep is not an outage."""
     app = request.routed.app
-    return context.machines is not None or bool(context.apps.backends(app).workers())
+    return (
+        context.machines is None
+        and app not in context.cached_sites.resting
+        and not context.apps.backends(app).workers()
+    )
 
 
 def _fetch(request: CachedRequest, client: Downstream, entry: Entry | None, now: float) -> None:

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Final
 from ood.proxy.cache.sites import STEERING
 from ood.proxy.cache.store import Entry
 from ood.proxy.core import forward
-from ood.proxy.core.caching.stored import IMPLIED, PARTIAL
+from ood.proxy.core.caching.sharing import is_anonymous
+from ood.proxy.core.caching.stored import IMPLIED
 from ood.proxy.core.heads import Request, Response
 from ood.traffic import histogram
 from ood.traffic.records import OFF
@@ -31,16 +32,15 @@ BODY_BYTES_MAX: Final = 65_536
 FRESH_SECONDS: Final = 1.0
 """Minimum remaining freshness of a response: entries are flushed twice a second."""
 SELECTING: Final = frozenset(
-    (*IMPLIED, *PARTIAL, b"accept", b"accept-encoding", b"accept-language", b"origin")
+    (*IMPLIED, b"accept", b"accept-encoding", b"accept-language", b"origin")
 )
 """Request fields on which responses to similar requests may depend."""
 _RELEVANT_FIELDS: Final = re.compile(
-    rb"\n(?i:(accept(?:-encoding|-language)?|origin|%b|%b|cookie|authorization|cache-control|range"
-    rb"|if-[a-z-]*|forwarded|x[-_]forwarded[^:]*|x[-_]real[-_]ip)):([^\r]*)"
-    % (b"|".join(PARTIAL), b"|".join(STEERING))
+    rb"\n(?i:(accept(?:-encoding|-language)?|origin|%b|cookie|authorization|cache-control|range"
+    rb"|if-[a-z-]*|forwarded|x[-_]forwarded[^:]*|x[-_]real[-_]ip)):([^\r]*)" % b"|".join(STEERING)
 )
-"""Fields that can affect the response. Others, such as User-Agent, may differ between equivalent
-requests.
+"""Fields that can affect a public response. Others, such as User-Agent, may differ between
+equivalent requests.
 """
 _Key = tuple[bytes | None, bytes, bytes, bool, tuple[tuple[bytes, bytes], ...]]
 
@@ -87,6 +87,9 @@ class RepeatedResponses:
             and not request.upgrade
         ):
             found = self._by_key.get(_key_of(request))
+            personal = found is not None and found.entry.stored.freshness.personal
+            if personal and not is_anonymous(request.fields):
+                return None
         if found is None or found.entry.gone:
             return None
         if found.port != entry_point.port or entry_point.sender:

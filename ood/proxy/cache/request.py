@@ -9,6 +9,7 @@ from ood.proxy import limits
 from ood.proxy.cache.store import Entry, ParsedFields
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.caching import reuse
+from ood.proxy.core.caching.sharing import BROWSER_FIELDS
 from ood.proxy.core.caching.stored import Stored
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import RoutedRequest
@@ -20,20 +21,30 @@ Forwarding = Callable[[ProxyContext, Downstream, RoutedRequest, Request], Handle
 
 HIT: Final = b"hit"
 """Cache-Status of a response served without contacting the app (RFC 9211)."""
-
-
+NO_NAMES: Final[frozenset[bytes]] = frozenset()
 PIECE_BYTES: Final = 65_536
 """Size of writes to a connection, because data is copied for each client."""
 
 
 class CachedRequest:
     """:ivar original: the request as the client sent it; ``routed`` is what the app sees.
-    :ivar fields: its fields by their names in lower case, without a password that ood checked.
+    :ivar fields: the client's fields that reach the app, by their names in lower case.
+    :ivar path: the path that the client sent.
     :ivar key: identifies the requested resource.
     :ivar simple: whether none of its fields affects how a stored response is used.
     """
 
-    __slots__ = ("context", "fields", "forwarding", "get", "key", "original", "routed", "simple")
+    __slots__ = (
+        "context",
+        "fields",
+        "forwarding",
+        "get",
+        "key",
+        "original",
+        "path",
+        "routed",
+        "simple",
+    )
 
     def __init__(
         self,
@@ -49,13 +60,20 @@ class CachedRequest:
         self.forwarding = forwarding
         self.fields: Mapping[bytes, bytes] = parsed.fields
         self.simple = parsed.simple
+        withheld = context.cached_sites.replaced_fields.get(routed.site, NO_NAMES)
         if routed.user:
-            self.fields = {k: v for k, v in parsed.fields.items() if k != b"authorization"}
+            withheld |= {b"authorization"}
+        if withheld and not withheld.isdisjoint(parsed.fields):
+            self.fields = {k: v for k, v in parsed.fields.items() if k not in withheld}
+        self.path = original.target.partition(b"?")[0]
         self.key = context.cached_sites.key(routed)
         self.get = original.method == b"GET"
 
     def find(self) -> Entry | None:
-        return self.context.cache.find(self.key, self.fields)
+        return self.context.cache.find(self.key, self.path, self.fields)
+
+    def is_anonymous(self) -> bool:
+        return BROWSER_FIELDS.issuperset(self.fields)
 
     def hit(self, client: Downstream, entry: Entry, now: float) -> None:
         """Answer without asking the app."""

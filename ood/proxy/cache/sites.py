@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from typing import Final
 
 import msgspec
 
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
+from ood.proxy.core.caching.sharing import BROWSER_FIELDS
 from ood.proxy.core.forward import keeps_forwarding_fields
 from ood.proxy.core.routed import RoutedRequest
 
@@ -33,11 +34,15 @@ class CachedSites:
 
     :ivar default_lifetimes: by app, the lifetime in seconds of responses that don't specify any.
     :ivar client_independent: the apps without rules that depend on the client.
+    :ivar replaced_fields: by site, the credentials of clients that its rules overwrite or remove.
+    :ivar resting: the apps that have no worker because they sleep or are waking up.
     """
 
     def __init__(self) -> None:
         self.default_lifetimes: dict[str, float] = {}
         self.client_independent: frozenset[str] = frozenset()
+        self.replaced_fields: dict[str, frozenset[bytes]] = {}
+        self.resting: Set[str] = frozenset()
         self._fingerprints: dict[str, bytes] = {}
         self._stopped = False
 
@@ -51,6 +56,11 @@ class CachedSites:
         self.client_independent = frozenset(
             name for name, app in apps if CLIENT_INDEPENDENT.issuperset(app.proxied_because())
         )
+        self.replaced_fields = {
+            name: _replaced_fields(app)
+            for name, app in apps
+            if app.request_headers or app.request_id
+        }
         if self._stopped:
             self.default_lifetimes = {}
         self._fingerprints = (
@@ -84,12 +94,20 @@ def _seconds(app: App) -> float:
     return 0.0 if getattr(app, "cache") is True else app.cache / 1000  # noqa: B009
 
 
+def _replaced_fields(app: App) -> frozenset[bytes]:
+    """Browsers' fields stay in the key, because ood's own compression reads the client's."""
+    names = [*app.request_headers, *(("x-request-id", "traceparent") if app.request_id else ())]
+    return frozenset(name.lower().encode("ascii") for name in names) - BROWSER_FIELDS
+
+
 def _fingerprint(name: str, app: App) -> bytes:
     """Return a fingerprint of a site's name and the settings that affect its responses.
 
     It is the same in all processes.
     """
-    shaping = (app.headers, app.request_headers, app.compress, app.upstreams, app.hsts)
+    by_path = {path: rule.headers for path, rule in app.rules.items() if rule.headers}
+    headers = (app.headers, by_path, app.request_headers, app.hsts)
+    shaping = (headers, app.compress, app.upstreams, _seconds(app))
     return b"%b %x " % (name.encode(), zlib.crc32(msgspec.msgpack.encode(shaping)))
 
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred
 
-from ood.model.urlpath import is_below
 from ood.proxy.core.caching.fields import named
-from ood.proxy.core.caching.reuse import select_variant
+from ood.proxy.core.caching.reuse import matches
 from ood.proxy.core.caching.stored import Stored
-from ood.proxy.core.heads import Response
+from ood.proxy.core.forward import request_fields
+from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class AppUse:
 
 
 class ParsedFields:
-    """A request's fields.
+    """A request's fields, without those that ood drops.
 
     :ivar fields: by their names in lower case.
     :ivar simple: whether none of them affects how a stored response is used.
@@ -136,27 +136,28 @@ class CacheStore:
             found = self.uses[app] = AppUse()
         return found
 
-    def parse_fields(self, fields: bytes) -> ParsedFields:
-        """Return a request's fields, parsed."""
-        found = self._parsed.get(fields)
+    def parse_fields(self, request: Request) -> ParsedFields:
+        found = self._parsed.get(request.fields)
         if found is None:
             if len(self._parsed) >= PARSED_MAX:
                 self._parsed.clear()
-            found = self._parsed[fields] = ParsedFields(named(fields))
+            found = self._parsed[request.fields] = ParsedFields(named(request_fields(request)))
         return found
 
     def forget_parsed_fields(self) -> None:
         """Forget requests' fields, which may include passwords."""
         self._parsed.clear()
 
-    def find(self, key: bytes, fields: Mapping[bytes, bytes]) -> Entry | None:
-        """Return the stored response to a request, fresh or not."""
+    def find(self, key: bytes, path: bytes, fields: Mapping[bytes, bytes]) -> Entry | None:
+        """Return the stored response to a request, fresh or not.
+
+        :param path: as the visitor sent it.
+        """
         entries = self._entries.get(key)
         if entries is None:
             return None
-        found = select_variant([entry.stored for entry in entries], fields)
         for entry in entries:
-            if entry.stored is found:
+            if entry.stored.path == path and matches(entry.stored, fields):
                 entry.used = True
                 return entry
         return None
@@ -181,11 +182,12 @@ class CacheStore:
         """
         if not self._is_current(stored, requested_at) or stored.size * SHARE_MAX > self.size_max:
             return False
-        before = self._entries.pop(stored.key, [])
-        entries = [entry for entry in before if entry.stored.selecting != stored.selecting]
-        for entry in before:
-            if entry.stored.selecting == stored.selecting:
+        entries: list[Entry] = []
+        for entry in self._entries.pop(stored.key, []):
+            if (entry.stored.path, entry.stored.selecting) == (stored.path, stored.selecting):
                 self._remove(entry)
+            else:
+                entries.append(entry)
         while len(entries) >= VARIANTS_MAX:
             self._remove(entries.pop())
         self._entries[stored.key] = [Entry(stored), *entries]
@@ -226,8 +228,7 @@ class CacheStore:
         """Invalidate the responses for a URL in this edge only."""
         for entry in self._entries.pop(key, []):
             self._remove(entry)
-        self._dropped.pop(key, None)
-        self._dropped[key] = now
+        self._dropped[key] = max(now, self._dropped.pop(key, self._dropped_before))
         if len(self._dropped) > DROPPED_MAX:
             oldest = next(iter(self._dropped))
             self._dropped_before = max(self._dropped_before, self._dropped.pop(oldest))
@@ -240,8 +241,9 @@ class CacheStore:
         self._cleared[app] = now
         found = 0
         for key, entries in [*self._entries.items()]:
-            stored = entries[0].stored
-            if stored.app == app and (not path or is_below(stored.path, path)):
+            if entries[0].stored.app == app and (
+                not path or any(entry.stored.is_below(path) for entry in entries)
+            ):
                 found += len(entries)
                 for entry in self._entries.pop(key):
                     self._remove(entry)

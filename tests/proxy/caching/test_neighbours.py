@@ -47,19 +47,19 @@ class NeighbourTests(TestCase):
         one, two, _ = self.caches
         self.assertEqual([one.size_max, two.size_max], [SIZE // 2] * 2)
         one.add(page("/"), 1)
-        await self.until(lambda: two.find(b"/", {}))
+        await self.until(lambda: two.find(b"/", b"/", {}))
         two.remove(b"/", 2)
-        await self.until(lambda: not one.find(b"/", {}))
+        await self.until(lambda: not one.find(b"/", b"/", {}))
         self.assertFalse(one.put(page("/"), 2))
 
     async def test_newcomer(self) -> None:
         """A new edge gets all entries, and the others wait for its in-flight requests."""
         one, two, three = self.caches
         one.add(page("/"), 1)
-        await self.until(lambda: two.find(b"/", {}))
+        await self.until(lambda: two.find(b"/", b"/", {}))
         self.introduce(0, 2)
         self.introduce(1, 2)
-        await self.until(lambda: three.find(b"/", {}))
+        await self.until(lambda: three.find(b"/", b"/", {}))
         for key in (b"/answered", b"/lost"):
             flight = three.begin_flight(key)
             await self.until(lambda key=key: key in one.flights)
@@ -80,6 +80,6 @@ class NeighbourTests(TestCase):
         for requested_at in (1, 2, 2 + UNUSED_SECONDS):
             one.add(page("/", int(requested_at), freshness=Freshness(0, 0)), requested_at)
         one.add(page("/end"), 1)
-        await self.until(lambda: two.find(b"/end", {}))
+        await self.until(lambda: two.find(b"/end", b"/end", {}))
         sizes = [len(stored.body) for stored in two if stored.key == b"/"]
         self.assertEqual(sizes, [2 + UNUSED_SECONDS])

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.fields import named
 from ood.proxy.core.caching.reuse import State
+from ood.proxy.core.caching.sharing import vary_names
 from ood.proxy.core.caching.stored import Stored, selecting
 from ood.proxy.core.caching.storing import Freshness
 
@@ -27,11 +28,9 @@ class SelectionTests(SynchronousTestCase):
     def fits(self, told: str, first: str, second: str, *, implicit: bool = False) -> bool:
         """Return whether the response to the first request may be used for the second."""
         one, other, vary = (named(f"{text}\r\n".encode()) for text in (first, second, told))
-        found = selecting(vary, one, implicit=implicit)
+        found = selecting(vary_names(vary), one, implicit=implicit)
         freshness = Freshness(0, 60, personal=False)
-        return (
-            reuse.select_variant([stored(selecting=found, freshness=freshness)], other) is not None
-        )
+        return reuse.matches(stored(selecting=found, freshness=freshness), other)
 
     def test_vary(self) -> None:
         for told, first, second, fits in (
@@ -53,12 +52,11 @@ class SelectionTests(SynchronousTestCase):
             self.assertEqual(fits, self.fits(told, first, second), (told, first, second))
 
     def test_what_apps_forget(self) -> None:
-        """Implicit Vary distinguishes language, format and page fragments when the app doesn't."""
+        """Implicit Vary distinguishes language, format and origin when the app doesn't."""
         for first, second, fits in (
             ("Accept-Language: de-AT, en", "Accept-Language: de", True),
             ("Accept-Language: de", "Accept-Language: en, de", False),
             ("Accept: text/html, */*", "Accept: application/json", False),
-            ("A: 1", "HX-Request: true", False),
             ("A: 1", "Origin: https://a.example", False),
             ("User-Agent: a", "User-Agent: b", True),
         ):
@@ -66,17 +64,14 @@ class SelectionTests(SynchronousTestCase):
             self.assertTrue(self.fits("", first, second))
 
     def test_visitors(self) -> None:
-        """A request with a cookie or credentials only gets public or matching responses."""
-        one = stored()
-        for field in (b"cookie", b"authorization"):
-            self.assertIsNone(reuse.select_variant([one], {field: b"a=1"}))
-            everybody = stored(freshness=Freshness(0, 60, personal=False))
-            self.assertIs(everybody, reuse.select_variant([one, everybody], {field: b"a=1"}))
+        """A request with any field that browsers don't send only gets public or its own pages."""
+        everybody = stored(freshness=Freshness(0, 60, personal=False))
+        for field in (b"cookie", b"authorization", b"x-api-key", b"hx-request", b"anything"):
+            self.assertFalse(reuse.matches(stored(), {field: b"a=1"}), field)
+            self.assertTrue(reuse.matches(everybody, {field: b"a=1"}), field)
         chosen = stored(selecting=((b"cookie", b"a=1"),))
-        self.assertIs(chosen, reuse.select_variant([chosen], {b"cookie": b"a=1"}))
-        self.assertIsNone(
-            reuse.select_variant([chosen], {b"cookie": b"a=1", b"authorization": b"x"})
-        )
+        self.assertTrue(reuse.matches(chosen, {b"cookie": b"a=1", b"accept": b"*/*"}))
+        self.assertFalse(reuse.matches(chosen, {b"cookie": b"a=1", b"authorization": b"x"}))
 
 
 class StateTests(SynchronousTestCase):

@@ -19,7 +19,7 @@ class CacheStoreTests(SynchronousTestCase):
         self.cache = CacheStore(100_000)
 
     def has(self, key: str) -> bool:
-        return self.cache.find(key.encode(), {}) is not None
+        return self.cache.find(key.encode(), key.encode(), {}) is not None
 
     def test_limit(self) -> None:
         """Unused entries are evicted first, and an oversized one is not stored."""
@@ -44,10 +44,10 @@ class CacheStoreTests(SynchronousTestCase):
             self.cache.put(page("/", selecting=((b"a", b"%d" % number),)), 1)
         self.cache.put(page("/", 7, selecting=((b"a", b"9"),)), 1)
         self.assertEqual(VARIANTS_MAX, len([*self.cache]))
-        found = self.cache.find(b"/", {b"a": b"9"})
+        found = self.cache.find(b"/", b"/", {b"a": b"9"})
         assert found is not None
         self.assertEqual(7, len(found.stored.body))
-        self.assertIsNone(self.cache.find(b"/", {b"a": b"0"}))
+        self.assertIsNone(self.cache.find(b"/", b"/", {b"a": b"0"}))
 
     def test_changes(self) -> None:
         """A response that was requested before an invalidation is not stored after it."""

@@ -89,7 +89,7 @@ class RefusalTests(SynchronousTestCase):
     TABLE = (
         ("Cache-Control: no-store", "", 200, "no-store"),
         ("Cache-Control: no-store, must-understand, max-age=1", "", 200, ""),
-        ("Cache-Control: no-store, must-understand, max-age=1", "", 299, "must-understand"),
+        ("Cache-Control: no-store, must-understand, max-age=1", "", 299, "status-299"),
         ("Cache-Control: max-age=1, private", "", 200, "private"),
         ("Cache-Control: public, max-age=60\r\nSet-Cookie: a=1", "", 200, "set-cookie"),
         ("Cache-Control: max-age=60\r\nVary: A, *", "", 200, "vary"),
@@ -97,11 +97,29 @@ class RefusalTests(SynchronousTestCase):
         ("Cache-Control: max-age=60\r\nVary: Cookie", "Cookie: a=1", 200, ""),
         ("Cache-Control: max-age=60, public", "Cookie: a=1", 200, ""),
         ("Cache-Control: max-age=60", "Authorization: x", 200, "authorization"),
-        ("Cache-Control: s-maxage=60", "Authorization: x", 200, ""),
-        ("Cache-Control: max-age=60, must-revalidate", "Authorization: x", 200, ""),
+        ("Cache-Control: s-maxage=60", "Authorization: x", 200, "authorization"),
+        ("Cache-Control: max-age=60, must-revalidate", "Authorization: x", 200, "authorization"),
+        ("Cache-Control: max-age=9\r\nVary: *", "Authorization: x", 200, "vary"),
+        ("Vary: Authorization", "Authorization: x", 200, "authorization"),
+        ("Cache-Control: s-maxage=60", "Cookie: a=1", 200, "cookie"),
+        ("Cache-Control: public, max-age=0", "Cookie: a=1", 200, "cookie"),
+        ("Cache-Control: public, no-cache", "Cookie: a=1", 200, "cookie"),
+        ("Cache-Control: public, max-age=0", "", 200, ""),
+        ("Cache-Control: max-age=60", "X-User: ann", 200, "header-x-user"),
+        ("Cache-Control: max-age=60\r\nVary: X-User", "X-User: ann", 200, ""),
+        ("Vary: X-User", "X-User: ann\r\nX-Team: a", 200, "header-x-team"),
+        ("Cache-Control: max-age=60\r\nVary: X-Real-IP", "", 200, "vary"),
+        ("Cache-Control: max-age=60, private; x", "", 200, "private"),
+        ("Cache-Control: No-Store; no-cache", "", 200, "no-store"),
+        ("Cache-Control: private\r\nCDN-Cache-Control: max-age=60", "", 200, "private"),
+        ("Cache-Control: s-maxage=60\r\nX-Nextjs-Cache: HIT", "", 200, "framework"),
+        ("Cache-Control: s-maxage=60\r\nVary: rsc, next-router-state-tree", "", 200, "framework"),
+        ("Cache-Control: public, s-maxage=60\r\nX-Powered-By: Nuxt", "", 200, "framework"),
+        ("Cache-Control: public, max-age=60\r\nX-Nextjs-Cache: HIT", "", 200, ""),
+        ("Cache-Control: max-age=60", "", 302, ""),
         ("Cache-Control: max-age=60", "Cache-Control: no-store", 200, "request"),
         ("Cache-Control: max-age=60", "", 206, "status-206"),
-        ("Cache-Control: max-age=60", "", 503, ""),
+        ("Cache-Control: max-age=60", "", 503, "status-503"),
         ("Cache-Control: max-age=0", "", 503, "status-503"),
         ("A: b", "", 503, "status-503"),
         ("A: b", "", 404, ""),
@@ -114,7 +132,7 @@ class RefusalTests(SynchronousTestCase):
 
     def test_personal(self) -> None:
         """Only explicitly shared responses are served to requests with cookies."""
-        for value, personal in (("public", False), ("s-maxage=1", False), ("max-age=1", True)):
+        for value, personal in (("public", False), ("s-maxage=1", True), ("max-age=1", True)):
             found = judged(f"Cache-Control: {value}\r\n")
             assert isinstance(found, Freshness)
             self.assertEqual(personal, found.personal, value)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from enum import Enum
 
 from ood.proxy.core.caching import fields as read
+from ood.proxy.core.caching.sharing import BROWSER_FIELDS, credential
 from ood.proxy.core.caching.stored import Stored, selected
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import TITLES
@@ -33,27 +34,17 @@ class State(Enum):
     STALE = 3
 
 
-def select_variant(
-    variants: Iterable[Stored], request_fields: Mapping[bytes, bytes]
-) -> Stored | None:
-    """Return the stored variant that matches the request and may be shown to this visitor.
+def matches(stored: Stored, request_fields: Mapping[bytes, bytes]) -> bool:
+    """Whether a stored variant fits a request and may be shown to this visitor.
 
     :param request_fields: the request's fields by their names in lower case.
     """
-    for stored in variants:
-        if all(
-            selected(name, request_fields) == value for name, value in stored.selecting
-        ) and _may_share(stored, request_fields):
-            return stored
-    return None
-
-
-def _may_share(stored: Stored, request_fields: Mapping[bytes, bytes]) -> bool:
-    if not stored.freshness.personal:
+    for name, value in stored.selecting:
+        if selected(name, request_fields) != value:
+            return False
+    if not stored.freshness.personal or BROWSER_FIELDS.issuperset(request_fields):
         return True
-    if b"authorization" in request_fields:
-        return False
-    return b"cookie" not in request_fields or any(name == b"cookie" for name, _ in stored.selecting)
+    return not credential(request_fields, [name for name, _ in stored.selecting])
 
 
 def state(stored: Stored, now: float) -> State:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import posixpath
+from collections.abc import Callable, Iterable, Mapping
+from urllib.parse import unquote_to_bytes
 
 import msgspec
 
+from ood.model.urlpath import is_below
 from ood.proxy.core.caching import fields as read
-from ood.proxy.core.caching.storing import Freshness, vary_names
+from ood.proxy.core.caching.storing import Freshness
 
 OVERHEAD_BYTES = 1_000
 """Memory used by a stored response's Python objects, excluding its data."""
@@ -16,10 +19,12 @@ OVERHEAD_BYTES = 1_000
 class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A stored response.
 
-    :ivar path: the target that a visitor asked for, without its query.
+    :ivar path: the path that the visitor asked for, which decides the rules for its headers.
     :ivar selecting: the request's fields that Vary names, with their normalised values.
     :ivar fields: header fields, without hop-by-hop fields and Age.
     :ivar created: when its age was 0, by the monotonic clock.
+    :ivar app_path: the path that the app got, below its route.
+    :ivar own_fields: the fields that the app sent; None if no rule may have changed them.
     """
 
     app: str
@@ -32,20 +37,35 @@ class Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
     body: bytes
     created: float
     freshness: Freshness
+    app_path: bytes = b""
+    own_fields: bytes | None = None
 
     @property
     def size(self) -> int:
-        return len(self.body) + len(self.fields) + 2 * len(self.key) + OVERHEAD_BYTES
+        heads = len(self.fields) + len(self.own_fields or b"") + len(self.path)
+        keys = 2 * len(self.key) + sum(len(value) for _, value in self.selecting)
+        return len(self.body) + heads + keys + OVERHEAD_BYTES
+
+    def is_below(self, prefix: bytes) -> bool:
+        """Whether the visitor or the app may have read its path as ``prefix`` or one below."""
+        wanted = _normalised(prefix)
+        return any(is_below(_normalised(path), wanted) for path in (self.path, self.app_path))
+
+
+def _normalised(path: bytes) -> bytes:
+    plain = unquote_to_bytes(path).replace(b"\\", b"/").lower()
+    return posixpath.normpath(b"/" + plain.lstrip(b"/")).rstrip(b"/")
 
 
 def selecting(
-    response_fields: Mapping[bytes, bytes], request_fields: Mapping[bytes, bytes], *, implicit: bool
+    vary: Iterable[bytes], request_fields: Mapping[bytes, bytes], *, implicit: bool
 ) -> tuple[tuple[bytes, bytes], ...]:
     """Return the request's fields on which its response depends.
 
+    :param vary: the names in the response's Vary.
     :param implicit: the app doesn't expect to be cached, so it may have left out Vary.
     """
-    names = (*vary_names(response_fields), *(IMPLIED if implicit else ()))
+    names = (*vary, *(IMPLIED if implicit else ()))
     return tuple((name, selected(name, request_fields)) for name in names)
 
 
@@ -80,18 +100,9 @@ def _format(request_fields: Mapping[bytes, bytes]) -> bytes:
     return next((kind for kind in (b"html", b"json", b"image/") if kind in accepted), b"")
 
 
-def _script(request_fields: Mapping[bytes, bytes]) -> bytes:
-    """Return the fields that scripts send to request a page fragment."""
-    return b",".join(
-        name + b"=" + request_fields[name] for name in PARTIAL if name in request_fields
-    )
-
-
-PARTIAL = (b"x-requested-with", b"hx-request", b"hx-target", b"turbo-frame", b"x-pjax", b"rsc")
 IMPLIED: Mapping[bytes, Callable[[Mapping[bytes, bytes]], bytes]] = {
     b"*language": _language,
     b"*format": _format,
-    b"*script": _script,
     b"*origin": lambda request_fields: request_fields.get(b"origin", b""),
 }
 """Fields that pages often depend on without listing them in Vary."""

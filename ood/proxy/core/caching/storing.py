@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.proxy.core.caching import fields as read
+from ood.proxy.core.caching.sharing import UNKEYED, credential, expects_own_cdn, vary_names
 
 HEURISTIC_SHARE = 0.1
 """Heuristic lifetime, as a fraction of the time since the last change (RFC 9111 4.2.2)."""
@@ -15,14 +16,14 @@ HEURISTIC_SECONDS_MAX = 86_400
 OUTAGE_SECONDS = 86_400
 """How long past its expiry a page is served while the app is unreachable."""
 
-BY_DEFAULT = frozenset((200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501))
-"""Statuses that are cacheable by default (RFC 9110 15.1)."""
-UNDERSTOOD = BY_DEFAULT | {302, 303, 307, 400, 401, 403, 500, 502, 503, 504}
-"""Statuses that count as understood for ``must-understand`` (RFC 9111 5.2.2.3)."""
-NEVER = frozenset((206, 304))
-"""Statuses of responses that lack a complete body."""
+BY_DEFAULT = frozenset((200, 203, 204, 300, 301, 308, 404, 410))
+"""Statuses that are stored without a stated lifetime (a subset of RFC 9110 15.1)."""
+STORABLE = BY_DEFAULT | {302, 303, 307}
+"""Statuses that describe a resource. Others describe one request, one client or one moment."""
+NAME_BYTES_MAX = 64
+"""Longest name of a client's field that a reason repeats."""
 
-_LIFETIMES = (b"max-age", b"no-cache")
+_LIFETIMES = frozenset((b"s-maxage", b"max-age", b"no-cache"))
 
 
 class Freshness(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -34,8 +35,7 @@ class Freshness(msgspec.Struct, frozen=True, array_like=True, gc=False):
     :ivar if_error: how much longer it may be used if the app answers with an error.
     :ivar outage: how much longer it may be used if the app doesn't answer.
     :ivar implicit: whether the app sent no caching directives, so that the lifetime is a default.
-    :ivar personal: the app didn't mark it as public, so may not expect a shared cache; visitors
-        with cookies or credentials get their own pages.
+    :ivar personal: it isn't marked as public, so visitors with credentials get their own pages.
     """
 
     age: float
@@ -65,34 +65,56 @@ def freshness(
     arrival: Arrival,
     *,
     default_lifetime: float = 0.0,
+    own_fields: Mapping[bytes, bytes] | None = None,
 ) -> Freshness | str:
     """Return how a response to GET may be used, or why it must not be stored.
 
-    :param request_fields: parsed by :func:`~ood.proxy.core.caching.fields.named`.
-    :param response_fields: likewise.
+    A site's ``headers`` may give a lifetime to a response that any visitor could have got. They
+    can't make a response less private than the app did.
+
+    :param request_fields: the client's fields that the app got, parsed by
+        :func:`~ood.proxy.core.caching.fields.named`.
+    :param response_fields: the fields that the client gets.
     :param default_lifetime: the lifetime if the response specifies none.
+    :param own_fields: the fields that the app sent, if the site's rules may have changed them.
     """
-    targeted = (
-        read.targeted(response_fields[b"cdn-cache-control"])
-        if b"cdn-cache-control" in response_fields
-        else None
-    )
-    if targeted is None:
-        directives = read.directives(response_fields.get(b"cache-control", b""))
-        expires = response_fields.get(b"expires")
-        if not directives and b"no-cache" in response_fields.get(b"pragma", b"").lower():
-            directives = {b"no-cache": b""}
-    else:
-        directives, expires = targeted, None
-    public = b"public" in directives or b"s-maxage" in directives
-    explicit = (
-        expires is not None
-        or b"s-maxage" in directives
-        or any(name in directives for name in _LIFETIMES)
-    )
-    why = _refusal(status, directives, request_fields, response_fields, stated=public or explicit)
+    if status not in STORABLE:
+        return f"status-{status}"
+    own = response_fields if own_fields is None else own_fields
+    found = _stated(status, response_fields, arrival, default_lifetime)
+    by_app = found if own is response_fields else _stated(status, own, arrival, default_lifetime)
+    if isinstance(by_app, str):
+        return by_app
+    if isinstance(found, str):
+        return found
+    if not found.lifetime and status not in BY_DEFAULT:
+        return f"status-{status}"
+    if b"no-store" in read.directives(request_fields.get(b"cache-control", b"")):
+        return "request"
+    name = credential(request_fields, vary_names(own, response_fields))
+    if not name:
+        return found
+    # File servers send "public, max-age=0" by default, also from behind a login.
+    if found.personal or by_app.personal or not (found.lifetime and by_app.lifetime):
+        return _credential_reason(name)
+    return found if found.lifetime <= by_app.lifetime else by_app
+
+
+def _credential_reason(name: bytes) -> str:
+    text = name[:NAME_BYTES_MAX].decode("ascii")
+    return text if text in ("authorization", "cookie") else f"header-{text}"
+
+
+def _stated(
+    status: int, response_fields: Mapping[bytes, bytes], arrival: Arrival, default_lifetime: float
+) -> Freshness | str:
+    """Return what a response's fields allow, whoever asked for it."""
+    directives, expires = _directives(response_fields)
+    why = _refusal(directives, response_fields)
     if why:
         return why
+    public = b"public" in directives
+    explicit = expires is not None or not _LIFETIMES.isdisjoint(directives)
     age = max(
         read.age(response_fields.get(b"age", b"")) + arrival.delay,
         _apparent_age(response_fields, arrival.now),
@@ -101,65 +123,54 @@ def freshness(
         return Freshness(age, 0.0, personal=not public)
     lifetime = _explicit_lifetime(directives, expires, response_fields, arrival.now)
     if lifetime is None:
-        cacheable = status in BY_DEFAULT or b"public" in directives
         lifetime = (
             (default_lifetime or _heuristic_lifetime(response_fields, arrival.now))
-            if cacheable
+            if public or status in BY_DEFAULT
             else 0.0
         )
-    if not lifetime and status not in BY_DEFAULT:
-        return f"status-{status}"  # an error must not replace a good response
-    strict = b"must-revalidate" in directives or b"proxy-revalidate" in directives
+    implicit = not public and not explicit
+    if b"must-revalidate" in directives or b"proxy-revalidate" in directives:
+        return Freshness(age, lifetime, personal=not public, implicit=implicit)
     return Freshness(
         age,
         lifetime,
-        0.0 if strict else float(read.seconds(directives, b"stale-while-revalidate") or 0),
-        0.0
-        if strict
-        else _if_error(directives, explicit=explicit, default_lifetime=default_lifetime),
-        0.0
-        if strict or (b"s-maxage" in directives and not _allows_stale(directives))
-        else OUTAGE_SECONDS,
+        float(read.seconds(directives, b"stale-while-revalidate") or 0),
+        _if_error(directives, explicit=explicit, default_lifetime=default_lifetime),
+        0.0 if b"s-maxage" in directives and not _allows_stale(directives) else OUTAGE_SECONDS,
         personal=not public,
-        implicit=not public and not explicit,
+        implicit=implicit,
     )
 
 
-def _refusal(
-    status: int,
-    directives: Mapping[bytes, bytes],
-    request_fields: Mapping[bytes, bytes],
+def _directives(
     response_fields: Mapping[bytes, bytes],
-    *,
-    stated: bool,
-) -> str:
-    """Return why a response must not be stored; empty if it may."""
-    shared = b"public" in directives or b"s-maxage" in directives
-    understood = b"must-understand" in directives
-    reasons = (
-        (f"status-{status}", status in NEVER or (status not in BY_DEFAULT and not stated)),
-        ("must-understand", understood and status not in UNDERSTOOD),
-        ("no-store", b"no-store" in directives and not understood),
-        ("private", b"private" in directives),
-        ("set-cookie", b"set-cookie" in response_fields),
-        ("vary", b"*" in read.members(response_fields.get(b"vary", b""))),
-        (
-            "authorization",
-            b"authorization" in request_fields and not (shared or b"must-revalidate" in directives),
-        ),
-        (
-            "cookie",
-            b"cookie" in request_fields
-            and not (shared or b"cookie" in vary_names(response_fields)),
-        ),
-        ("request", b"no-store" in read.directives(request_fields.get(b"cache-control", b""))),
-    )
-    return next((why for why, applies in reasons if applies), "")
+) -> tuple[Mapping[bytes, bytes], bytes | None]:
+    """Return the directives and the Expires that apply to ood."""
+    if b"cdn-cache-control" in response_fields:
+        targeted = read.targeted(response_fields[b"cdn-cache-control"])
+        if targeted is not None:
+            return targeted, None
+    value = response_fields.get(b"cache-control", b"")
+    directives = read.directives(value)
+    if b"no-store" in value.lower():  # also in a malformed list, such as "no-store; no-cache"
+        directives[b"no-store"] = b""
+    if not directives and b"no-cache" in response_fields.get(b"pragma", b"").lower():
+        directives = {b"no-cache": b""}
+    return directives, response_fields.get(b"expires")
 
 
-def vary_names(response_fields: Mapping[bytes, bytes]) -> tuple[bytes, ...]:
-    """Return the names of the request's fields on which a response depends, in lower case."""
-    return tuple(sorted({name.lower() for name in read.members(response_fields.get(b"vary", b""))}))
+def _refusal(directives: Mapping[bytes, bytes], response_fields: Mapping[bytes, bytes]) -> str:
+    """Return why a response must not be stored for anybody; empty if it may."""
+    get = response_fields.get
+    if b"no-store" in directives and b"must-understand" not in directives:
+        return "no-store"
+    if b"private" in (get(b"cache-control", b"") + get(b"cdn-cache-control", b"")).lower():
+        return "private"  # in either field, however malformed
+    if b"set-cookie" in response_fields:
+        return "set-cookie"
+    if not UNKEYED.isdisjoint(vary_names(response_fields)):
+        return "vary"
+    return "framework" if expects_own_cdn(response_fields) else ""
 
 
 def _apparent_age(response_fields: Mapping[bytes, bytes], now: float) -> float:
