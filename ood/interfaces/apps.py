@@ -204,3 +204,12 @@ class IAppData(Interface):
         :param app: the app with the new release; ``before`` has the current one, if any.
         :param along: more files to copy to the new release.
         """
+
+    def gather(name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
+        """Bring into the app's release what workers of another one wrote since :meth:`share`.
+
+        Call it when they have ended, whether the switch succeeded or not.  Fires with notes for the
+        admin: files that were set aside or left behind since the last call, or why it failed.
+
+        :param before: the app before the switch.
+        """

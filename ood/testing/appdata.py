@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
@@ -66,3 +66,7 @@ class MemoryAppData:
     ) -> Deferred[None]:
         self.shared[str(app.release)] = (*app.shared, *along)
         return succeed(None)
+
+    def gather(self, name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
+        """Fire with no notes: workers write nothing here."""
+        return succeed(())

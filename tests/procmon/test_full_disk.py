@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import ReleaseError
 from ood.model.release import Release
-from ood.procmon.appdata.beside import KeptPaths
+from ood.procmon.appdata.records import KeptPaths
 from ood.procmon.releases.files import ReleaseFiles
 
 

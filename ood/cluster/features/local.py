@@ -88,6 +88,7 @@ class LocalApps(BackgroundService):
         self._locks: dict[str, DeferredLock] = {}
         self._active: dict[str, App] = {}
         self._ready: dict[str, str] = {}
+        self._linked: dict[str, str | None] = {}  # releases that may lack late writes
         self._busy: set[str] = set()
         self._transfers = DeferredSemaphore(AT_ONCE)
 
@@ -207,13 +208,17 @@ class LocalApps(BackgroundService):
             if app is None or not self.lacks(name):
                 return
             await self._provision(name, app)
-            await self._provisioner.link_data(name, app, self._active.get(name))
+            await self._link_data(name, app)
             self._ready[name] = str(app.release)
         self._apps.reconverge()
         status = self._apps.find(name).status()
         if status.running and status.pending_restart:
             await self._machines.restart_here(name, None)
         self.problems.pop(name, None)
+
+    async def _link_data(self, name: str, app: App) -> tuple[str, ...]:
+        self._linked[name] = app.release
+        return await self._provisioner.link_data(name, app, self._active.get(name))
 
     async def _provision(self, name: str, app: App) -> None:
         """Provision an app; report a delay if that takes long."""
@@ -267,7 +272,7 @@ class LocalApps(BackgroundService):
             await self._provision(name, app)
             new: tuple[str, ...] = ()
             if machine != self._members.me:
-                new = await self._provisioner.link_data(name, app, self._active.get(name))
+                new = await self._link_data(name, app)
             if app.release is not None:
                 self._ready[name] = app.release
         self.problems.pop(name, None)
@@ -286,6 +291,9 @@ class LocalApps(BackgroundService):
             await self.catch_up(name)
         with suppress(NotFoundError):  # it was deleted meanwhile
             await self._machines.settled_here(name, again=again, now=now)
+        if app.release is not None and self._linked.get(name) == app.release:
+            del self._linked[name]
+            _ = await self._data.gather(name, app)  # it logs its notes
 
     async def _wait_for_document(self, name: str, expected: App | None) -> None:
         wanted = None if expected is None else to_plain(expected)

@@ -1,49 +1,44 @@
-"""An app's data, below ``apps/APP/`` of the home, beside its releases.
+"""An app's user, and the data that outlives its releases.
 
-==========================================  =============================================
-``apps/APP/data/``                          the app's home, which belongs to its user
-``apps/APP/manifests/RELEASE.json``         the files of a complete release: what differs
-                                            later was written by the app
-``apps/APP/beside.json``                    what it has written outside its own directory
-==========================================  =============================================
+``apps/APP/data/`` is the app's home, and belongs to its user. Written files get from one release to
+the next in three steps, so that it doesn't matter when a worker writes:
+
+1. :meth:`AppData.share` passes on what is there before the new workers start.
+2. :meth:`AppData.gather` passes on the rest when the workers of one release have ended.
+3. :func:`rescue` sets aside what only a release has, before it is removed.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import re
-from collections.abc import Iterable
-from contextlib import ExitStack, suppress
+import posixpath
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Any
 
-import msgspec
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
+from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.atomic import replace_file
 from ood.common.background import InThread, Pending
 from ood.errors import ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.document import App
-from ood.model.release import data_directory, release_directory
+from ood.model.release import data_directory
 from ood.model.written import Written
-from ood.procmon.appdata.beside import DIRECTORY, UP, KeptPaths, files_beside, written_beside
-from ood.procmon.appdata.tree import DIRECTORY_MODE, Tree, change_owner
+from ood.procmon.appdata import carrying, owndirectory
+from ood.procmon.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
+from ood.procmon.appdata.sharing import Sharing
+from ood.procmon.appdata.tree import change_owner
 from ood.procmon.appdata.users import SystemUsers, home_of
+from ood.procmon.core.releases import began_ns
 from ood.procmon.core.usernames import PREFIX
-from ood.procmon.core.written import SQLITE_SIDECARS, Files, Version, outermost, written
-from ood.procmon.system.accounts import SystemUser, find
+from ood.procmon.core.written import outermost
+from ood.procmon.system.accounts import find
 from ood.procmon.system.runner import Runner
-
-PASSAGE_MODE = 0o711
-"""Mode of the parent directories: the app's user can traverse but not list them."""
-
-_NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
-"""Control characters, and bytes that aren't UTF-8."""
 
 
 @implementer(IAppData)
@@ -53,6 +48,8 @@ class AppData(Service):
     :param apps: the directory with all apps' files.
     :param in_thread: runs blocking functions.
     """
+
+    log = Logger()
 
     def __init__(
         self, reactor: IReactorProcess, clock: IReactorTime, apps: Path, in_thread: InThread
@@ -102,7 +99,7 @@ class AppData(Service):
         _ = await self._do(lambda: self._give(name, user))
 
     def prepare(self, name: str, app: App) -> Deferred[None]:
-        return self._do(lambda: self._prepare(name, find(app.user, app.group)))
+        return self._do(lambda: prepare(self._apps / name, find(app.user, app.group)))
 
     def written(self, name: str, app: App) -> Deferred[Written]:
         return self._do(lambda: self._written(name, app))
@@ -112,6 +109,19 @@ class AppData(Service):
     ) -> Deferred[None]:
         return self._do(lambda: self._share(name, app, before, along))
 
+    def gather(self, name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
+        return Deferred.fromCoroutine(self._gathered(name, app, before))
+
+    async def _gathered(self, name: str, app: App, before: App | None) -> Sequence[str]:
+        notes: Sequence[str]
+        try:
+            notes = await self._do(lambda: self._gather(name, app, before))
+        except (ReleaseError, WorkerError) as error:
+            notes = [f"{error.message}; the files stay where they are until the next deployment"]
+        for note in notes:
+            self.log.warn("{app}: {note}", app=name, note=note)
+        return notes
+
     def _do(self, work: Any) -> Deferred[Any]:
         return self._pending.wait_for(self._in_thread(_explained, work))
 
@@ -119,16 +129,6 @@ class AppData(Service):
 
     def _data(self, name: str) -> Path:
         return Path(data_directory(str(self._apps), name))
-
-    def _prepare(self, name: str, account: SystemUser) -> None:
-        data = self._data(name)
-        for passage in (self._apps, data.parent):
-            passage.mkdir(exist_ok=True)
-            passage.chmod(PASSAGE_MODE)
-        with suppress(FileExistsError):
-            data.mkdir(mode=DIRECTORY_MODE)
-        if os.geteuid() == 0:
-            change_owner(data, account.uid, account.gid)
 
     def _give(self, name: str, uid: int, gid: int | None = None) -> int | None:
         """Change the owner of the app's data and releases; return the previous one if different.
@@ -139,141 +139,105 @@ class AppData(Service):
         before = [change_owner(directory, uid, gid) for directory in kept if directory.is_dir()]
         return next((owner for owner in before if owner != uid), None)
 
-    def _release(self, name: str, app: App) -> Path:
-        assert app.release is not None, "only releases share data"
-        return Path(release_directory(str(self._apps), name, app.release))
-
-    def _is_local(self, name: str, app: App) -> bool:
-        """Whether the files of the app's release are on this machine; a new machine has none."""
-        return app.release is not None and os.path.isdir(self._release(name, app))
+    def _opened(self, name: str, app: App) -> AbstractContextManager[SiteFiles]:
+        return SiteFiles.opened(self._apps / name, find(app.user, app.group))
 
     def _written(self, name: str, app: App) -> Written:
-        if not self._is_local(name, app):
-            return Written()
-        release = self._release(name, app)
-        with Tree(release, find(app.user, app.group), app.directory) as tree:
-            now = tree.files()
-        before = _manifest(release)
-        if before is None:  # made by an older ood: the original files predate the record
-            complete = Path(f"{release}.json").stat().st_mtime_ns
-            before = {path: version for path, version in now.items() if version[0] <= complete}
-        return _storable(written(before, now), now)
+        with self._opened(name, app) as site:
+            if app.release is None or not site.has(app.release):
+                return Written()
+            release = site.release(app.release, app.directory)
+            keys = (release.key(path) for path in release.changes.shared)
+            along = (below(path, app.directory) for path in release.changes.along)
+            return Written(
+                tuple(sorted({key for key in keys if not below(key, BESIDE)})),
+                tuple(filter(None, along)),
+            )
 
     def _share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
-        account = find(app.user, app.group)
-        self._prepare(name, account)
-        with ExitStack() as stack:
-            data = stack.enter_context(Tree(self._data(name), account))
-            new = stack.enter_context(Tree(self._release(name, app), account, app.directory))
-            _write_manifest(self._release(name, app), app.directory, new, account)
-            old = None
-            if before is not None and self._is_local(name, before):
-                old = stack.enter_context(
-                    Tree(self._release(name, before), account, before.directory)
-                )
-            for path in outermost(app.shared):
-                _share_one(path, data, new, old)
-            if old is not None:
-                _bring_along(along, new, old)
-        if app.directory:
-            self._share_beside(name, app, before, account)
+        assert app.release is not None, "only releases share data"
+        prepare(self._apps / name, find(app.user, app.group))
+        with self._opened(name, app) as site:
+            new = site.release(app.release, app.directory)
+            new.write_manifest()
+            old = None if before is None else _predecessor(site, before, new)
+            if before is not None:
+                if before.release is None and before.cwd and before.is_program:
+                    owndirectory.copy_shared(site, before.cwd, outermost(app.shared))
+                site.pending.releases[new.name] = new.directory
+                site.save()
+            carried = (posixpath.join(old.directory, path) for path in along) if old else ()
+            Sharing(old, new, app.shared, () if before is None else before.shared).run(carried)
 
-    def _share_beside(self, name: str, app: App, before: App | None, account: SystemUser) -> None:
-        """Link files that the app wrote outside its own directory into a release."""
-        kept = KeptPaths(self._apps / name / "beside.json")
-        with ExitStack() as stack:
-            new = stack.enter_context(Tree(self._release(name, app), account))
-            old, wrote = None, Written()
-            if before is not None and self._is_local(name, before):
-                old = stack.enter_context(Tree(self._release(name, before), account))
-                manifest = _manifest(self._release(name, before))
-                wrote = written_beside(manifest, old, before.directory)
-                _bring_along(wrote.along, new, old)
-            paths = kept.with_new(wrote.shared)
-            if not paths:
-                return
-            with Tree(self._data(name), account) as data:
-                if not data.is_real(DIRECTORY):
-                    data.make_directory(DIRECTORY)
-            data = stack.enter_context(Tree(self._data(name), account, DIRECTORY))
-            for path in outermost(paths):
-                _share_one(path, data, new, old)
+    def _gather(self, name: str, app: App, before: App | None) -> Sequence[str]:
+        if not (self._apps / name).is_dir():
+            return ()
+        with self._opened(name, app) as site:
+            pending, had_notes = site.pending, bool(site.pending.notes)
+            if before is not None and before.release not in {None, app.release}:
+                _note_replaced(site, before)
+            changed = had_notes or bool(pending.releases)
+            if app.release is not None and site.has(app.release):
+                current = site.release(app.release, app.directory)
+                if before is not None and before.release != app.release:
+                    _leave_directory(site, before, current)
+                if pending.releases:
+                    _gather_into(current, static=not app.is_program)
+            notes = site.take_notes()
+            if changed:
+                site.save()
+            return notes
 
 
-def _storable(wrote: Written, files: Files) -> Written:
-    """Bring along the files whose paths the setting ``shared`` can't hold."""
-    odd = {path for path in wrote.shared if _NOT_TEXT.search(path)}
-    directories = tuple(f"{path}/" for path in odd)
-    along = (path for path in files if path in odd or path.startswith(directories))
-    return Written(tuple(path for path in wrote.shared if path not in odd), (*wrote.along, *along))
+def _note_replaced(site: SiteFiles, before: App) -> None:
+    assert before.release is not None
+    site.pending.releases[before.release] = before.directory
+    site.pending.replaced = before.release
 
 
-def _manifest_path(release: Path) -> Path:
-    return release.parents[1] / "manifests" / f"{release.name}.json"
-
-
-def _manifest(release: Path) -> Files | None:
-    try:
-        plain = json.loads(_manifest_path(release).read_bytes())  # noqa: TID251 - ood's own record
-        return msgspec.convert(plain, dict[str, Version])
-    except (OSError, ValueError, msgspec.ValidationError):
+def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:
+    """Return the release that has the app's latest data, even if it runs in ``cwd`` now."""
+    if before.release is not None:
+        _note_replaced(site, before)
+    name = site.pending.replaced
+    if name is None or name == new.name or not site.has(name):
         return None
+    old = site.release(name, site.pending.releases[name])
+    old.adopt(new)
+    return old
 
 
-def _write_manifest(release: Path, directory: str, tree: Tree, account: SystemUser) -> None:
-    """Record the files of a release, once, and forget deleted releases."""
-    path = _manifest_path(release)
-    path.parent.mkdir(exist_ok=True, mode=0o700)
-    for other in path.parent.iterdir():
-        if not os.path.isdir(release.with_name(other.stem)):
-            other.unlink()
-    if not path.exists():
-        with Tree(release, account) as whole:
-            beside = {"": (0, 0), **files_beside(whole, directory)}
-        files = {**tree.files(), **{f"{UP}{name}": version for name, version in beside.items()}}
-        replace_file(path, json.dumps(files).encode())  # msgspec refuses names that aren't UTF-8
+def _gather_into(current: ReleaseTree, *, static: bool) -> None:
+    site, pending = current.site, current.site.pending
+    for name, directory in pending.releases.items():
+        if name != current.name and site.has(name):
+            source = site.release(name, directory)
+            source.adopt(current)
+            carrying.gather(source, current, replaced=name == pending.replaced, static=static)
+    current.handover.carried = {}  # it has the copies that count
+    current.save()
+    pending.releases, pending.replaced = {}, None
+    site.forget_removed()
 
 
-def _share_one(path: str, data: Tree, new: Tree, old: Tree | None) -> None:
-    """Move ``path`` to the data directory, and link it into both releases."""
-    plain = path.rstrip("/")
-    if old is not None and old.is_real(plain):
-        _take_back(old, data, plain)
-        _take(data, old, plain)
-        old.link(plain, data.path / plain)
-    elif not data.is_real(plain):
-        if new.is_real(plain):
-            _take(data, new, plain)
-        elif path != plain or "." not in plain.rpartition("/")[2].lstrip("."):
-            data.make_directory(plain)  # the app creates a file itself, through the link
-    new.link(plain, data.path / plain)
+def _leave_directory(site: SiteFiles, before: App, current: ReleaseTree) -> None:
+    """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
+    if not before.cwd:
+        return
+    if before.release is None:
+        owndirectory.catch_up(current, before.cwd, began_ns(current.name))
+    elif site.has(before.release):
+        old, new = site.release(before.release).record, current.record
+        if old is not None and new is not None and old.source == before.cwd != new.source:
+            owndirectory.catch_up(current, before.cwd, None)
 
 
-def _bring_along(paths: Iterable[str], new: Tree, old: Tree) -> None:
-    """Hard-link files into a release, unless they have been shared or deleted meanwhile."""
-    for path in paths:
-        if old.is_real(path):
-            with suppress(FileNotFoundError):
-                new.join(old, path)
+def rescue(apps: Path, name: str, release: str) -> None:
+    """Set aside what an app wrote into a release, and is nowhere else. This blocks.
 
-
-def _take_back(release: Tree, data: Tree, directory: str) -> None:
-    """Replace the links to shared paths in ``directory`` with their targets.
-
-    The directory is about to take the place of the one that holds them.
+    :raises ReleaseError: that failed, so the release must stay.
     """
-    for path in release.links_into(data, directory):
-        release.remove(path)
-        if data.is_real(path):
-            _take(release, data, path)
-
-
-def _take(target: Tree, source: Tree, path: str) -> None:
-    """Move ``path`` to ``target``, along with a database's auxiliary files."""
-    target.take(source, path)
-    for end in SQLITE_SIDECARS:
-        if source.is_real(path + end):
-            target.take(source, path + end)
+    _explained(lambda: carrying.rescue(apps / name, release))
 
 
 def _explained(work: Any) -> Any:
@@ -282,7 +246,7 @@ def _explained(work: Any) -> Any:
         return work()
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
-        reason = f"can't keep the app's data: {where}{error.strerror}"
+        reason = f"can't keep the app's data: {where}{error.strerror or error}"
         raise ReleaseError(
             reason, "check whether the disk is full, or a directory was replaced with a link"
         ) from None

@@ -6,22 +6,31 @@ directory, never a link, and works on names in that directory.
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import os
 import shutil
 import stat
+import zlib
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from ood.common import userfiles
-from ood.procmon.core.written import UNWATCHED, Version
+from ood.procmon.core.written import Version
 from ood.procmon.system.accounts import SystemUser
 
 DIRECTORY_MODE = 0o750
 """Mode of new directories: only the app may read its data."""
 FILE_MODE = 0o640
+PIECE_BYTES = 1 << 20
+"""Size of the chunks in which files are compared."""
+BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
+"""Errors that mean that a file or link is in the way."""
+
+_RENAME_EXCHANGE = 2
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Owner(NamedTuple):
@@ -128,50 +137,80 @@ class Tree:
         return userfiles.acting_as(owner.identity if same else userfiles.identity_of(uid))
 
     def files(self) -> dict[str, Version]:
-        """Return all files except those that each release reinstalls."""
+        """Return all files, links and empty directories.
+
+        :raises OSError: a directory can't be read.
+        """
         found: dict[str, Version] = {}
-        for directory, inner, names, handle in os.fwalk(".", dir_fd=self._handle):
-            inner[:] = [name for name in inner if name not in UNWATCHED]
-            for name in names:
-                try:
-                    status = os.stat(name, dir_fd=handle, follow_symlinks=False)
-                except FileNotFoundError:
-                    continue  # it was removed meanwhile
-                if stat.S_ISREG(status.st_mode):
-                    path = f"{directory}/{name}".removeprefix("./")
-                    found[path] = (status.st_mtime_ns, status.st_size)
+        for directory, inner, names, handle in os.fwalk(".", onerror=_raise, dir_fd=self._handle):
+            prefix = f"{directory}/".removeprefix("./")
+            if prefix and not inner and not names:
+                found[prefix] = (os.fstat(handle).st_mtime_ns, 0)
+            for name in (*inner, *names):
+                if (version := _version(handle, name)) is not None:
+                    found[prefix + name] = version
         return found
 
-    def links_into(self, other: Tree, directory: str) -> list[str]:
-        """Return the links below ``directory`` that lead to the same path in the tree ``other``."""
-        found = []
-        with self.parent(directory) as (above, top), suppress(NotADirectoryError):
-            start = os.open(top, userfiles.DIRECTORY_FLAGS, dir_fd=above)
-            try:
-                for place, inner, names, handle in os.fwalk(".", dir_fd=start):
-                    for name in (*inner, *names):
-                        path = os.path.normpath(f"{directory}/{place}/{name}")
-                        with suppress(OSError):  # it isn't a link
-                            target = os.readlink(name, dir_fd=handle)
-                            if target == self._relative(path, other.path / path):
-                                found.append(path)
-            finally:
-                os.close(start)
-        return found
+    def version(self, path: str) -> Version | None:
+        """Return the version of a file or link; None for anything else."""
+        with _IfReachable(), self.parent(path) as (handle, name):
+            return _version(handle, name)
+        return None
 
-    def _relative(self, path: str, target: Path) -> str:
-        return os.path.relpath(target, (self.path / path).parent)
+    def status(self, path: str) -> os.stat_result | None:
+        """Return the status of ``path`` itself; None if it is missing, or behind a link."""
+        with _IfReachable(), self.parent(path) as (handle, name):
+            return os.stat(name, dir_fd=handle, follow_symlinks=False)
+        return None
 
     def is_real(self, path: str) -> bool:
         """Whether there is a file or directory at ``path``, not a link."""
+        status = self.status(path)
+        return status is not None and not stat.S_ISLNK(status.st_mode)
+
+    def is_directory(self, path: str) -> bool:
+        status = self.status(path)
+        return status is not None and stat.S_ISDIR(status.st_mode)
+
+    def names(self, directory: str) -> list[str]:
+        with self.parent(f"{directory}/") as (handle, _):
+            return sorted(os.listdir(handle))
+
+    def link_text(self, path: str) -> str | None:
+        """Return the target of a link; None for anything else."""
+        with _IfReachable(), self.parent(path) as (handle, name):
+            return os.readlink(name, dir_fd=handle)
+        return None
+
+    def relative(self, path: str, target: Path) -> str:
+        """Return the text for a link at ``path`` that leads to ``target``."""
+        return os.path.relpath(target, (self.path / path).parent)
+
+    @contextmanager
+    def _pinned(self, path: str) -> Iterator[Path | None]:
+        """Yield a path to a regular file that nobody can redirect; None for anything else."""
+        with self.parent(path) as (handle, name):
+            descriptor = os.open(name, userfiles.PATH_FLAGS, dir_fd=handle)
         try:
-            with self.parent(path) as (handle, name):
-                mode = os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode
-        except OSError as error:
-            if error.errno in {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
-                return False
-            raise
-        return not stat.S_ISLNK(mode)
+            is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
+            yield Path(f"/proc/self/fd/{descriptor}") if is_file else None
+        finally:
+            os.close(descriptor)
+
+    def starts_with(self, path: str, start: bytes) -> bool:
+        with _IfReachable(), self._pinned(path) as pinned:
+            if pinned is not None:
+                with pinned.open("rb") as file:
+                    return file.read(len(start)) == start
+        return False
+
+    def has_same(self, path: str, other: Tree, other_path: str) -> bool:
+        """Whether two files have the same content, or two links the same target."""
+        with _IfReachable(), self._pinned(path) as first, other._pinned(other_path) as second:
+            if first is not None and second is not None:
+                return first.samefile(second) or _equal(first, second)
+        text = self.link_text(path)
+        return text is not None and text == other.link_text(other_path)
 
     def make_directory(self, path: str) -> None:
         with self.parent(path, make=True) as (handle, name):
@@ -189,47 +228,98 @@ class Tree:
             with open(descriptor, "wb") as file:
                 file.write(data)
 
-    def take(self, other: Tree, path: str) -> None:
-        """Move ``path`` from the tree ``other`` to the same path in this tree.
+    def take(self, other: Tree, path: str, to: str | None = None) -> None:
+        """Move ``path`` from the tree ``other`` to the path ``to``, by default the same."""
+        with other.parent(path) as (from_, name), self.parent(to or path, make=True) as (into, new):
+            os.rename(name, new, src_dir_fd=from_, dst_dir_fd=into)
 
-        An existing file is replaced; an existing directory is renamed, because its content may
-        matter.
+    def take_linked(self, other: Tree, path: str, to: str) -> None:
+        """Like :meth:`take`, and leave a link; a running app never finds ``path`` missing."""
+        text = other.relative(path, self.path / to)
+        self.symlink(to, text)
+        with other.parent(path) as (from_, name), self.parent(to) as (into, new):
+            if _exchange(from_, name, into, new):
+                return
+        self.remove(to)
+        self.take(other, path, to)
+        with suppress(FileExistsError):  # the app has created it again, which is found later
+            other.symlink(path, text)
+
+    def symlink(self, path: str, text: str) -> None:
+        """Create a link and its parent directories.
+
+        :raises FileExistsError: ``path`` already exists.
         """
-        with other.parent(path) as (from_, name), self.parent(path, make=True) as (to, _):
-            try:
-                os.rename(name, name, src_dir_fd=from_, dst_dir_fd=to)
-            except OSError as error:
-                if error.errno not in {errno.ENOTEMPTY, errno.EEXIST, errno.EISDIR, errno.ENOTDIR}:
-                    raise
-                os.rename(name, _free(to, name), src_dir_fd=to, dst_dir_fd=to)
-                os.rename(name, name, src_dir_fd=from_, dst_dir_fd=to)
+        with self.parent(path, make=True) as (handle, name), self._as_owner_of(handle):
+            os.symlink(text, name, dir_fd=handle)
 
-    def link(self, path: str, target: Path) -> None:
-        """Create a symbolic link to ``target`` at ``path``, replacing any existing entry."""
-        relative = self._relative(path, target)
-        with self.parent(path, make=True) as (handle, name):
-            self._remove(handle, name)
-            with self._as_owner_of(handle):
-                os.symlink(relative, name, dir_fd=handle)
+    def join(self, other: Tree, path: str, to: str, *, replace: bool = False) -> None:
+        """Hard-link ``path`` from the tree ``other`` to the path ``to``.
 
-    def join(self, other: Tree, path: str) -> None:
-        """Hard-link ``path`` from the tree ``other``, replacing any existing entry."""
-        with other.parent(path) as (from_, name), self.parent(path, make=True) as (to, _):
-            self._remove(to, name)
-            os.link(name, name, src_dir_fd=from_, dst_dir_fd=to, follow_symlinks=False)
+        :raises FileExistsError: ``to`` exists, and isn't to be replaced.
+        """
+        with other.parent(path) as (from_, name), self.parent(to, make=True) as (into, new):
+            fresh = _free(into, ".ood.tmp") if replace else new
+            os.link(name, fresh, src_dir_fd=from_, dst_dir_fd=into, follow_symlinks=False)
+            if replace:
+                os.rename(fresh, new, src_dir_fd=into, dst_dir_fd=into)
+
+    def unused(self, path: str) -> str:
+        """Return ``path``, or a similar one if it exists."""
+        if self.status(path) is None:
+            return path
+        with self.parent(path) as (handle, name):
+            return path.removesuffix(name) + _free(handle, name)
 
     def remove(self, path: str) -> None:
-        with self.parent(path) as (handle, name):
-            self._remove(handle, name)
+        """Remove a file, link or whole directory, if it exists."""
+        with suppress(FileNotFoundError), self.parent(path) as (handle, name):
+            try:
+                os.unlink(name, dir_fd=handle)
+            except IsADirectoryError:
+                shutil.rmtree(f"/proc/self/fd/{handle}/{name}")
 
-    @staticmethod
-    def _remove(handle: int, name: str) -> None:
-        try:
-            os.unlink(name, dir_fd=handle)
-        except FileNotFoundError:
-            return
-        except IsADirectoryError:
-            shutil.rmtree(f"/proc/self/fd/{handle}/{name}")
+
+class _IfReachable:
+    """Skips the rest of a block whose path is missing, behind a link, or of the wrong kind."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        unreachable = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL}
+        return isinstance(error, OSError) and error.errno in unreachable
+
+
+def _raise(error: OSError) -> None:
+    with _IfReachable():  # the app is running
+        raise error
+
+
+def _version(handle: int, name: str) -> Version | None:
+    with _IfReachable():
+        status = os.stat(name, dir_fd=handle, follow_symlinks=False)
+        if stat.S_ISREG(status.st_mode):
+            return status.st_mtime_ns, status.st_size
+        if stat.S_ISLNK(status.st_mode):
+            target = os.fsencode(os.readlink(name, dir_fd=handle))
+            return status.st_mtime_ns, -1 - zlib.crc32(target)
+    return None
+
+
+def _equal(first: Path, second: Path) -> bool:
+    with first.open("rb") as left, second.open("rb") as right:
+        while (piece := left.read(PIECE_BYTES)) == right.read(PIECE_BYTES):
+            if not piece:
+                return True
+    return False
+
+
+def _exchange(first: int, first_name: str, second: int, second_name: str) -> bool:
+    """Swap two entries atomically; return False if the system can't."""
+    rename = getattr(_libc, "renameat2", None)
+    names = os.fsencode(first_name), os.fsencode(second_name)
+    return rename is not None and rename(first, names[0], second, names[1], _RENAME_EXCHANGE) == 0
 
 
 def _free(handle: int, name: str) -> str:

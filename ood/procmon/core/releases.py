@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from urllib.parse import unquote
 
 from ood.model.names import RELEASE
@@ -54,6 +54,12 @@ def _after(name: str) -> str:
         return f"{stem}-{int(number, 16) + 1:04x}"
     moment = datetime.strptime(stem, _MOMENT) + timedelta(seconds=1)
     return f"{moment:{_MOMENT}}-0000"
+
+
+def began_ns(name: str) -> int:
+    """Return the time at which the build of a release began, in ns since the epoch."""
+    moment = datetime.strptime(name.rpartition("-")[0], _MOMENT).replace(tzinfo=timezone.utc)
+    return int(moment.timestamp()) * 10**9
 
 
 def is_release_id(text: str) -> bool:

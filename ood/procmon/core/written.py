@@ -1,35 +1,41 @@
-"""Selects the files that an app wrote into its release and that have to outlive it."""
+"""Sorts the files that an app wrote into its release by how they outlive it.
+
+Everything that differs from what the release shipped is the app's data, except for known caches.
+Names only decide how a file is kept, never whether it is.
+"""
 
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
+from ood.detect.core.running import cache_test
 from ood.model.written import Written
 
 Version = tuple[int, int]
-"""Modification time in ns, and size."""
+"""Modification time in ns, and size. A link has a negative checksum of its target as its size."""
 Files = Mapping[str, Version]
-"""Files by path relative to the app's directory."""
+"""Files, links and empty directories by path in the release; directories end with a slash."""
 
 SIBLINGS_MAX = 32
 """Maximum number of new entries in an existing directory to share individually. A larger number
-suggests pictures and the like rather than settings or databases, so they are copied.
+suggests pictures and the like rather than settings or databases, so they are hard-linked.
 """
+LOCK_BYTES_MAX = 16
+"""Size of a lock file that holds no more than a process ID."""
 
 UNWATCHED = frozenset({"node_modules", ".git"})
-"""Directories to ignore: they are large, and each release reinstalls them."""
-GENERATED = frozenset(
-    {
-        ".angular", ".astro", ".cache", ".next", ".npm", ".nuxt", ".output", ".parcel-cache",
-        ".svelte-kit", ".turbo", ".vite", ".yarn", "__pycache__", "build", "cache", "coverage",
-        "dist", "out", "temp", "tmp",
-    }
-)  # fmt: skip
-"""Directories with generated content."""
-TRANSIENT = (".pid", ".sock", ".lock", ".tmp", ".swp", "~")
-"""Suffixes of transient files, which mean nothing to the next process."""
+"""Large directories that each release reinstalls; manifests don't list their files."""
+OUTPUT = frozenset({".next", ".nuxt", ".output", ".svelte-kit", "build", "dist", "out"})
+"""Usual directories of build output, which mustn't hide that of the next release."""
+LOCKS = (".pid", ".lock")
+"""Suffixes of files that would keep the next process from starting."""
+UNFINISHED = (".tmp", ".swp", "~")
+"""Suffixes of files that a running process is about to rename or remove."""
+SCRIPTS = (".js", ".mjs", ".cjs")
 CODE = (
     ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".vue", ".svelte", ".astro",
     ".css", ".scss", ".html", ".ejs", ".pug", ".hbs", ".md", ".map", ".sh", ".patch",
@@ -42,75 +48,186 @@ MANIFESTS = frozenset(
     }
 )  # fmt: skip
 """Other files that count as sources."""
-PLACEHOLDERS = frozenset({".gitkeep", ".keep", ".gitignore", ".placeholder"})
+PLACEHOLDERS = frozenset(
+    {".gitkeep", ".keep", ".gitignore", ".placeholder", "README", "README.md", "README.txt"}
+)
 """Files that only keep a directory in a repository."""
+DATABASES = (".db", ".sqlite", ".sqlite3")
 SQLITE_SIDECARS = ("-wal", "-shm", "-journal")
 """Suffixes of SQLite's auxiliary files, which belong with their database."""
 
-
-def written(before: Files, now: Files) -> Written:
-    """:param before: the release's files at the time it was completed."""
-    changed = (path for path, version in now.items() if before.get(path) != version)
-    held = _directories(path for path in before if posixpath.basename(path) not in PLACEHOLDERS)
-    entries: dict[str, list[str]] = defaultdict(list)
-    for path in changed:
-        if _matters(path, in_release=path in before):
-            entries[path if path in before else _outermost_new(path, held)].append(path)
-    siblings: dict[str, list[str]] = defaultdict(list)
-    for entry in entries:
-        siblings[posixpath.dirname(entry)].append(entry)
-    shared: list[str] = []
-    along: list[str] = []
-    for directory, found in siblings.items():
-        if directory and len(found) > SIBLINGS_MAX:
-            along += (path for entry in found for path in entries[entry])
-        else:
-            shared += found
-    return Written(tuple(sorted(shared)), tuple(sorted(along)))
+_NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
+"""Control characters, and bytes that aren't UTF-8: the setting ``shared`` can't hold them."""
 
 
-def _matters(path: str, *, in_release: bool) -> bool:
-    """Whether the loss of a written file would matter.
+@dataclass(frozen=True)
+class Changes(Written):
+    """All that an app has written.
 
-    :param in_release: whether it is part of the release.
+    :ivar data: the files that the next release needs, whether ``shared`` or ``along``.
+    :ivar unfinished: files that it gets if they are still there when the workers have ended.
+    :ivar aside: files that it mustn't get, because they would hide its code or block it.
+    :ivar packages: directories of packages that the app has installed; each release does so again.
     """
-    *directories, name = path.split("/")
-    if not GENERATED.isdisjoint(directories) or name.endswith(TRANSIENT):
+
+    data: frozenset[str] = frozenset()
+    unfinished: frozenset[str] = frozenset()
+    aside: frozenset[str] = frozenset()
+    packages: tuple[str, ...] = ()
+
+    @property
+    def files(self) -> frozenset[str]:
+        return self.data | self.unfinished | self.aside
+
+
+def written(
+    before: Files, now: Files, *, caches: Collection[str] = (), tops: Collection[str] = ("",)
+) -> Changes:
+    """Compare a release's files with those that it shipped.
+
+    :param caches: directories that are tagged as caches.
+    :param tops: the app's working directories, whose entries are shared however many there are.
+    """
+    is_cache = cache_test(before)
+    changed = {path for path in now if not is_same(path, before.get(path), now[path])}
+    changed |= {database for path in changed if (database := database_of(path, now))}
+    packages = _installed_packages(changed)
+    left = {*caches, *packages}
+    changed = {path for path in changed if not is_cache(path) and not is_below(path, left)}
+    changed -= {path for path in changed if _is_bare_lock(path, now[path])}
+
+    held = held_directories(before)
+    built = _built_directories(changed, held)
+    aside = {
+        path
+        for path in changed
+        if (path in before and belongs_to_release(path, now[path]))
+        or (posixpath.dirname(path) in built and path.endswith(CODE))
+        or (path.endswith(LOCKS) and posixpath.dirname(path) in held)
+        or _is_in_repository(path, held)
+    }
+    unfinished = {path for path in changed - aside if path.endswith(UNFINISHED)}
+    data = changed - aside - unfinished
+    shared = _to_share(data, before, now, held | built, tops)
+    along = (path for path in data if path not in shared and not is_below(path, shared))
+    return Changes(
+        shared=tuple(sorted(shared)),
+        along=tuple(sorted(along)),
+        data=frozenset(data),
+        unfinished=frozenset(unfinished),
+        aside=frozenset(aside),
+        packages=tuple(sorted(packages)),
+    )
+
+
+def _to_share(
+    data: Collection[str], before: Files, now: Files, held: Collection[str], tops: Collection[str]
+) -> set[str]:
+    """Return the files, and the directories without shipped files, to move to the data directory.
+
+    A database is always moved: with hard links, each release would have its own auxiliary files.
+    """
+    siblings: dict[str, set[str]] = defaultdict(set)
+    shared = set()
+    for path in data:
+        if path.endswith("/") or is_link(now[path]):
+            continue
+        database = database_of(path, now)
+        entry = database or path
+        entry = entry if entry in before else _outermost_new(entry, held)
+        if database or path in before or path.endswith(DATABASES):
+            shared.add(entry)
+        elif not entry.endswith(SQLITE_SIDECARS):
+            siblings[posixpath.dirname(entry)].add(entry)
+    for directory, entries in siblings.items():
+        if directory in tops or len(entries) <= SIBLINGS_MAX:
+            shared |= entries
+    return {entry for entry in shared if not _NOT_TEXT.search(entry)}
+
+
+def is_link(version: Version) -> bool:
+    return version[1] < 0
+
+
+def is_same(path: str, first: Version | None, second: Version | None) -> bool:
+    """Whether both exist and are equal; only the times of regular files count."""
+    if first is None or second is None:
         return False
-    if name.endswith(SQLITE_SIDECARS):
-        return False  # they are moved with their database
-    return not in_release or not (name.endswith(CODE) or name in MANIFESTS)
+    return first[1] == second[1] if path.endswith("/") or is_link(first) else first == second
 
 
-def _directories(paths: Iterator[str]) -> Collection[str]:
-    """Return all directories above ``paths``, including the app's own as an empty string."""
+def belongs_to_release(path: str, version: Version) -> bool:
+    """Whether a release's own file at ``path`` takes precedence over one that the app wrote."""
+    *directories, name = path.rpartition("/standalone/")[2].split("/")
+    is_output = not OUTPUT.isdisjoint(directories) and not name.endswith(DATABASES)
+    return is_output or is_link(version) or name.endswith(CODE) or name in MANIFESTS
+
+
+def database_of(path: str, files: Collection[str]) -> str | None:
+    """Return the database in ``files`` whose auxiliary file ``path`` is."""
+    database = path.rpartition("-")[0]
+    return database if path.endswith(SQLITE_SIDECARS) and database in files else None
+
+
+def _is_bare_lock(path: str, version: Version) -> bool:
+    return path.rstrip("/").endswith(LOCKS) and version[1] <= LOCK_BYTES_MAX
+
+
+def _is_in_repository(path: str, held: Collection[str]) -> bool:
+    return any(above in held and posixpath.basename(above) == ".git" for above in parents(path))
+
+
+def _installed_packages(changed: Iterable[str]) -> set[str]:
+    """Return the packages in the app's own ``node_modules`` whose manifest has changed."""
+    found = (
+        re.fullmatch(r"(node_modules/(@[^/]+/)?[^/]+)/package\.json", path) for path in changed
+    )
+    return {package[1] for package in found if package}
+
+
+def _built_directories(changed: Iterable[str], held: Collection[str]) -> set[str]:
+    """Return the directories with scripts that the app has built, as its start command may do."""
+    found: set[str] = set()
+    for path in changed:
+        top = _outermost_new(path, held)
+        if path.endswith(SCRIPTS) and posixpath.basename(top) in OUTPUT:
+            found.update(above for above in parents(path) if above not in held)
+    return found
+
+
+def held_directories(shipped: Iterable[str]) -> set[str]:
+    """Return the directories with shipped files, including the top as an empty string."""
     found = {""}
-    for path in paths:
-        directory = posixpath.dirname(path)
-        while directory not in found:
-            found.add(directory)
-            directory = posixpath.dirname(directory)
+    for path in shipped:
+        if not path.endswith("/") and posixpath.basename(path) not in PLACEHOLDERS:
+            for above in parents(path):
+                if above in found:
+                    break
+                found.add(above)
     return found
 
 
 def _outermost_new(path: str, held: Collection[str]) -> str:
     """Return the topmost directory of ``path`` that had no files before, or else ``path``."""
-    found, directory = path, posixpath.dirname(path)
-    while directory not in held:
-        found, directory = directory, posixpath.dirname(directory)
+    found = path
+    for above in parents(path):
+        if above in held:
+            break
+        found = above
     return found
+
+
+def parents(path: str) -> Iterator[str]:
+    """Yield the directories above ``path``, from the inside out, without the top."""
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def is_below(path: str, directories: Collection[str]) -> bool:
+    return any(above in directories for above in parents(path))
 
 
 def outermost(paths: Collection[str]) -> tuple[str, ...]:
     """Return the ``paths`` that aren't nested in another one."""
     plain = {path.rstrip("/") for path in paths}
-
-    def covered(path: str) -> bool:
-        above = posixpath.dirname(path.rstrip("/"))
-        while above:
-            if above in plain:
-                return True
-            above = posixpath.dirname(above)
-        return False
-
-    return tuple(dict.fromkeys(path for path in paths if not covered(path)))
+    return tuple(dict.fromkeys(path for path in paths if not is_below(path.rstrip("/"), plain)))

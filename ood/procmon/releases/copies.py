@@ -13,6 +13,7 @@ from ood.common.background import InThread, TaskService, to_the_end
 from ood.errors import OodError
 from ood.model.document import App
 from ood.model.release import Release
+from ood.procmon.appdata.store import rescue
 from ood.procmon.releases import archive
 from ood.procmon.releases.files import ReleaseFiles, remove_tree
 from ood.procmon.system.accounts import find
@@ -50,11 +51,15 @@ class ReleaseCopies(TaskService):
 
     def remove(self, name: str, release: str) -> Deferred[None]:
         """Remove a release and its archive from this machine."""
-        return self.tracked(lambda: self.files.remove(self._runner, name, release))
+        return self.tracked(lambda: self._remove(name, release))
 
     def purge(self, name: str) -> Deferred[None]:
         """Remove everything of an app from this machine."""
         return self.tracked(lambda: remove_tree(self._runner, self.files.apps / name))
+
+    async def _remove(self, name: str, release: str) -> None:
+        await self._in_thread(rescue, self.files.apps, name, release)
+        await self.files.remove(self._runner, name, release)
 
     async def _pack(self, name: str, release: str) -> archive.Packed:
         directory, path = self.files.directory(name, release), self.files.archive(name, release)

@@ -34,6 +34,7 @@ from ood.model.placeholders import with_databases
 from ood.model.release import Order, Release, placed
 from ood.model.sitefile import SiteFile, read_site_file
 from ood.model.valuetypes import DURATION_MS_MAX
+from ood.procmon.appdata.store import rescue
 from ood.procmon.core import environment, releases
 from ood.procmon.nodes.versions import NodeVersions
 from ood.procmon.releases.archive import digest_of
@@ -398,6 +399,7 @@ class ReleaseStore(TaskService):
 
     async def _discard_failed(self, name: str, release: str, installed: Installed) -> None:
         """Remove a failed release, keeping its installed packages for the next attempt."""
+        await self._in_thread(rescue, self._apps, name, release)
         if installed.managers:
             with suppress(ReleaseError):
                 await self._unfinished.keep(name, self._files.directory(name, release), installed)
@@ -424,6 +426,7 @@ class ReleaseStore(TaskService):
         complete = [record.name for record in self.listed(name, current)]
         unfinished = {*self._local(name)} - {*complete, current}
         for release in (*releases.superfluous(complete, current), *sorted(unfinished)):
+            await self._in_thread(rescue, self._apps, name, release)
             await self._remove(name, release)
 
 
