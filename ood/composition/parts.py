@@ -172,7 +172,12 @@ class Parts:
         )
         self.data = AppData(self.reactor, self.clock, base.home.apps, deferToThread)
         servers = home / DATABASES_DIRECTORY
-        self.databases = Databases(home / DATABASES_FILE, servers, partial(self._engines, servers))
+        self.databases = Databases(
+            home / DATABASES_FILE,
+            servers,
+            partial(self._engines, servers),
+            lambda: self.store.document.apps,
+        )
         self.releases = ReleaseStore(
             self.reactor,
             self.clock,

@@ -209,8 +209,10 @@ def _pdeathsig() -> tuple[str, ...]:
 
 
 def _failure(name: str, process: RootProcess, stderr: bytearray) -> DatabaseError:
-    if words := stderr.decode("utf-8", "replace").split():
-        return DatabaseError(f"{name}: {' '.join(words)}")
+    if text := stderr.decode("utf-8", "replace").strip():
+        error = DatabaseError(f"{name}: {' '.join(text.split())}")
+        error.stderr = text
+        return error
     if process.signal is not None:
         return DatabaseError(f"{name} was killed by signal {process.signal}")
     return DatabaseError(f"{name} exited with status {process.code}")
@@ -230,10 +232,14 @@ def _private_file(content: str, user: struct_passwd | None) -> Iterator[int]:
 
 
 class DatabaseError(OodError):
-    """A database program failed."""
+    """A database program failed.
+
+    :ivar stderr: the beginning of its error output, unchanged.
+    """
 
     code = "database"
     http_status = 502
+    stderr = ""
 
 
 class TakenError(ConflictError):

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from shlex import quote
 from typing import Protocol
 
 import msgspec
@@ -17,22 +19,30 @@ from zope.interface import implementer
 
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
-from ood.data.logins import url_of
+from ood.data.clients import TakenError
+from ood.data.logins import namesake, url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases
+from ood.model.document import App
 from ood.model.logins import Login
 
 SCRATCH = "ood-check"
 """Prefix of the names of temporary databases."""
+SCRATCH_RANDOM_BYTES = 4
+"""Makes their names unique, even in a server that several installations of ood share."""
+DUMPING = {"postgres": "sudo -u postgres pg_dump", "mariadb": "sudo mariadb-dump --routines"}
+"""Commands with which an administrator dumps any database of Debian's servers."""
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """:ivar apps: each site's databases by engine.
-    :ivar unfinished: incomplete and temporary databases, which the next ood drops.
+    :ivar unfinished: databases that are being created for sites, which the next ood drops.
+    :ivar temporary: databases for checks, which it drops too.
     """
 
     apps: Mapping[str, Mapping[str, Login]] = {}
     unfinished: tuple[Login, ...] = ()
+    temporary: tuple[Login, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -72,6 +82,7 @@ class Databases(Service):
     :param servers: directory of the servers that ood runs itself.
     :param find_engines: returns the engines' factories by name. It imports some MB of code, so it
         is only called if a site has a database, or may get one.
+    :param apps: returns the sites' settings.
     :raises StartupError: the file can't be read.
     :ivar others: None if there is only this machine.
     """
@@ -83,7 +94,10 @@ class Databases(Service):
         path: Path,
         servers: Path,
         find_engines: Callable[[], Mapping[str, Callable[[], IDatabaseEngine]]],
+        apps: Callable[[], Mapping[str, App]] = dict,
     ) -> None:
+        self._apps = apps
+        self._in_use: set[Login] = set()
         self._path = path
         self._servers = servers
         self._find_engines = find_engines
@@ -110,14 +124,14 @@ class Databases(Service):
         super().startService()  # type: ignore[no-untyped-call]
         if self._known == _Record() and not self._servers.exists():
             return  # no databases, and no server was ever started
-        logins = [login for by_engine in self._known.apps.values() for login in by_engine.values()]
+        logins = self._all()
         # All engines, because an earlier ood may have left a server running.
         for name in self._makers:
             engine, its_logins = self.engine(name), [one for one in logins if one.engine == name]
             if its_logins:
                 engine.start(its_logins)
-        if self._known.unfinished:
-            self._background.run("removing unfinished databases", self._drop_unfinished())
+        if self._known.unfinished or self._known.temporary:
+            self._background.run("removing unfinished databases", self._clean_up())
 
     @deferred
     async def stopService(self) -> None:
@@ -132,26 +146,57 @@ class Databases(Service):
         for engine in self._engines.values():
             await engine.end()
 
+    def _all(self) -> list[Login]:
+        return [login for by_engine in self._known.apps.values() for login in by_engine.values()]
+
+    async def _clean_up(self) -> None:
+        async with self._lock:
+            await self._drop_unfinished()
+
     async def _drop_unfinished(self) -> None:
-        for login in self._known.unfinished:
-            engine = self.engine(login.engine)
-            try:
-                await engine.login(SCRATCH)
-            except OodError:  # its server isn't running; the next ood tries again
+        """Drop what failed or interrupted work has left; the caller holds the lock."""
+        for login in (*self._known.unfinished, *self._known.temporary):
+            if login in self._in_use:
                 continue
             try:
-                await engine.check(login)  # only its creator has its password
-            except OodError as error:
-                self.log.info("{database} is not there: {why}", database=login, why=str(error))
+                if await self._is_leftover(login):
+                    await self.engine(login.engine).drop(login)
+            except OodError as error:  # it stays on record for the next attempt
+                self.log.warn("{database} can't be removed: {why}", database=login, why=str(error))
             else:
-                await engine.drop(login)
-            self._finish(login)
+                self._finish(login)
+
+    async def _is_leftover(self, login: Login) -> bool:
+        """Whether a recorded name still stands for the database that was to be created under it.
+
+        :raises OodError: its server isn't running.
+        """
+        if any(_is_same(login, other) for other in (*self._all(), *self._in_use)):
+            return False
+        if login in self._known.temporary:
+            return True
+        engine = self.engine(login.engine)
+        await engine.login(SCRATCH)
+        try:
+            await engine.check(login)  # only its creator has its password
+        except OodError as error:
+            self.log.info("{database} is not there: {why}", database=login, why=str(error))
+            return False
+        return True
 
     # -- IDatabases
 
     def of(self, app: str) -> Sequence[Login]:
         remote = {one.login.engine for one in self.remote(app)}
-        return [login for login in self.stored(app) if login.engine not in remote]
+        logins = (login for login in self.stored(app) if login.engine not in remote)
+        return [self.for_site(app, login) for login in logins]
+
+    def for_site(self, app: str, login: Login) -> Login:
+        """Return a login whose client programs run as a site's user."""
+        site = self._apps().get(app)
+        if site is None or not site.user:
+            return login
+        return msgspec.structs.replace(login, system_user=site.user)
 
     def stored(self, app: str) -> Sequence[Login]:
         """Like :meth:`of`, but include databases that another machine has replaced since."""
@@ -181,10 +226,23 @@ class Databases(Service):
                 self.others.check_free(app, engine)
             login = self._known.apps.get(app, {}).get(engine)
             if login is None:
-                login = await self._create(engine, app)
+                login = await self._create(engine, app, temporary=False)
                 self._finish(login, app)
             await self._announce(app, engine)
-            return login
+            return self.for_site(app, login)
+
+    def remarks(self, app: str, login: Login) -> Sequence[str]:
+        taken = "" if login.external else namesake(app, login.database)
+        if not taken or any(
+            (other.engine, other.database) == (login.engine, taken) for other in self._all()
+        ):
+            return ()
+        title = self.engine(login.engine).title
+        text = f"{title} already has a database or user {taken}, which ood doesn't manage"
+        if login.engine not in DUMPING:
+            return (text,)
+        loading = f"ood database load {quote(app)} - --engine {login.engine} --yes"
+        return (f"{text}; to copy its content: {DUMPING[login.engine]} {taken} | {loading}",)
 
     async def _announce(self, app: str, engine: str) -> None:
         if self.others is not None:
@@ -192,11 +250,15 @@ class Databases(Service):
 
     async def scratch(self, engine: str) -> Login:
         async with self._lock:
-            return await self._create(engine, SCRATCH)
+            name = f"{SCRATCH}-{secrets.token_hex(SCRATCH_RANDOM_BYTES)}"
+            login = await self._create(engine, name, temporary=True)
+            self._in_use.add(login)
+            return login
 
     async def discard(self, login: Login) -> None:
-        await self.engine(login.engine).drop(login)
-        self._finish(login)
+        async with self._lock:
+            self._in_use.discard(login.stored())
+            await self._drop_unfinished()
 
     async def keep(self, app: str, login: Login) -> None:
         """Record that a site uses an existing database.
@@ -205,33 +267,41 @@ class Databases(Service):
         """
         if self.others is not None:
             self.others.check_free(app, login.engine)
-        known = self._known.apps.get(app, {}).get(login.engine)
+        login, known = login.stored(), self._known.apps.get(app, {}).get(login.engine)
         if known not in {None, login}:
             title = self.engine(login.engine).title
             raise ConflictError(f"{app} has a database in {title} already")
         self._finish(login, app)
         await self._announce(app, login.engine)
 
-    async def _create(self, name: str, wanted: str) -> Login:
+    async def _create(self, name: str, wanted: str, *, temporary: bool) -> Login:
+        await self._drop_unfinished()
         engine = self.engine(name)
         login: Login = await engine.login(wanted)
-        unfinished = (*self._known.unfinished, login)
-        self._write(msgspec.structs.replace(self._known, unfinished=unfinished))
+        known = self._known
+        if temporary:
+            self._write(msgspec.structs.replace(known, temporary=(*known.temporary, login)))
+        else:
+            self._write(msgspec.structs.replace(known, unfinished=(*known.unfinished, login)))
         try:
             await engine.create(login)
-        except OodError:
+        except TakenError:
             self._finish(login)
+            raise
+        except OodError:
+            await self._drop_unfinished()
             raise
         return login
 
     def _finish(self, login: Login, app: str = "") -> None:
-        """Record that a database is complete, and belongs to a site if there is one."""
+        """Record that a database belongs to a site, or without one that it is gone."""
         known = self._known
-        unfinished = tuple(one for one in known.unfinished if one != login)
+        unfinished = tuple(other for other in known.unfinished if other != login)
+        temporary = tuple(other for other in known.temporary if other != login)
         apps = known.apps
         if app:
             apps = {**apps, app: {**apps.get(app, {}), login.engine: login}}
-        self._write(_Record(apps=apps, unfinished=unfinished))
+        self._write(_Record(apps=apps, unfinished=unfinished, temporary=temporary))
 
     def _write(self, known: _Record) -> None:
         replace_file(self._path, msgspec.json.format(msgspec.json.encode(known), indent=2))
@@ -250,6 +320,14 @@ class Databases(Service):
     def remote_names(self) -> list[str]:
         """Return all sites that have a database on another machine."""
         return [] if self.others is None else sorted(self.others.names())
+
+    def sharing(self, app: str, login: Login) -> list[str]:
+        """Return the other sites that reach a site's database by its URL."""
+        return [
+            name
+            for name in self.names()
+            if name != app and any(_is_same(login, other) for other in self.stored(name))
+        ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:
         removed = [login for login in self.stored(app) if engine in {None, login.engine}]
@@ -277,3 +355,8 @@ class Databases(Service):
                 }
                 found |= {f"{{{login.engine}.{key}}}": text for key, text in values.items()}
         return found
+
+
+def _is_same(login: Login, other: Login) -> bool:
+    """Whether two logins may lead to one database; a host has many names."""
+    return (login.engine, login.port, login.database) == (other.engine, other.port, other.database)

@@ -6,13 +6,17 @@ import re
 import secrets
 from collections.abc import Container
 from itertools import count
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from ood.model.logins import Login
 
 LOOPBACK = "127.0.0.1"
 """Address for sites' connections, because not every driver supports sockets."""
 PASSWORD_BYTES = 24
+UNENCODED = (
+    "its password has a character that must be percent-encoded "
+    "(@ as %40, # as %23, / as %2F, ? as %3F, [ as %5B, ] as %5D)"
+)
 
 
 def new_login(engine: str, port: int, database: str, user: str) -> Login:
@@ -36,6 +40,13 @@ def database_name(wanted: str, taken: Container[str], longest: int) -> str:
     return next(name for name in candidates if name not in taken)
 
 
+def namesake(wanted: str, name: str) -> str:
+    """Return the name that was taken if :func:`database_name` had to number ``name``, or ""."""
+    plain = database_name(wanted, (), len(wanted) + len("db_site"))
+    first, _, number = name.rpartition("_")
+    return first if number.isdecimal() and first.endswith(plain) else ""
+
+
 def _numbered(plain: str, number: int, longest: int) -> str:
     end = "" if number == 1 else f"_{number}"
     return plain[: longest - len(end)].rstrip("_") + end
@@ -54,7 +65,7 @@ def parse_url(engine: str, port: int, url: str) -> Login:
     :param port: the engine's default port.
     :raises ValueError: it is invalid; the message has the reason, but not the URL.
     """
-    parts = urlsplit(url)
+    parts = _split(url)
     try:
         found = parts.port or port
     except ValueError:
@@ -71,3 +82,20 @@ def parse_url(engine: str, port: int, url: str) -> Login:
         external=True,
         options=parts.query,
     )
+
+
+def _split(url: str) -> SplitResult:
+    """Split a URL, unless a part of its password could be taken for the host or the database."""
+    rest = url.partition("://")[2]
+    address = re.split("[/?#]", rest, maxsplit=1)[0]
+    path, _, options = rest.removeprefix(address).partition("?")
+    # After the host, an @ is valid only in an option's value, as in /shop?user=me@server.
+    is_misplaced = (
+        "@" in path or re.search("(?:^|&)[^=&]*@", options) or (not path and "@" in options)
+    )
+    if is_misplaced or "#" in rest or re.search(r"[][].*@", address):
+        raise ValueError(UNENCODED)
+    try:
+        return urlsplit(url)
+    except ValueError:
+        raise ValueError("its host is invalid") from None

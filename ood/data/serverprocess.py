@@ -102,6 +102,7 @@ class ServerProcess:
 
     async def end(self) -> None:
         await self._background.stop()
+        self._problem = ""
         process = self._process or running_in(self._reactor, self._directory)
         if process is not None:
             await process.end(self._clock, self._stop, STOP_SECONDS)

@@ -139,6 +139,9 @@ class IDatabases(Interface):
     def provide(app: str, engine: str) -> Awaitable[Login]:
         """Return a site's database, which is created if necessary."""
 
+    def remarks(app: str, login: Login) -> Sequence[str]:
+        """Return what the user has to know about a site's new database."""
+
     def scratch(engine: str) -> Awaitable[Login]:
         """Create an empty temporary database for a check.
 

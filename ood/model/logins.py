@@ -29,6 +29,10 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     options: str = ""
     system_user: str | msgspec.UnsetType = msgspec.UNSET
 
+    def stored(self) -> Login:
+        """Return the login as it is stored, compared and sent to other machines."""
+        return msgspec.structs.replace(self, system_user=msgspec.UNSET)
+
     def __repr__(self) -> str:
         return f"<{self.engine} database {self.database}>"
 
@@ -45,11 +49,13 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
     """A database client, set up with a site's credentials.
 
     :ivar secret: content of :data:`SECRET_FILE`.
+    :ivar user: the system user as whom root has to run it; only set in the API's answers.
     """
 
     arguments: tuple[str, ...]
     env: Mapping[str, str] = {}
     secret: str = ""
+    user: str = ""
 
 
 class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -61,6 +67,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar deleted: whether its site no longer exists.
     :ivar variables: the variables that pass its login to the site.
     :ivar machine: the machine of the cluster that has it; empty for this one.
+    :ivar notes: what the user has to know about a new database, as sentences.
     """
 
     app: str
@@ -74,3 +81,4 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     deleted: bool = False
     variables: tuple[str, ...] = ()
     machine: str = ""
+    notes: tuple[str, ...] = ()

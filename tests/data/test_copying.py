@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import socket
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -16,8 +17,14 @@ from unittest import skipUnless
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.userfiles import identity_of
-from ood.data.contents import cloning, copying, sqlite
-from ood.data.contents.copying import EarlierCopy, Reader, TreeCopy, UnreadableError
+from ood.data.contents import cloning, pausing, sqlite
+from ood.data.contents.copying import (
+    EarlierCopy,
+    Reader,
+    TreeCopy,
+    UnreadableError,
+    check_databases,
+)
 from ood.data.contents.directories import opened
 from ood.errors import UnavailableError
 from tests.support.ood import wait_until
@@ -45,9 +52,12 @@ class CopyingCase(SynchronousTestCase):
                 for name in (b".", *inner, *names):
                     os.chown(os.path.join(top, name), uid, uid, follow_symlinks=False)
 
-    def copy(self, name: str = "1", earlier: EarlierCopy | None = None) -> EarlierCopy:
+    def copy(
+        self, name: str = "1", earlier: EarlierCopy | None = None, workers: tuple[int, ...] = ()
+    ) -> EarlierCopy:
         uid = self.site.stat().st_uid
-        work = TreeCopy(Reader(identity_of(uid), frozenset({uid})), earlier=earlier)
+        reader = Reader(identity_of(uid), frozenset({uid}), (str(self.site),), workers)
+        work = TreeCopy(reader, earlier=earlier)
         target = self.copies / name
         target.mkdir()
         with opened(str(self.site)) as source:
@@ -111,11 +121,16 @@ class PausingTests(CopyingCase):
         self.assertEqual(work.copied.files, len(os.listdir(copy)))
         self.check_goes_on()
 
+    def test_hard_link_to_a_recopied_file_is_included(self) -> None:
+        os.link(self.site / "old.ldb", self.site / "same.ldb")
+        copy = self.copy(workers=(self.writer.pid,))
+        self.assertEqual(sorted(os.listdir(copy.directory)), sorted(os.listdir(self.site)))
+
     def test_killed_meanwhile(self) -> None:
         """The writer also resumes if ood is killed while it is paused."""
         pid = os.fork()
         if pid == 0:
-            with copying.paused([self.writer.pid]):
+            with pausing.paused([self.writer.pid]):
                 os._exit(0)
         os.waitpid(pid, 0)
         self.check_goes_on()
@@ -162,6 +177,42 @@ class TreeTests(CopyingCase):
         self.assertNotIn("public", error.message)
         self.assertFalse((self.copies / "1/shadow").exists())
 
+    def test_links_to_elsewhere_are_recorded_whoever_owns_the_target(self) -> None:
+        for name in ("disk/uploads", "library", "site/node_modules", "site/inner"):
+            (self.top / name).mkdir(parents=True)
+        (self.top / "disk/settings").touch()
+        links = {
+            "uploads": "../disk/uploads",
+            "settings": "uploads/../settings",
+            "node_modules/library": "../../library",
+            "inside": "inner",
+            "shell": "/bin/sh",
+            "log": "/dev/null",
+            "dangling": "/nowhere",
+        }
+        for name, target in links.items():
+            (self.site / name).symlink_to(target)
+        self.give()
+        expected = {f"{self.top}/{name}" for name in ("disk/uploads", "disk/settings", "library")}
+        self.assertEqual(self.copy().copied.outside, expected)
+
+    def test_file_renamed_during_the_copy_is_included(self) -> None:
+        (self.site / "a").touch()
+        (self.site / "log").write_text("lines")
+        site, checks = self.site, iter([False, True])
+
+        class Rotating(Event):
+            """Renames a file between the directory's listing and the file's turn."""
+
+            def is_set(self) -> bool:
+                if next(checks, False):
+                    (site / "log").rename(site / "log.1")
+                return False
+
+        with opened(str(site)) as source:
+            TreeCopy(None, interrupt=Rotating()).copy(source, str(self.copies), "")
+        self.assertEqual((self.copies / "log.1").read_text(), "lines")
+
     def test_unchanged_files(self) -> None:
         """A later copy hard-links only unchanged files, even if an mtime has been reset."""
         self.patch(cloning, "CHANGING_SECONDS", 0)
@@ -204,10 +255,14 @@ process that closes any descriptor of a file loses its locks on that file.
 """
 
 
+def refuse_reflink(*_: object) -> None:
+    raise OSError
+
+
 class DatabaseTests(CopyingCase):
     """SQLite databases in the site's directory."""
 
-    def run_site(self, *databases: tuple[str, ...]) -> None:
+    def run_site(self, *databases: tuple[str, ...]) -> int:
         """Start a site that opens databases, each given as name, journal mode and statements."""
         self.give()
         site = subprocess.Popen(
@@ -219,23 +274,73 @@ class DatabaseTests(CopyingCase):
         self.addCleanup(site.__exit__, None, None, None)
         assert site.stdout is not None
         self.assertEqual(site.stdout.readline(), b"\n")
+        return site.pid
 
     def test_in_use(self) -> None:
         """A copy has exactly the committed rows, with both WAL and rollback journals."""
         unfinished = ("BEGIN IMMEDIATE", "INSERT INTO notes VALUES ('unfinished')")
         self.run_site(("WAL", "WAL", *unfinished), ("DELETE", "DELETE", *unfinished))
         copied = self.copy().copied
-        self.assertEqual(copied.databases, {"WAL": {"notes": 1}, "DELETE": {"notes": 1}})
+        self.assertEqual({*copied.databases}, {"WAL", "DELETE"})
         self.assertEqual(sorted(os.listdir(self.copies / "1")), ["DELETE", "WAL"])
         for mode in ("WAL", "DELETE"):
             self.assertEqual(sqlite.counts(str(self.copies / "1" / mode)), {"notes": 1})
 
-    def test_locked(self) -> None:
-        """A database under an exclusive lock is named in the error."""
+    def test_locked_database_is_copied_with_its_log_while_the_site_is_paused(self) -> None:
         self.patch(sqlite, "LOCKED_TRIES_MAX", 1)
-        self.run_site(("notes.db", "DELETE", "BEGIN EXCLUSIVE"))
-        error = self.assertRaises(UnreadableError, self.copy)
-        self.assertIn("notes.db is a database that can't be copied: its program", error.message)
+        locking = ("PRAGMA locking_mode=EXCLUSIVE", "INSERT INTO notes VALUES ('second')")
+        copy = self.copy(workers=(self.run_site(("notes.db", "WAL", *locking)),))
+        self.assertEqual(copy.copied.files, len(os.listdir(copy.directory)))
+        check_databases(*copy)
+        with closing(sqlite3.connect(f"{copy.directory}/notes.db")) as restored:
+            self.assertEqual(restored.execute("SELECT count(*) FROM notes").fetchone(), (2,))
+
+    def test_database_that_another_program_keeps_changing_is_named(self) -> None:
+        """SQLite can't read an encrypted database, and pausing the site doesn't stop the writer."""
+        (self.site / "secret.db").write_bytes(os.urandom(4096))
+        (self.site / "secret.db-wal").touch()
+        self.give()
+        log = self.site / "secret.db-wal"
+
+        class Writing(Event):
+            def is_set(self) -> bool:
+                log.with_name("next").touch()
+                log.with_name("next").replace(log)
+                return False
+
+        uid = self.site.stat().st_uid
+        work = TreeCopy(Reader(identity_of(uid), frozenset({uid})), interrupt=Writing())
+        self.patch(cloning.fcntl, "ioctl", refuse_reflink)
+        with opened(str(self.site)) as source:
+            error = self.assertRaises(UnreadableError, work.copy, source, str(self.copies), "")
+        self.assertIn("secret.db is a database that another program keeps changing", error.message)
+
+    def test_schema_in_a_newer_syntax_gets_a_snapshot(self) -> None:
+        view = "CREATE VIEW later AS SELECT syntax OF THE FUTURE"
+        newer = (
+            "PRAGMA writable_schema=ON",
+            f"INSERT INTO sqlite_schema VALUES ('view', 'later', 'later', 0, '{view}')",
+        )
+        self.run_site(("WAL", "WAL", *newer), ("DELETE", "DELETE", *newer))
+        copy = self.copy()
+        self.assertEqual(sqlite.counts(f"{copy.directory}/WAL"), {"notes": 1})
+        self.assertEqual(sorted(os.listdir(copy.directory)), ["DELETE", "WAL"])
+        check_databases(*copy)
+
+    def test_check_notices_a_changed_value(self) -> None:
+        self.run_site(("notes.db", "WAL"))
+        copy = self.copy()
+        file = Path(copy.directory, "notes.db")
+        file.write_bytes(file.read_bytes().replace(b"first", b"fir5t"))
+        error = self.assertRaises(sqlite.DamagedDatabaseError, check_databases, *copy)
+        self.assertIn("notes.db is damaged: it differs", error.message)
+
+    def test_check_notices_that_the_original_was_damaged(self) -> None:
+        self.run_site(("notes.db", "DELETE", "CREATE INDEX by_text ON notes (text)"))
+        with (self.site / "notes.db").open("r+b") as file:
+            file.seek(2 * 4096)
+            file.write(b"\xff" * 100)
+        self.assertRaises(sqlite.DamagedDatabaseError, check_databases, *self.copy())
 
     def test_half_a_database(self) -> None:
         """A file that merely starts with an SQLite header is copied as a plain file."""

@@ -1,5 +1,6 @@
 """The record of which site owns which database, across restarts and crashes."""
 
+import json
 import os
 import shutil
 import tempfile
@@ -12,9 +13,11 @@ from twisted.trial.unittest import TestCase
 
 from ood.common import userfiles
 from ood.control.databases import DatabaseAdmin
+from ood.data.clients import client_user
 from ood.data.databases import Databases
-from ood.data.logins import database_name, parse_url, url_of
+from ood.data.logins import UNENCODED, database_name, parse_url, url_of
 from ood.errors import ConflictError, NotFoundError, UnavailableError
+from ood.model.document import App
 from ood.model.logins import Login
 from tests.support.databases import NO_POSTGRES, postgres, psql
 from tests.support.turns import turn
@@ -27,16 +30,40 @@ class DatabasesTests(TestCase):
     def setUp(self):
         self.engine = postgres(self)
         self.path = Path(self.mktemp())
+        self.apps = {}
         self.databases = self.started()
 
     def started(self):
         """Return the Databases of a freshly started ood."""
-        return Databases(self.path, self.path.parent, lambda: {"postgres": lambda: self.engine})
+        engines = {"postgres": lambda: self.engine}
+        return Databases(self.path, self.path.parent, lambda: engines, lambda: self.apps)
 
     async def test_databases(self):
-        """Both checks share one server, since starting one takes seconds."""
+        """The checks share one server, since starting one takes seconds."""
         await self.check_provided()
         await self.check_unfinished()
+        await self.check_namesake_is_mentioned()
+        await self.check_clients_run_as_the_site()
+
+    async def check_namesake_is_mentioned(self):
+        """A database that an earlier installation has left is mentioned; another site's isn't."""
+        await self.engine.create(await self.engine.login("my.example"))
+        login = await self.databases.provide("my.example", "postgres")
+        (remark,) = self.databases.remarks("my.example", login)
+        self.assertIn("pg_dump my_example | ood database load my.example -", remark)
+        for name in ("a-b", "a.b", "shop-2"):
+            login = await self.databases.provide(name, "postgres")
+            self.assertEqual(self.databases.remarks(name, login), ())
+
+    async def check_clients_run_as_the_site(self):
+        """Root is replaced by nobody, and the user is never stored."""
+        for user, expected in (("daemon", "daemon"), ("root", "nobody"), ("gone", "nobody")):
+            self.apps["wiki"] = App(user=user)
+            (login,) = self.databases.of("wiki")
+            found = client_user(login)
+            self.assertEqual(found and found.pw_name, expected if os.geteuid() == 0 else None)
+            await self.databases.keep("wiki", login)
+            self.assertNotIn("system_user", self.path.read_text())
 
     async def check_provided(self):
         """A site keeps the same database until it is removed, and the record is owner-only."""
@@ -64,17 +91,23 @@ class DatabasesTests(TestCase):
         left = await self.databases.scratch("postgres")
         self.databases = self.started()
         away = mock.AsyncMock(side_effect=UnavailableError("it doesn't run"))
-        with mock.patch.object(self.engine, "login", away):
+        with mock.patch.object(self.engine, "drop", away):
             self.databases.startService()
-        self.assertIn("unfinished", self.path.read_text())
+        self.assertIn(left.database, self.path.read_text())
         self.databases = self.started()
         self.databases.startService()
-        while "unfinished" in self.path.read_text():
+        while left.database in self.path.read_text():
             await turn()
         again = await self.databases.scratch("postgres")
-        self.assertEqual(again.database, left.database)
         await self.databases.discard(again)
-        self.assertNotIn("unfinished", self.path.read_text())
+        self.assertNotIn("ood_check", self.path.read_text())
+        names = "SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles"
+        self.assertNotIn("ood_check", await psql(wiki, names))
+        await self.databases.discard(wiki)
+        record = json.loads(self.path.read_text())
+        stale = {**record["apps"]["wiki"]["postgres"], "password": "of an earlier attempt"}
+        self.path.write_text(json.dumps({**record, "temporary": [stale]}))
+        await self.started().discard(again)
         self.assertEqual(await psql(wiki, "SELECT 1"), "1\n")
 
 
@@ -136,6 +169,14 @@ class TextTests(TestCase):
         self.assertEqual(parse_url("postgres", 5432, "postgres://db.example/x").port, 5432)
         for wrong in ("postgres:///x", "postgres://db:port/x", "x"):
             self.assertRaises(ValueError, parse_url, "postgres", 5432, wrong)
+
+    def test_unencoded_password_is_named_and_never_shown(self):
+        for password in ("p@ss w#rd", "w#rd", "12/rd", "p@ss/rd", "p@ss?rd", "w[rd]", "a/b?rd"):
+            url = f"postgres://shop:{password}@127.0.0.1:5432/shop"
+            error = self.assertRaises(ValueError, parse_url, "postgres", 5432, url)
+            self.assertEqual(str(error), UNENCODED)
+        login = parse_url("postgres", 5432, "postgres://me@azure:p@ss@db/shop?user=me@azure")
+        self.assertEqual((login.user, login.password, login.host), ("me@azure", "p@ss", "db"))
 
     def test_names(self):
         """Database names need no quoting and avoid names already taken."""

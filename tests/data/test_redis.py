@@ -20,6 +20,62 @@ class RedisTests(TestCase):
         """Return the error with which a coroutine fails."""
         return await self.assertFailure(Deferred.fromCoroutine(work), kind)
 
+    async def site(self, commands):
+        """Return an engine, a new login, and a directory with a dump made after ``commands``."""
+        self.servers = server_directory(self) / "redis"
+        engine = redis(self, self.servers)
+        login = await engine.login("shop")
+        await engine.create(login)
+        await redis_cli(engine, login, commands)
+        directory = Path(self.mktemp())
+        directory.mkdir()
+        await engine.dump(login, directory)
+        return engine, login, directory
+
+    async def test_staged_load_changes_nothing_until_the_switch(self):
+        """The next run of ood can switch, or discard the load."""
+        engine, login, directory = await self.site("SET state dumped")
+        await redis_cli(engine, login, "SET state live")
+        await engine.stage(login, directory)
+        await engine.unstage(login)
+        await engine.switch(login, keep_old=False)
+        await engine.stage(login, directory)
+        self.assertEqual(await redis_cli(engine, login, "GET state"), ["live"])
+        await engine.end()
+        engine = redis(self, self.servers)
+        engine.start([login])
+        old = await engine.switch(login, keep_old=True)
+        self.assertIn(b"live", Path(old).read_bytes())
+        self.assertEqual(await redis_cli(engine, login, "GETSET state later"), ["dumped"])
+        self.assertEqual(await engine.switch(login, keep_old=True), old)
+        self.assertEqual(await redis_cli(engine, login, "GET state"), ["later"])
+
+    async def test_unreadable_dump_is_refused_by_its_cause(self):
+        engine, login, directory = await self.site("SET state dumped")
+        await redis_cli(engine, login, "SET state live")
+        dump = (directory / engine.file).read_bytes()
+        broken = {
+            "cut off": dump[:60],
+            "is damaged": dump.replace(b"dumped", b"dumpeD"),
+            "newer Redis": b"REDIS0079" + dump[9:],
+        }
+        for cause, content in broken.items():
+            (directory / engine.file).write_bytes(content)
+            self.assertIn(cause, (await self.refused(engine.stage(login, directory))).message)
+        await engine.switch(login, keep_old=False)
+        self.assertEqual(await redis_cli(engine, login, "GET state"), ["live"])
+        self.assertEqual([*(self.servers / str(login.port)).glob("*.rdb")], [])
+
+    async def test_comparison_notices_a_changed_value_of_any_type(self):
+        values = "SET a 1\nHSET b x 1 y 2\nSADD c x y\nRPUSH d x y\nZADD e 1 x\nXADD f 1-1 x y"
+        engine, login, directory = await self.site(f"SELECT 2\n{values}\nSETEX g 100 x")
+        changes = ("SET a 2", "HSET b x 2 y 1", "SREM c x", "RPOPLPUSH d d", "ZADD e 2 x")
+        for change in (*changes, "XADD f 2-1 x y"):
+            await engine.compare(login, directory)
+            await redis_cli(engine, login, f"SELECT 2\n{change}")
+            self.assertIn("db2", (await self.refused(engine.compare(login, directory))).message)
+            await engine.load(login, directory)
+
     async def test_engine(self):
         """Each site has its own server, and loading a dump is atomic."""
         servers = server_directory(self) / "redis"

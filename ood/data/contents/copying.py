@@ -8,24 +8,22 @@ from __future__ import annotations
 
 import os
 import stat
-import subprocess
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from threading import Event
 from typing import NamedTuple
-from urllib.parse import quote_from_bytes
+from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 import msgspec
-import psutil
 
 from ood.common import userfiles
 from ood.common.atomic import FULL_ERRORS
-from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import Identity
 from ood.data.contents import sqlite
-from ood.data.contents.cloning import FileCopier, is_recent
+from ood.data.contents.cloning import CHANGING_SECONDS, FileCopier, is_recent
 from ood.data.contents.interruption import check_interrupted
+from ood.data.contents.pausing import paused
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
 from ood.errors import OodError, UnavailableError
 
@@ -39,10 +37,16 @@ Owner = tuple[int, int]
 """IDs of a user and a group."""
 
 
-PACKAGES = "/node_modules/"
-"""Directory in which only package managers write; their links aren't reported."""
-_RESUME = 'read -r _; kill -CONT "$@"'
-"""Shell script that resumes the processes: ``read`` returns when ood exits, even on SIGKILL."""
+LISTINGS_MAX = 4
+"""Times to list a directory in which entries are renamed or removed while it is copied."""
+SYSTEM_DIRECTORIES = (
+    *(f"{top}/{name}" for top in ("", "/usr", "/usr/local") for name in ("bin", "sbin", "lib")),
+    *("/lib64", "/usr/lib64", "/usr/libexec", "/usr/include", "/usr/local/include", "/snap"),
+    *(f"/usr/share/{name}" for name in ("ca-certificates", "fonts", "nodejs", "zoneinfo")),
+    *("/etc/ssl/certs", "/proc", "/sys"),
+)
+"""Places whose files come with the system if root owns them, so that links to them lose nothing."""
+_READING = os.O_RDONLY | os.O_CLOEXEC
 
 
 class UnreadableError(OodError):
@@ -76,16 +80,19 @@ class Copied(msgspec.Struct):
     """Content of a copy. Paths are quoted as in URLs, because names may be any bytes.
 
     :ivar size: in bytes.
-    :ivar databases: number of rows by table of SQLite databases, by path.
+    :ivar databases: snapshots of SQLite databases, by path. Copies that predate ``digests`` have
+        the number of rows by table.
+    :ivar digests: checksums of all SQLite databases, by path.
     :ivar versions: inode and ctime of each original file, by path. The mtime isn't sufficient,
         because npm gives all unpacked files the same one.
     :ivar users: ids of all owners; ``groups`` are those of their groups.
-    :ivar outside: targets of links to other files of the site, which aren't copied.
+    :ivar outside: targets of links that lead out of the copied directories.
     """
 
     files: int = 0
     size: int = 0
     databases: dict[str, dict[str, int]] = {}
+    digests: dict[str, str] = {}
     versions: dict[str, tuple[int, int]] = {}
     users: set[int] = set()
     groups: set[int] = set()
@@ -148,7 +155,8 @@ class TreeCopy:
         self._everywhere = everywhere
         self._root = os.geteuid() == 0
         self._problems: list[str] = []
-        self._links: dict[tuple[int, int], str] = {}
+        self._links: dict[tuple[int, ...], str] = {}
+        self._is_paused = False
         self._interrupt = interrupt or Event()
         self._files = FileCopier(self._interrupt, changing=reader is not None)
 
@@ -177,50 +185,70 @@ class TreeCopy:
         if path.count("/") > DEPTH_MAX:
             self._problem(path, "directories are nested too deeply")
             return
-        self._copy_entries(source, target, path, os.listdir(source))
+        done = set(self._left_out if self._everywhere or not path else ())
+        for _ in range(LISTINGS_MAX):
+            if self._copy_entries(source, target, path, done):
+                break
         if self._reader is not None and is_multifile_database(os.listdir(target)):
-            with paused(self._reader.workers):
-                self._refresh(source, target, path)
+            with self._site_paused():
+                self._refresh(source, target, path, done)
         self._copy_metadata(target, os.fstat(source))
 
-    def _copy_entries(self, source: int, target: str, path: str, names: Collection[str]) -> None:
-        present, done = (
-            frozenset(names),
-            set(self._left_out if self._everywhere or not path else ()),
-        )
-        for name in sorted(names):
+    def _copy_entries(self, source: int, target: str, path: str, done: set[str]) -> bool:
+        """Copy the entries that aren't ``done``, and add their names to it.
+
+        :return: False if an entry has vanished, and may now have another name.
+        """
+        present, complete = frozenset(os.listdir(source)), True
+        for name in sorted(present):
             if name in done:
                 continue
             check_interrupted(self._interrupt)
-            inner = f"{path}/{name}" if path else name
-            with suppress(FileNotFoundError):  # removed meanwhile
+            try:
                 fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=source)
-                try:
-                    entry = _Entry(fd, os.fstat(fd), source, name, inner, present)
-                    done.update(self._entry(entry, f"{target}/{name}"))
-                finally:
-                    os.close(fd)
+            except FileNotFoundError:
+                complete = False
+                continue
+            try:
+                inner = f"{path}/{name}" if path else name
+                entry = _Entry(fd, os.fstat(fd), source, name, inner, present)
+                done.update((name, *self._entry(entry, f"{target}/{name}")))
+            finally:
+                os.close(fd)
+        return complete
 
-    def _refresh(self, source: int, target: str, path: str) -> None:
+    @contextmanager
+    def _site_paused(self) -> Iterator[None]:
+        """Pause the site, unless it is paused already."""
+        if self._reader is None or self._is_paused:
+            yield
+            return
+        retries, self._files.retries, self._is_paused = self._files.retries, 0, True
+        try:
+            with paused(self._reader.workers):
+                yield
+        finally:
+            self._files.retries, self._is_paused = retries, False
+
+    def _refresh(self, source: int, target: str, path: str, done: set[str]) -> None:
         """Recopy a directory's files that have changed since, while the site is paused."""
-        retries, self._files.retries = self._files.retries, 0
+        removed = set()
         for name in os.listdir(target):
             key = quoted(f"{path}/{name}" if path else name)
             copy = os.lstat(f"{target}/{name}")
-            if not stat.S_ISREG(copy.st_mode) or key in self.copied.databases:
+            if not stat.S_ISREG(copy.st_mode) or key in self.copied.digests:
                 continue
-            version = None
-            with suppress(FileNotFoundError):
-                status = os.stat(name, dir_fd=source, follow_symlinks=False)
-                version = status.st_ino, status.st_ctime_ns
+            if name.endswith(sqlite.BESIDE) and key.rpartition("-")[0] in self.copied.digests:
+                continue
+            version = _version(source, name)
             if version is None or self.copied.versions.get(key) != version:
                 os.unlink(f"{target}/{name}")
+                removed.add(f"{target}/{name}")
+                done.discard(name)
                 self.copied.files -= 1
                 self.copied.size -= copy.st_size
-        new = {*os.listdir(source)} - {*os.listdir(target)}
-        names = [name for name in new if not name.endswith(sqlite.BESIDE)]
-        self._copy_entries(source, target, path, names)
-        self._files.retries = retries
+        self._links = {file: copy for file, copy in self._links.items() if copy not in removed}
+        self._copy_entries(source, target, path, done)
 
     def _entry(self, entry: _Entry, target: str) -> Collection[str]:
         """Copy an entry of any type; return the names of other entries that this covers."""
@@ -233,9 +261,8 @@ class TreeCopy:
                     os.mkdir(target, 0o700)
                     self._directory(source, target, entry.path)
         elif kind == stat.S_IFLNK:
-            link_target = os.readlink("", dir_fd=entry.fd)
-            self._record_link(entry, link_target)
-            os.symlink(link_target, target)
+            self._record_link(entry)
+            os.symlink(os.readlink("", dir_fd=entry.fd), target)
             self._copy_metadata(target, entry.status)
         elif kind == stat.S_IFIFO:
             os.mkfifo(target, 0o600)
@@ -246,7 +273,7 @@ class TreeCopy:
 
     def _file(self, entry: _Entry, target: str) -> Collection[str]:
         status = entry.status
-        first = self._links.get((status.st_dev, status.st_ino))
+        first = self._links.get(_identity(status))
         if first is not None:
             os.link(first, target)
             return ()
@@ -255,43 +282,34 @@ class TreeCopy:
         if self._spent and self._move(entry, target):
             return ()
         beside = [entry.name + end for end in sqlite.BESIDE]
-        if entry.present.isdisjoint(beside) and self._reuse(entry, target):
+        is_alone = entry.present.isdisjoint(beside)
+        if is_alone and self._reuse(entry, target):
             return ()
-        if self._copy_plain(entry, target):
-            return ()
-        try:
-            self._database(entry, target)
-        except DamagedDatabaseError:  # as after an incomplete upload
-            os.unlink(target)
-            self._copy_plain(entry, target, anyway=True)
-            return ()
-        except UnreadableDatabaseError as error:
-            self._problem(entry.path, f"a database that can't be copied: {error.message}")
+        with self._opened(entry, _READING) as source:
+            if source is None:
+                return ()
+            # An encrypted database has no header, and only its sidecar files reveal it.
+            if self._reader is None or (is_alone and not _is_database(source)):
+                status = self._copy_content(source, target)
+                if status.st_nlink > 1:
+                    self._links[_identity(status)] = target
+                return ()
+            if not (_is_database(source) and self._copy_snapshot(entry, target)):
+                self._copy_at_rest(entry, source, target)
+        self.copied.digests[quoted(entry.path)] = sqlite.digest(target)
         return beside
 
-    def _copy_plain(self, entry: _Entry, target: str, *, anyway: bool = False) -> bool:
-        """Copy a file; return False if it is a database that the site may be writing to.
-
-        :param anyway: whether to copy such a database, too.
-        """
-        with self._opened(entry, os.O_RDONLY | os.O_CLOEXEC) as source:
-            if source is None:
-                return True
-            live = self._reader is not None and not anyway
-            if live and os.pread(source, len(sqlite.HEADER), 0) == sqlite.HEADER:
-                return False
-            status = self._files.copy(source, target)
+    def _copy_content(self, source: int, target: str) -> os.stat_result:
+        status = self._files.copy(source, target)
         self._copy_metadata(target, status)
-        if status.st_nlink > 1:
-            self._links[status.st_dev, status.st_ino] = target
-        return True
+        return status
 
     def _move(self, entry: _Entry, target: str) -> bool:
         """Move the original into the copy; return whether that was possible."""
         with suppress(OSError):  # it is on another disk
             os.link(entry.name, target, src_dir_fd=entry.directory, follow_symlinks=False)
             self._copy_metadata(target, entry.status)
-            self._links[entry.status.st_dev, entry.status.st_ino] = target
+            self._links[_identity(entry.status)] = target
             return True
         return False
 
@@ -307,23 +325,66 @@ class TreeCopy:
             return False
         with suppress(OSError):  # too many links
             os.link(f"{self._earlier.directory}/{entry.path}", target, follow_symlinks=False)
-            known = self._earlier.copied.databases.get(key)
-            if known is not None:
-                self.copied.databases[key] = known
+            earlier = self._earlier.copied
+            if key in earlier.databases:
+                self.copied.databases[key] = earlier.databases[key]
+            if key in earlier.digests:
+                self.copied.digests[key] = earlier.digests[key]
             self._record_owner(status)
             return True
         return False
 
-    def _database(self, entry: _Entry, target: str) -> None:
+    def _copy_snapshot(self, entry: _Entry, target: str) -> bool:
+        """Let SQLite copy a database while the site runs; return whether it could."""
         assert self._reader is not None, "only live files are copied as databases"
         uid = entry.status.st_uid
         trusted = self._root and uid != 0 and uid in self._reader.owners
         user = userfiles.identity_of(uid) if trusted else self._reader.user
         source = os.path.join(os.readlink(f"/proc/self/fd/{entry.directory}"), entry.name)
         self._files.check_space(os.path.dirname(target), entry.status.st_size)
-        rows = sqlite.copy(source, target, user)
-        self.copied.databases[quoted(entry.path)] = dict(rows)
+        try:
+            sqlite.copy(source, target, user)
+        except (DamagedDatabaseError, UnreadableDatabaseError):
+            with suppress(FileNotFoundError):
+                os.unlink(target)
+            return False
+        self.copied.databases[quoted(entry.path)] = {}
         self._copy_metadata(target, entry.status)
+        return True
+
+    def _copy_at_rest(self, entry: _Entry, source: int, target: str) -> None:
+        """Copy a database with its sidecar files while the site is paused.
+
+        This is for one that is locked, encrypted or damaged. The copy is what a crash would leave,
+        from which SQLite recovers.
+        """
+        ends = ("", *sqlite.BESIDE)
+
+        def versions() -> list[tuple[int, int] | None]:
+            return [_version(entry.directory, entry.name + end) for end in ends]
+
+        with self._site_paused():
+            self._interrupt.wait(CHANGING_SECONDS)  # for the signal, and for the kernel's clock
+            before = versions()
+            self._copy_content(source, target)
+            for end in sqlite.BESIDE:
+                self._copy_sidecar(entry, end, target)
+            is_replaced = before[0] is not None and before[0][0] != entry.status.st_ino
+            if versions() != before or (is_replaced and any(before[1:])):
+                self._problem(entry.path, "a database that another program keeps changing")
+
+    def _copy_sidecar(self, database: _Entry, end: str, target: str) -> None:
+        name = database.name + end
+        try:
+            fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=database.directory)
+        except FileNotFoundError:
+            return
+        try:
+            path = database.path + end
+            entry = _Entry(fd, os.fstat(fd), database.directory, name, path, frozenset())
+            self._entry(entry, target + end)
+        finally:
+            os.close(fd)
 
     def _is_readable(self, entry: _Entry) -> bool:
         """Whether a file belongs to the site, which could therefore make it readable."""
@@ -358,17 +419,23 @@ class TreeCopy:
         times = (status.st_atime_ns, status.st_mtime_ns)
         os.utime(target, ns=times, follow_symlinks=False)
 
-    def _record_link(self, entry: _Entry, link_target: str) -> None:
-        """Record a link to the site's files elsewhere, as on a larger disk."""
-        if self._reader is None or PACKAGES in f"/{entry.path}/":
+    def _record_link(self, entry: _Entry) -> None:
+        """Record a link that leads the site to files elsewhere, as on a larger disk."""
+        if self._reader is None:
             return
-        directory = os.readlink(f"/proc/self/fd/{entry.directory}")
-        path = os.path.normpath(os.path.join(directory, link_target))
-        if any(path == root or path.startswith(f"{root}/") for root in self._reader.roots):
+        try:
+            with userfiles.acting_as(self._reader.user):
+                found = os.open(entry.name, os.O_PATH | os.O_CLOEXEC, dir_fd=entry.directory)
+        except OSError:  # its target is missing, or the site can't reach it
             return
-        with suppress(OSError):  # its target is missing, or the site can't access it
-            if userfiles.status(path).st_uid in self._reader.owners - {0}:
-                self.copied.outside.add(_printable(path))
+        try:
+            status, path = os.fstat(found), os.readlink(f"/proc/self/fd/{found}")
+        finally:
+            os.close(found)
+        has_content = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+        is_systems = status.st_uid == 0 and _is_within(path, SYSTEM_DIRECTORIES)
+        if has_content and not is_systems and not _is_within(path, self._reader.roots):
+            self.copied.outside.add(_printable(path))
 
     def _record_owner(self, status: os.stat_result) -> None:
         self.copied.users.add(status.st_uid)
@@ -376,6 +443,50 @@ class TreeCopy:
 
     def _problem(self, path: str, what: str) -> None:
         self._problems.append(f"{_printable(path)} is {what}")
+
+
+def check_databases(directory: str, recorded: Copied) -> None:
+    """Check that the SQLite databases in a copy are sound, and are what was copied.
+
+    :raises OodError: one of them isn't.
+    """
+    for key in sorted({*recorded.digests, *recorded.databases}):
+        name = os.fsdecode(unquote_to_bytes(key))
+        path, rows = f"{directory}/{name}", recorded.databases.get(key)
+        try:
+            if not os.path.isfile(path):
+                problem = "it is missing"
+            elif key in recorded.digests and sqlite.digest(path) != recorded.digests[key]:
+                problem = "it differs from what was saved"
+            elif rows is not None and not rows.items() <= sqlite.counts(path).items():
+                problem = "it lacks tables or rows"
+            else:
+                continue
+        except DamagedDatabaseError as error:
+            problem = error.message
+        raise DamagedDatabaseError(f"the saved database {_printable(name)} is damaged: {problem}")
+
+
+def _is_database(file: int) -> bool:
+    return os.pread(file, len(sqlite.HEADER), 0) == sqlite.HEADER
+
+
+def _identity(status: os.stat_result) -> tuple[int, ...]:
+    """Return what hard links have in common; a new file may get the inode of a removed one."""
+    return status.st_dev, status.st_ino, status.st_mtime_ns, status.st_size
+
+
+def _version(directory: int, name: str) -> tuple[int, int] | None:
+    """Return inode and ctime of an entry; None if it is missing."""
+    try:
+        status = os.stat(name, dir_fd=directory, follow_symlinks=False)
+    except FileNotFoundError:
+        return None
+    return status.st_ino, status.st_ctime_ns
+
+
+def _is_within(path: str, directories: Collection[str]) -> bool:
+    return any(f"{path}/".startswith(f"{directory}/") for directory in directories)
 
 
 def _printable(path: str) -> str:
@@ -405,27 +516,3 @@ def is_multifile_database(names: Collection[str]) -> bool:
     """
     logged = "CURRENT" in names and any(name.startswith("MANIFEST-") for name in names)
     return logged or "data.mdb" in names
-
-
-@contextmanager
-def paused(workers: Sequence[int]) -> Iterator[None]:
-    """Suspend processes and their descendants during the block.
-
-    They are resumed even if ood is killed meanwhile.
-    """
-    processes: list[psutil.Process] = []
-    for pid in workers:
-        with suppress(psutil.NoSuchProcess):
-            worker = psutil.Process(pid)
-            processes += (worker, *worker.children(recursive=True))
-    command = ("/bin/sh", "-c", _RESUME, "sh", *(str(one.pid) for one in processes))
-    with subprocess.Popen(  # noqa: S603 - numbers
-        command, stdin=subprocess.PIPE, cwd="/", env=SYSTEM_ENVIRONMENT, start_new_session=True
-    ) as watcher:
-        try:
-            for one in processes:
-                with suppress(psutil.NoSuchProcess):
-                    one.suspend()
-            yield
-        finally:
-            watcher.communicate(b"\n")

@@ -5,6 +5,7 @@ A separate program reads them as the site's user. Each call blocks until that pr
 
 from __future__ import annotations
 
+import hashlib
 import subprocess
 from collections.abc import Mapping
 
@@ -25,6 +26,7 @@ LOCKED_TRIES_MAX = 100
 """Attempts at a locked database, 10 s in total, before the lock counts as permanent."""
 SECONDS_MAX = 3600.0
 """Timeout of a copy: 100 GB on a slow disk."""
+READ_BYTES = 1 << 20
 
 
 class UnreadableDatabaseError(OodError):
@@ -32,27 +34,39 @@ class UnreadableDatabaseError(OodError):
 
 
 class DamagedDatabaseError(OodError):
-    """The file isn't a database, though it looks like one."""
+    """The file isn't a sound database, though it looks like one."""
+
+    code = "damaged"
 
 
-def copy(source: str, target: str, user: Identity) -> Mapping[str, int]:
-    """Copy a snapshot of a database to a new file; return the number of rows by table.
+def copy(source: str, target: str, user: Identity) -> None:
+    """Copy a snapshot of a database to a new file.
 
     :param source: its path, which is only resolved as ``user``.
     :raises OodError: it can't be copied.
     """
-    return _run(user, "copy", target, source, str(LOCKED_TRIES_MAX))
+    _run(user, "copy", target, source, str(LOCKED_TRIES_MAX))
 
 
 def counts(path: str) -> Mapping[str, int]:
-    """Return the number of rows by table of a database that isn't in use.
+    """Check the integrity of a database that isn't in use; return the number of rows by table.
 
-    :raises OodError: it can't be read.
+    :raises OodError: it is damaged, or can't be read.
     """
-    return _run(Identity(NOBODY, NOBODY, ()), "count", path)
+    answer = _run(Identity(NOBODY, NOBODY, ()), "check", path)
+    return msgspec.json.decode(answer, type=dict[str, int])  # noqa: TID251 - our program's answer
 
 
-def _run(user: Identity, *arguments: str) -> Mapping[str, int]:
+def digest(path: str) -> str:
+    """Return a checksum of a copy."""
+    checksum = hashlib.sha256()
+    with open(path, "rb") as file:
+        while piece := file.read(READ_BYTES):
+            checksum.update(piece)
+    return checksum.hexdigest()
+
+
+def _run(user: Identity, *arguments: str) -> str:
     account = SystemUser("", "/", user.uid, user.gid, frozenset(user.groups), other=user.uid != 0)
     command = separate(sqliteprogram.__name__, account, *arguments)
     try:
@@ -60,7 +74,7 @@ def _run(user: Identity, *arguments: str) -> Mapping[str, int]:
     except subprocess.TimeoutExpired:
         raise UnreadableDatabaseError("it takes too long") from None
     if done.returncode == 0:
-        return msgspec.json.decode(done.stdout, type=dict[str, int])  # noqa: TID251 - our program's answer
+        return done.stdout
     if done.returncode == sqliteprogram.LOCKED:
         raise UnreadableDatabaseError("its program has locked it")
     if done.returncode == sqliteprogram.DAMAGED:

@@ -1,7 +1,10 @@
 """A program that reads SQLite databases, switching to the site's user before it reads any data.
 
-It starts as ood's user, to open files that only that user can access. Its output is a JSON object
-with the number of rows by table, or an error.
+It starts as ood's user, to open files that only that user can access. It prints an error, or after a
+check a JSON object with the number of rows by table.
+
+A site's SQLite is often newer than Python's. Copying therefore works on pages, and never depends on
+understanding the schema.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ import json
 import sqlite3
 import sys
 from contextlib import closing, suppress
+from urllib.parse import quote_from_bytes
 
 from ood.common.bootstrap import become
 
@@ -25,6 +29,8 @@ LOCKED_STATUS = frozenset({5, 6})
 """SQLITE_BUSY and SQLITE_LOCKED, which Python 3.10 doesn't name."""
 LOCKED_SECONDS = 0.1
 """Retry interval while the site locks its database."""
+UNKNOWN_SYNTAX = "malformed database schema"
+"""Beginning of the error for a definition that only a newer SQLite can parse."""
 
 
 class LockedError(Exception):
@@ -61,18 +67,21 @@ class ProgressCheck:
 def main(action: str, path: str, *others: str) -> int:
     """Read a database; return the exit status.
 
-    :param action: ``copy`` or ``count``.
-    :param path: the new copy, or the database to count.
+    :param action: ``copy`` or ``check``.
+    :param path: the new copy, or the database to check.
     :param others: for a copy, the database, and the number of attempts if it is locked; then the
         user, as ``UID:GID:GROUP,GROUP``.
     """
     *copied, user = others
     try:
-        with closing(_opened(action, path)) as database:
+        with closing(_created(path) if action == "copy" else _immutable(path)) as database:
             if user:
                 become(user)
-            rows = _copy(database, *copied) if copied else _counts(database)
-            print(json.dumps(rows))
+            if copied:
+                _copy(database, *copied)
+            else:
+                _check(database)
+                print(json.dumps(_counts(database)))
     except LockedError:
         return LOCKED
     except sqlite3.OperationalError as error:
@@ -84,48 +93,63 @@ def main(action: str, path: str, *others: str) -> int:
     return 0
 
 
-def _opened(action: str, path: str) -> sqlite3.Connection:
-    if action == "count":  # without the files that SQLite would create beside it
-        from urllib.parse import quote_from_bytes  # noqa: PLC0415 - before it becomes the user
-
-        uri = f"file:{quote_from_bytes(path.encode(errors='surrogateescape'))}?immutable=1"
-        return sqlite3.connect(uri, uri=True)
+def _created(path: str) -> sqlite3.Connection:
     database = sqlite3.connect(path, isolation_level=None)
     database.execute("PRAGMA journal_mode=OFF")
     database.execute("PRAGMA synchronous=OFF")
     return database
 
 
-def _copy(copy: sqlite3.Connection, source: str, tries: str) -> dict[str, int]:
-    """Copy a snapshot of a database; return the number of rows by table."""
+def _immutable(path: str) -> sqlite3.Connection:
+    """Open a database without the files that SQLite would create beside it."""
+    uri = f"file:{quote_from_bytes(path.encode(errors='surrogateescape'))}?immutable=1"
+    database = sqlite3.connect(uri, uri=True)
+    database.text_factory = lambda data: data.decode(errors="replace")
+    database.execute("PRAGMA trusted_schema=OFF")
+    return database
+
+
+def _copy(copy: sqlite3.Connection, source: str, tries: str) -> None:
+    """Copy a snapshot of a database."""
     with open(source, "rb") as file:
         has_log = file.read(20)[18:] == HAS_LOG
     with closing(sqlite3.connect(source, timeout=0, isolation_level=None)) as live:
-        if has_log:
-            # Counted in the same transaction, because the copy can't be opened without a log.
-            live.execute("BEGIN")
-            rows = _counts(live)
-            live.backup(copy, progress=ProgressCheck(int(tries)).check, sleep=LOCKED_SECONDS)
-            return rows
-        try:
-            check = ProgressCheck(int(tries)).check
-            live.backup(copy, pages=PAGES_AT_ONCE, progress=check, sleep=LOCKED_SECONDS)
-        except ChangingError:
-            live.backup(copy, progress=ProgressCheck(int(tries)).check, sleep=LOCKED_SECONDS)
-        return _counts(copy)
+        if not has_log:
+            with suppress(ChangingError):
+                check = ProgressCheck(int(tries)).check
+                live.backup(copy, pages=PAGES_AT_ONCE, progress=check, sleep=LOCKED_SECONDS)
+                return
+        live.backup(copy, progress=ProgressCheck(int(tries)).check, sleep=LOCKED_SECONDS)
+
+
+def _check(database: sqlite3.Connection) -> None:
+    """Check the structure of all pages, if this SQLite understands the whole schema.
+
+    :raises sqlite3.DatabaseError: it is damaged.
+    """
+    database.execute("PRAGMA ignore_check_constraints=ON")
+    try:
+        (result,) = database.execute("PRAGMA quick_check(1)").fetchone()
+    except sqlite3.OperationalError:  # it needs a module or collation of the site's program
+        return
+    except sqlite3.DatabaseError as error:
+        if str(error).startswith(UNKNOWN_SYNTAX):
+            return
+        raise
+    if result != "ok":
+        raise sqlite3.DatabaseError(result.rpartition("\n")[2])
 
 
 def _counts(database: sqlite3.Connection) -> dict[str, int]:
-    """Return the number of rows by table."""
-    database.execute("PRAGMA trusted_schema=OFF")
+    """Return the number of rows by table, for the tables that this SQLite can read."""
+    database.execute("PRAGMA writable_schema=ON")  # skips definitions that it can't parse
     tables = database.execute(
         "SELECT name FROM sqlite_schema WHERE type = 'table' AND sql NOT LIKE 'CREATE VIRTUAL%'"
     )
     found = {}
     for (name,) in tables.fetchall():
         quoted = name.replace('"', '""')
-        # It needs functions that only the site's program has.
-        with suppress(sqlite3.OperationalError):
+        with suppress(sqlite3.DatabaseError):
             (found[name],) = database.execute(f'SELECT count(*) FROM "{quoted}"').fetchone()  # noqa: S608
     return found
 

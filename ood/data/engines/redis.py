@@ -10,40 +10,54 @@ import os
 import pwd
 import re
 import shutil
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+import socket
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import Any
 
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
 from zope.interface import implementer
 
-from ood.common.atomic import PRIVATE_MODE, write_file
+from ood.common.atomic import FULL_ERRORS, PRIVATE_MODE, sync_directory, write_file
 from ood.common.daemons import running_in
 from ood.common.system import SYSTEM_PATH
 from ood.data.clients import (
+    COUNT_SECONDS,
+    QUERY_SECONDS,
     Clients,
     DatabaseError,
     NotLoadableError,
     TakenError,
+    client_user,
     open_dump,
     undoing,
 )
-from ood.data.logins import new_login
-from ood.data.serverprocess import DATA, ServerProcess, account, make_data
-from ood.errors import MissingPackagesError
-from ood.interfaces.data import IDatabaseEngine
-from ood.model.logins import ClientProgram, Login
+from ood.data.contents.cloning import FileCopier
+from ood.data.core import redis as commands
+from ood.data.logins import LOOPBACK, new_login
+from ood.data.serverprocess import DATA, POLL_SECONDS, ServerProcess, account, make_data
+from ood.errors import MissingPackagesError, UnavailableError
+from ood.interfaces.data import IStagingEngine
+from ood.model.logins import SECRET_FILE, ClientProgram, Login
 from ood.net.listen import port_is_free
 
 NAMES = ("valkey", "redis")
 """Names of programs, packages and users; the first is preferred."""
 USUAL_PORT = 6379
 CONFIGURATION = "redis.conf"
-SNAPSHOT, BEFORE = "dump.rdb", "before.rdb"
-FORBIDDEN = ("ACL", "CONFIG", "DEBUG", "MODULE", "REPLICAOF", "SHUTDOWN", "SLAVEOF")
-"""Commands with which a site could access others' files, or reconfigure its server."""
+SNAPSHOT = "dump.rdb"
+TRIAL, STAGED = "trial.rdb", "staged.rdb"
+"""A dump that a second server is reading, and one that it has read completely."""
+BEFORE = "before.rdb"
+"""The previous data, as an older ood left it if it was killed during a load."""
+REPLACED = "replaced-{}.rdb"
+"""Previous data that no dump has, by the time of the load that replaced it."""
 _KEYS = re.compile(r"(db\d+):keys=(\d+),expires=(\d+)")
 
 
@@ -59,7 +73,7 @@ def find(program: str) -> str:
     return path
 
 
-@implementer(IDatabaseEngine)
+@implementer(IStagingEngine)
 class RedisEngine:
     """:param directory: directory of the servers; each has a subdirectory named after its port.
     :param user: their user; None means the service's user, or for root the package's.
@@ -71,6 +85,7 @@ class RedisEngine:
     schemes = ("redis",)
     port = USUAL_PORT
     file = "redis.rdb"
+    transactional = True
 
     def __init__(
         self, reactor: Any, clock: IReactorTime, directory: Path, user: str | None = None
@@ -87,6 +102,10 @@ class RedisEngine:
             return None
         name = self._user_name or os.path.basename(find("server")).partition("-")[0]
         return account(name, self.title, self.packages)
+
+    def _client_user(self, login: Login) -> pwd.struct_passwd | None:
+        """Return the site's user, or else the servers': a client's environment has the password."""
+        return client_user(login) if login.system_user else self._user()
 
     # -- servers
 
@@ -157,7 +176,7 @@ class RedisEngine:
         async with undoing(lambda: self.drop(login)):
             make_data(server_directory, user)
             configuration = server_directory / CONFIGURATION
-            write_file(configuration, _configuration(login).encode(), mode=PRIVATE_MODE)
+            write_file(configuration, commands.configuration(login).encode(), mode=PRIVATE_MODE)
             if user is not None:
                 os.chown(configuration, user.pw_uid, user.pw_gid)
             await self._ready(login)
@@ -166,7 +185,7 @@ class RedisEngine:
         """Remove a site's server, if it exists and was created by ood."""
         if not login.external:
             await self._server(login).end()
-            del self._servers[login.port]
+            self._servers.pop(login.port, None)
             shutil.rmtree(self._server_directory(login), ignore_errors=True)
 
     def shell(self, login: Login) -> ClientProgram:
@@ -180,10 +199,10 @@ class RedisEngine:
         shell = self.shell(login)
         return ClientProgram(arguments=(*shell.arguments, "--rdb", "-"), env=shell.env)
 
-    async def _query(self, login: Login, command: str) -> list[str]:
-        """Run a query as the servers' user, so that no site sees the password; return its lines."""
-        client = self.shell(login)
-        return await self._clients.query(client, command, self._user())
+    async def _query(self, login: Login, command: str, seconds: float = QUERY_SECONDS) -> list[str]:
+        return await self._clients.query(
+            self.shell(login), command, self._client_user(login), seconds
+        )
 
     async def check(self, login: Login) -> None:
         await self._ready(login)
@@ -199,56 +218,135 @@ class RedisEngine:
 
     async def dump(self, login: Login, directory: Path) -> None:
         await self.check(login)
-        await self._clients.dump_to(self.dumping(login), directory / self.file, user=self._user())
+        user = self._client_user(login)
+        await self._clients.dump_to(self.dumping(login), directory / self.file, user=user)
+
+    # -- loading
 
     async def load(self, login: Login, directory: Path) -> None:
-        """Restart a site's server with a dump; if that fails, with its previous data."""
+        await self.stage(login, directory)
+        await self.switch(login, keep_old=False)
+
+    def can_stage(self, login: Login) -> bool:
+        return not login.external
+
+    async def stage(self, login: Login, directory: Path) -> Sequence[str]:
+        """Let a second server read a dump, and keep the file for :meth:`switch`."""
+        await self.unstage(login)
+        server_directory = self._server_directory(login)
+        async with self._trial_copy(login, directory) as copy:
+            async with self._serving(copy):
+                pass
+            copy.replace(server_directory / STAGED)
+        sync_directory(server_directory)
+        return ()
+
+    async def unstage(self, login: Login) -> None:
+        if not login.external:
+            for name in (TRIAL, STAGED):
+                (self._server_directory(login) / name).unlink(missing_ok=True)
+
+    async def switch(self, login: Login, *, keep_old: bool) -> str:
+        """Restart a site's server with the staged dump; one rename decides which data it has."""
+        server_directory = self._server_directory(login)
+        staged, snapshot = server_directory / STAGED, server_directory / DATA / SNAPSHOT
+        kept = sorted(server_directory.glob(REPLACED.format("*")))
+        if staged.exists():
+            await self._server(login).end()  # it saves its data first
+            if keep_old and os.path.lexists(snapshot):
+                kept.append(server_directory / REPLACED.format(staged.stat().st_mtime_ns))
+                kept[-1].unlink(missing_ok=True)
+                os.link(snapshot, kept[-1], follow_symlinks=False)
+            staged.replace(snapshot)
+            sync_directory(snapshot.parent)
+            sync_directory(server_directory)
+        await self._ready(login)
+        return str(kept[-1]) if keep_old and kept else ""
+
+    async def compare(self, login: Login, directory: Path) -> None:
+        """Compare all keys that don't expire, with their types and values."""
+        async with self._trial_copy(login, directory) as copy, self._serving(copy) as trial:
+            expected = await self._digests(trial)
+        await self.check(login)
+        found = await self._digests(login)
+        for database in sorted({*expected, *found}):
+            if expected.get(database) != found.get(database):
+                raise DatabaseError(f"the keys in {database} of Redis differ from the dump's")
+
+    async def _digests(self, login: Login) -> Mapping[str, str]:
+        lines = await self._query(login, commands.DIGESTS, COUNT_SECONDS)
+        if lines[-1:] != [commands.END]:
+            raise DatabaseError(f"Redis: {' '.join(lines) or 'no answer'}")
+        return dict(line.split(" ", 1) for line in lines[:-1])
+
+    @asynccontextmanager
+    async def _trial_copy(self, login: Login, directory: Path) -> AsyncIterator[Path]:
+        """Provide a copy of a dump that a server can read."""
         if login.external:
             raise NotLoadableError(
                 "a dump can't be loaded into an external Redis server",
                 "copy the file to its server, and start it there",
             )
-        server_directory, server = self._server_directory(login), self._server(login)
-        new = self._copied(directory / self.file, server_directory)
-        checking = ClientProgram(arguments=(find("check-rdb"), str(new)))
-        await self._clients.run(checking, user=self._user())
-        await server.end()  # the server saves its data first
-        snapshot, before = server_directory / DATA / SNAPSHOT, server_directory / BEFORE
-        before.unlink(missing_ok=True)
-        with suppress(FileNotFoundError):
-            os.link(snapshot, before)  # one always exists, even if ood is killed
-        new.replace(snapshot)
+        copy, interrupt = self._server_directory(login) / TRIAL, Event()
+        if not copy.with_name(CONFIGURATION).exists():
+            raise DatabaseError(f"there is no server for port {login.port}")
+        copy.unlink(missing_ok=True)
         try:
-            await self._ready(login)
-        except BaseException:
-            await server.end()
-            snapshot.unlink(missing_ok=True)
-            with suppress(FileNotFoundError):
-                before.replace(snapshot)
-            await self._ready(login)
+            await deferToThread(_copy, directory / self.file, copy, self._user(), interrupt)
+            yield copy
+        finally:
+            interrupt.set()
+            copy.unlink(missing_ok=True)
+
+    @asynccontextmanager
+    async def _serving(self, dump: Path) -> AsyncIterator[Login]:
+        """Run a server that has read a dump and never writes; it ends with the block, or with ood.
+
+        :raises DatabaseError: it can't read the dump.
+        """
+        login = new_login(self.name, _unused_port(), "0", "")
+        server = ClientProgram(
+            arguments=("/bin/sh", "-c", 'exec "$@" >&2', "sh", find("server"), SECRET_FILE),
+            secret=commands.trial_configuration(login, str(dump.parent.absolute()), dump.name),
+        )
+        running = Deferred.fromCoroutine(self._clients.run(server, user=self._user()))
+        until = self._clock.seconds() + COUNT_SECONDS
+        try:
+            while not running.called and not await self._responds(login):
+                if self._clock.seconds() > until:
+                    raise DatabaseError("Redis takes too long to read the dump")
+                await deferLater(self._clock, POLL_SECONDS)
+            if running.called:
+                try:
+                    await running
+                except DatabaseError as error:
+                    raise DatabaseError(*commands.refusal(error.stderr or error.message)) from None
+                raise DatabaseError("Redis was stopped while it read the dump")
+            yield login
+            await self._query(login, "SHUTDOWN NOSAVE")
+            await running
+        finally:
+            running.cancel()
+            _ = running.addErrback(lambda failure: failure.trap(CancelledError, DatabaseError))
+
+
+def _copy(dump: Path, copy: Path, user: pwd.struct_passwd | None, interrupt: Event) -> None:
+    """Copy a dump durably for the servers' user; blocks on the disk."""
+    try:
+        with open_dump(dump) as source:
+            FileCopier(interrupt, changing=False).copy(source.fileno(), str(copy))
+        with copy.open("rb") as written:
+            if user is not None:
+                os.fchown(written.fileno(), user.pw_uid, user.pw_gid)
+            os.fsync(written.fileno())
+    except OSError as error:
+        if error.errno not in FULL_ERRORS:
             raise
-        before.unlink(missing_ok=True)
-
-    def _copied(self, path: Path, server_directory: Path) -> Path:
-        """Return a copy of a dump that the site's server can read."""
-        new, user = server_directory / f"{SNAPSHOT}.new", self._user()
-        with open_dump(path) as dump, new.open("wb") as target:
-            shutil.copyfileobj(dump, target)
-            target.flush()
-            os.fsync(target.fileno())
-        if user is not None:
-            os.chown(new, user.pw_uid, user.pw_gid)
-        return new
+        reason = "there isn't enough disk space to load the dump"
+        raise UnavailableError(reason, "free some space, then try again", 0) from None
 
 
-def _configuration(login: Login) -> str:
-    """Return the configuration of a site's server, for a file that only it can read."""
-    lines = (
-        f"bind {login.host}",
-        f"port {login.port}",
-        f"requirepass {login.password}",
-        "dir data",
-        "save 300 1 60 1000",
-        *(f'rename-command {command} ""' for command in FORBIDDEN),
-    )
-    return "".join(f"{line}\n" for line in lines)
+def _unused_port() -> int:
+    with socket.socket() as probe:
+        probe.bind((LOOPBACK, 0))
+        return int(probe.getsockname()[1])

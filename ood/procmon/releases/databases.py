@@ -153,6 +153,7 @@ async def provide(
         numbered = login.database.isdecimal()  # a server of its own, with numbered databases
         named = title if numbered else f"the database {login.database} in {title}"
         notes.append(f"has {named}, which no other site can use")
+        notes += databases.remarks(name, login)
         if engine == REDIS and site.needs(()).usual_redis:
             notes.append(USUAL_REDIS)
     env: dict[str, str] = {}
